@@ -1,4 +1,4 @@
-"""Shared by the tests of several languages: a page without a library, a mock of the listener, and the check of a command line."""
+"""Shared by the tests of several languages: a page without a library, servers, a mock of the listener, and the check of a command line."""
 
 from __future__ import annotations
 
@@ -7,13 +7,52 @@ import os
 import signal
 import socket
 import struct
+import sys
 import threading
-from pathlib import Path
 
-from support import PATIENCE, ROOT, Site, Word, equal
+import fixtures
+from support import LIBRARIES, PATIENCE, ROOT, Site, Word, equal, free_port
 
 # The first byte of a request selects what this server does.
 SERVER = ROOT / "tests/support/site/server.c"
+C_METHODS = LIBRARIES / "conformance/drivers/c-methods/start"
+
+# A server without a library. Its requests:
+# - "wait" reports progress, and fails when it is cancelled. It also ends with the connection.
+# - "endless" replies until the connection ends.
+# - "count" returns the number of requests of this Hit.
+# - All other requests return themselves.
+PLAIN_SERVER = """
+import contextlib, select, socket, struct, threading
+
+def serve(connection):
+    def send(kind, payload):
+        connection.sendall(kind + struct.pack(">I", len(payload)) + payload)
+
+    with contextlib.suppress(OSError), connection, connection.makefile("rb") as stream:
+        request, count, is_waiting = bytearray(), 0, False
+        while len(head := stream.read(5)) == 5:
+            kind, payload = head[:1], stream.read(int.from_bytes(head[1:], "big"))
+            if kind in b"DE":
+                request += payload
+            if kind == b"C" and is_waiting:
+                send(b"F", struct.pack(">I", 125) + b"cancelled")
+            if kind != b"E":
+                continue
+            count += 1
+            while request == b"endless" and not select.select([connection], [], [], 0)[0]:
+                send(b"D", bytes(65536))
+            is_waiting = request == b"wait"
+            if is_waiting:
+                send(b"P", struct.pack(">QQ", 1, 2) + b"half")
+            else:
+                send(b"E", b"%d" % count if request == b"count" else request)
+            request.clear()
+
+listener = socket.socket(fileno=3)
+while True:
+    threading.Thread(target=serve, args=[listener.accept()[0]]).start()
+"""
 
 
 def frame(kind: bytes, payload: bytes) -> bytes:
@@ -51,11 +90,24 @@ class Page:
         self.socket.close()
 
 
-def compile_c(site: Site, source: Path, *flags: str, compiler: str = "cc") -> Path:
-    """Compiles a program into the folder of the site, and returns its path."""
-    language = "c++" if compiler.endswith("++") else "c"
-    site.run(compiler, "-O1", "-pthread", "-o", source.stem, "-x", language, source, "-x", "none", *flags, seconds=3 * PATIENCE)
-    return site.folder / source.stem
+def again_with() -> str:
+    """Returns the first word of the script's line `# again with ...` in the wide run, and otherwise an empty text."""
+    return "".join(sys.argv[1:2])
+
+
+def tcp_listener(site: Site, *arguments: Word) -> str:
+    return "tcp://" + site.listener(*arguments, address=f"127.0.0.1:{free_port()}")
+
+
+def listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def class_worker(site: Site, name: str, *flags: str) -> None:
+    """Starts a worker for a class such as "shop:Shop", from the site's folder, conformance/classes, or the conformance suite."""
+    folders = site.folder, ROOT / "python", LIBRARIES / "conformance/drivers/python-class", fixtures.TESTS / "conformance/classes"
+    site.worker(*flags, "--server", "--", sys.executable, "-m", "zhit.host", name, env={"PYTHONPATH": ":".join(map(str, folders))})
 
 
 def stop(site: Site) -> None:
@@ -74,7 +126,7 @@ def command_reports_each_outcome(site: Site, *command: Word) -> str:
         output = site.run(*command, *words, code=None) + site.log("run")[before:]
         assert outcome in output.lower() and reason in output, output
 
-    site.worker("--slots", "1", "--grace", "1s", "--server", "--", compile_c(site, SERVER, "-O0"))
+    site.worker("--slots", "1", "--grace", "1s", "--server", "--", fixtures.c(SERVER))
     address = site.listener("--wait", "30s")
     first, second, large = site.run(*command, address, "t", "t", "b3000000").splitlines()
     thread = first.removesuffix(" request 1")

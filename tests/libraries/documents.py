@@ -5,8 +5,8 @@ import re
 import resource
 import sys
 
-from common import compile_c
-from support import LIBRARIES, ROOT, eventually
+import fixtures
+from support import ROOT, eventually
 
 IN_C = """
 #include "zhit_methods.h"
@@ -69,7 +69,7 @@ def servers(site):
     """Returns the command of each language. With an address as a further word, it listens there."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     site.env["PYTHONPATH"] = str(ROOT / "python")
-    in_c = compile_c(site, site.write("library.c", IN_C), f"-I{LIBRARIES / 'c'}", "-w", "-O0")
+    in_c = fixtures.c(IN_C, "-w", name="library.c")
     return {"c": [in_c], "python": [sys.executable, site.write("library.py", IN_PYTHON)]}
 
 

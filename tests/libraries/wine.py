@@ -2,7 +2,6 @@
 
 import contextlib
 import fcntl
-import socket
 from collections.abc import Iterator
 
 from support import Site, cache
@@ -20,8 +19,3 @@ def wine_site() -> Iterator[Site]:
             site.run("wineserver", "--wait")
             (prefix / "ready").touch()
         yield site
-
-
-def listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0

@@ -1,7 +1,8 @@
 //! Runs the conformance suite (libraries/conformance) with each driver. Each row of the table is a test.
 
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use harness::Test;
 
@@ -47,7 +48,6 @@ fn trial(row: &'static str) -> Test {
     let is_german = needs.contains(&"german");
     needs.retain(|need| *need != "german");
     named(format!("conformance::{name}"), &needs, move || {
-        let locales = tempfile::tempdir().expect("a directory");
         let mut suite = crate::python::command();
         suite
             .args([&format!("{FOLDER}/run"), role])
@@ -59,14 +59,35 @@ fn trial(row: &'static str) -> Test {
             .args(["--", &format!("{FOLDER}/drivers/{driver}/start")])
             .args(arguments.split_whitespace());
         if is_german && crate::needs::check("german").is_ok() {
-            suite.envs(german(locales.path()));
+            suite.envs(german());
         }
-        assert!(suite.status().expect("python3 starts").success());
+        let mut suite = suite.stdout(Stdio::piped()).spawn().expect("python3 starts");
+        for line in BufReader::new(suite.stdout.take().expect("a pipe")).split(b'\n') {
+            println!("{}", String::from_utf8_lossy(&line.expect("cannot read the output")));
+            harness::note_progress();
+        }
+        assert!(suite.wait().expect("cannot wait for the suite").success());
     })
 }
 
-/// Compiles a German locale into this directory, and returns the variables that select it.
-fn german(locales: &Path) -> [(&str, &str); 4] {
+/// Compiles a German locale, and returns the variables that select it.
+fn german() -> [(&'static str, String); 4] {
+    let compile = |locales: &Path| {
+        let mut localedef = Command::new("localedef");
+        localedef.args(["--inputfile=de_DE", "--charmap=ISO-8859-1"]);
+        assert!(
+            localedef
+                .arg(locales.join("de_DE"))
+                .status()
+                .expect("localedef starts")
+                .success()
+        );
+    };
+    let version = Command::new("localedef")
+        .arg("--version")
+        .output()
+        .expect("localedef starts");
+    let locales = harness::build_once(env!("CARGO_TARGET_TMPDIR"), "german", version.stdout, compile);
     let variables = [
         ("LOCPATH", locales.to_str().expect("the path is not UTF-8")),
         ("LC_ALL", "de_DE"),
@@ -76,8 +97,7 @@ fn german(locales: &Path) -> [(&str, &str); 4] {
             "-Duser.language=de -Duser.country=DE -Dfile.encoding=UTF-8",
         ),
     ];
-    let script = "localedef --inputfile=de_DE --charmap=ISO-8859-1 $LOCPATH/de_DE && locale decimal_point";
-    let printed = Command::new("sh").args(["-c", script]).envs(variables).output();
-    assert_eq!(printed.expect("sh starts").stdout, b",\n");
-    variables
+    let printed = Command::new("locale").arg("decimal_point").envs(variables).output();
+    assert_eq!(printed.expect("locale starts").stdout, b",\n");
+    variables.map(|(name, value)| (name, value.to_owned()))
 }

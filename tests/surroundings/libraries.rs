@@ -1,14 +1,18 @@
 //! The libraries in libraries/. Each script `tests/libraries/FOLDER/NAME.py` is the test `libraries::FOLDER::NAME`.
 //!
-//! A line `# needs: NEED...` in a script names what it needs besides Python: see [`crate::needs::check`]. With a line
-//! `# alone`, no other test runs at the same time.
+//! Lines of a script describe its test:
+//!
+//! - `# needs: NEED...` names what it needs besides Python: see [`crate::needs::check`].
+//! - `# wide: WHAT` moves it to the wide run.
+//! - `# again with NEED...: WHAT` adds a test to the wide run. It has these further needs, and the script gets the first one as its argument.
+//! - With `# alone`, no other test runs at the same time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use harness::Test;
 
-use crate::{needs, prepared};
+use crate::{name_of, needs, prepared};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/libraries");
 
@@ -18,7 +22,7 @@ pub(crate) fn trials() -> Vec<Test> {
         .filter(|path| path.is_dir())
         .flat_map(|folder| entries(&folder))
         .filter(|path| path.extension().is_some_and(|extension| extension == "py"))
-        .map(trial)
+        .flat_map(|script| trials_of(&script))
         .collect()
 }
 
@@ -30,22 +34,39 @@ pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn trial(script: PathBuf) -> Test {
+fn trials_of(script: &Path) -> Vec<Test> {
     let path = script.strip_prefix(SCRIPTS).expect("a script").with_extension("");
     let name = format!("libraries::{}", path.to_string_lossy().replace('/', "::"));
-    let source = fs::read_to_string(&script).expect("cannot read the script");
-    let is_alone = source.lines().any(|line| line == "# alone");
-    let test = prepared(name, move || check_needs(&source), move |()| run(&script));
-    if is_alone { test.alone() } else { test }
+    let source = fs::read_to_string(script).expect("cannot read the script");
+    let lines = |start: &'static str| source.lines().filter_map(move |line| line.strip_prefix(start));
+    let trial = |further: &str, wide: Option<&str>| {
+        let needs = format!("python3 {} {further}", lines("# needs:").next().unwrap_or_default());
+        let (script, argument) = (script.to_owned(), further.split_whitespace().next().map(str::to_owned));
+        let mut test = prepared(
+            argument
+                .as_ref()
+                .map_or_else(|| name.clone(), |word| format!("{name}::{}", name_of(word))),
+            move || needs.split_whitespace().try_for_each(needs::check),
+            move |()| run(&script, argument),
+        );
+        if let Some(what) = wide {
+            test = test.wide(what);
+        }
+        if lines("# alone").any(str::is_empty) {
+            test.alone()
+        } else {
+            test
+        }
+    };
+    let again = lines("# again with ").map(|line| {
+        let (further, what) = line.split_once(": ").expect("write `# again with NEED...: WHAT`");
+        trial(further, Some(what))
+    });
+    [trial("", lines("# wide: ").next())].into_iter().chain(again).collect()
 }
 
-fn check_needs(text: &str) -> Result<(), String> {
-    let line = text.lines().find_map(|line| line.strip_prefix("# needs:"));
-    needs::check("python3")?;
-    line.unwrap_or_default().split_whitespace().try_for_each(needs::check)
-}
-
-fn run(script: &Path) {
-    let status = crate::python::command().arg(script).status().expect("python3 starts");
+fn run(script: &Path, argument: Option<String>) {
+    let status = crate::python::command().arg(script).args(argument).status();
+    let status = status.expect("python3 starts");
     assert!(status.success(), "{} has failed: {status}", script.display());
 }

@@ -12,12 +12,12 @@ const PROBES: [(&str, &str, &str); 15] = [
     (
         "java",
         "Java with its compiler and Unix sockets",
-        "echo 'class P { java.net.UnixDomainSocketAddress a; public static void main(String[] w) {} }' > P.java && java P.java",
+        "java --list-modules | grep -E '^jdk.compiler@(1[6-9]|[2-9][0-9])'",
     ),
     (
         "javac",
         "javac and java with Unix sockets",
-        "echo 'class P { java.net.UnixDomainSocketAddress a; public static void main(String[] w) {} }' > P.java && javac P.java && java -cp . P",
+        "command -v javac && java --list-modules | grep -E '^jdk.compiler@(1[6-9]|[2-9][0-9])'",
     ),
     (
         "dotnet",
@@ -52,7 +52,7 @@ const PROBES: [(&str, &str, &str); 15] = [
     (
         "python3",
         "Python with ssl, and one successful run of tests/environment",
-        "[ -n \"$PYTHON_OF_TESTS\" ] && python3 -c 'import ssl'",
+        "[ -n \"$PYTHON_OF_TESTS\" ] && python3 -I -S -c 'import _ssl'",
     ),
     (
         "german",

@@ -3,16 +3,17 @@
 
 from contextlib import closing
 
-from common import SERVER, Page, command_reports_each_outcome, compile_c, frame, stop
+import fixtures
+from common import SERVER, Page, command_reports_each_outcome, frame, stop
 from support import ROOT, Site, equal, eventually
 
 
 def ask_reports_each_outcome(site):
-    command_reports_each_outcome(site, compile_c(site, ROOT / "examples/c/ask.c"))
+    command_reports_each_outcome(site, fixtures.c(ROOT / "examples/c/ask.c"))
 
 
 def the_rest_of_a_long_request_does_not_run_as_the_next_one(site):
-    site.worker("--slots", "1", "--server", "--", compile_c(site, SERVER, "-DZHIT_BODY_MAX=1000000"))
+    site.worker("--slots", "1", "--server", "--", fixtures.c(SERVER, "-DZHIT_BODY_MAX=1000000"))
     with closing(Page(site.listener())) as page:
         page.send(b"_" + frame(b"E", b"lwrong") * 200_000)
         equal(page.reply(), (b"F", b"\0\0\0\1the request is too long for this server"))
@@ -23,7 +24,7 @@ def the_rest_of_a_long_request_does_not_run_as_the_next_one(site):
 
 
 def a_library_that_leaks_is_replaced_after_max_hits(site):
-    site.worker("--slots", "1", "--max-hits", "2", "--server", "--", compile_c(site, ROOT / "examples/c/zones.c"))
+    site.worker("--slots", "1", "--max-hits", "2", "--server", "--", fixtures.c(ROOT / "examples/c/zones.c"))
     address = site.listener()
     for zone in (b"Europe/Berlin", b"Asia/Tokyo", b"America/Lima", b"UTC"):
         with closing(Page(address)) as page:

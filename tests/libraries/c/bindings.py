@@ -8,15 +8,14 @@ import contextlib
 import json
 import random
 import sys
-from pathlib import Path
 from typing import Any
 
-from support import LIBRARIES, PATIENCE, ROOT, Site, equal, eventually
+import fixtures
+from support import PATIENCE, ROOT, Site, equal, eventually
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
 
-FLAGS = ["-std=c++17", "-pthread", "-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Werror", "-fsanitize=address"]
 LEAF = {"text": "ä", "box": [0.3, -0.3], "font_size": None, "parts": []}
 
 
@@ -108,10 +107,10 @@ def check_random_orders(page: Any) -> None:
 
 
 with Site() as site:
-    site.run("c++", *FLAGS, f"-I{LIBRARIES}/c", Path(__file__).resolve().with_suffix(".cpp"), "-o", "bindings", seconds=3 * PATIENCE)
-    equal(site.start("./bindings", log="invalid", env={"BINDING": "f(word)"}).wait(PATIENCE), 1)
+    program = fixtures.c(fixtures.TESTS / "c/bindings.cpp", *fixtures.WARNINGS, "-fsanitize=address")
+    equal(site.start(program, log="invalid", env={"BINDING": "f(word)"}).wait(PATIENCE), 1)
     equal(site.log("invalid"), 'cannot serve "f(word)": parameter word: the record Word is copied; pass it by value or as const &\n')
-    site.worker("--server", "--", "./bindings")
+    site.worker("--server", "--", program)
     pool = zhit.Pool(address=site.listener("--wait", "30s"))
     for check in check_values, check_wrong_arguments, check_ownership, check_traps, check_random_orders:
         with pool.open() as opened:

@@ -9,13 +9,13 @@ import sys
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
+import fixtures
 from common import Page
-from support import LIBRARIES, PATIENCE, ROOT, Site, equal, eventually, raises
+from support import ROOT, Site, equal, eventually, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
 
-FLAGS = ["-std=c++17", "-pthread", "-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Werror", "-fsanitize=address"]
 Op, Mode, Size = enum.Enum("Op", "AND OR"), enum.IntFlag("Mode", {"READ": 1, "WRITE": 4}), enum.IntEnum("Size", {"FIVE": 5})
 
 
@@ -173,8 +173,8 @@ def check_messages(raw):
 
 
 def check_refusals():
-    site.run("./classes", "all", "wrong", code=1)
-    site.run("./classes", "f(op = xor)", code=1)
+    site.run(program, "all", "wrong", code=1)
+    site.run(program, "f(op = xor)", code=1)
     for problem in (
         '"a(first, odd)": parameter odd: old::Odd is an unknown class; register it',
         "parameter report: field state: a page could pass any number as the enum Unlisted; list its values with server.enumeration",
@@ -189,9 +189,9 @@ def check_refusals():
 
 
 with Site() as site:
-    site.run("c++", *FLAGS, f"-I{LIBRARIES}/c", Path(__file__).resolve().with_suffix(".cpp"), "-o", "classes", seconds=3 * PATIENCE)
+    program = fixtures.c(fixtures.TESTS / "c/classes.cpp", *fixtures.WARNINGS, "-fsanitize=address")
     check_refusals()
-    site.worker("--server", "--", "./classes")
+    site.worker("--server", "--", program)
     address = site.listener("--wait", "30s")
     for check in (
         check_hierarchy,

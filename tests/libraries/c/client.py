@@ -1,18 +1,18 @@
-"""The client of zhit.h against real listeners: sessions, forks, signals, limits and errors."""
-# needs: cc
+"""The client of zhit.h against real listeners: sessions, forks, signals, limits and errors, also in C++ and in strict C99."""
+# needs: cc c++
 
-from pathlib import Path
-
-from support import LIBRARIES, Site, equal, free_port
+import fixtures
+from common import tcp_listener
+from support import LIBRARIES, ROOT, Site, equal
 
 with Site() as site:
-    site.run("cc", "-pthread", "-DZHIT_BODY_MAX=1000000", f"-I{LIBRARIES}/c", Path(__file__).resolve().with_name("page.c"), "-o", "page")
+    program = fixtures.c(fixtures.TESTS / "c/page.c", "-pthread", "-DZHIT_BODY_MAX=1000000")
     site.worker("--slots", "1", "--server", "--", LIBRARIES / "conformance/drivers/c-server/start")
     unix = site.listener(address="a,b.sock")
-    tcp = "tcp://" + site.listener(address=f"127.0.0.1:{free_port()}")
+    tcp = tcp_listener(site)
 
     def page(*words: str) -> list[str]:
-        return site.run("./page", *words).splitlines()
+        return site.run(program, *words).splitlines()
 
     for address in (unix, tcp):
         # There is only one slot, so each page also shows that the Hit before it has ended.
@@ -33,6 +33,11 @@ with Site() as site:
         equal([first, *page("use-session", address, key)], ["answered 1 1", "answered 1 2", key])
         page("end-session", address, key)
         equal(page("count", address), ["answered 1 1"])
+
+    # C++ closes a Hit at the end of a block. In strict C99, the C library hides getaddrinfo.
+    flags = "-pthread", "-Wall", "-Wextra", "-Werror"
+    equal(site.run(fixtures.c(fixtures.TESTS / "c/page.cpp", "-std=c++11", *flags), tcp), "1\n1\n")
+    equal(site.run(fixtures.c(ROOT / "examples/c/ask.c", "-std=c99", *flags), tcp.replace("127.0.0.1", "localhost"), "n", "n"), "1\n2\n")
 
     # Both Hits are open at the same time, so they need a second slot.
     site.worker("--pool", "two", "--slots", "2", "--server", "--", LIBRARIES / "conformance/drivers/c-server/start")

@@ -1,12 +1,14 @@
 """The example for a DLL runs under wine. For other compilers than GCC and Clang, the headers have no extension of GCC."""
 # needs: x86_64-w64-mingw32-g++ clang++ wine wineserver
+# wide: wine
 
 import contextlib
 import re
 
-from common import Page
+import fixtures
+from common import Page, listens
 from support import LIBRARIES, ROOT, equal, eventually, free_port
-from wine import listens, wine_site
+from wine import wine_site
 
 FLAGS = ["-Wall", "-Wextra", "-pedantic-errors", "-Werror", f"-I{LIBRARIES}/c"]
 
@@ -20,9 +22,9 @@ with wine_site() as site:
     own = site.run("clang++", "-E", "-P", "-undef", "-D_WIN32", site.write("own.cpp", re.sub("#include <.*", "", "".join(texts))))
     equal(set(re.findall(r"\b__\w+", own)), {"__declspec", "__stdcall"})
 
-    site.run("x86_64-w64-mingw32-g++", "-std=c++17", "-static", *FLAGS, ROOT / "examples/dll/server.cpp", "-lws2_32", "-o", "server.exe")
+    server = fixtures.c(ROOT / "examples/dll/server.cpp", "-static", *FLAGS, compiler="x86_64-w64-mingw32-g++")
     port = free_port()
-    site.start("wine", "server.exe", f"tcp://127.0.0.1:{port}", log="server")
+    site.start("wine", server, f"tcp://127.0.0.1:{port}", log="server")
     eventually("the server listens", lambda: listens(port))
     site.worker("--connect", f"127.0.0.1:{port}")
     with contextlib.closing(Page(site.listener("--wait", "30s"))) as page:

@@ -4,8 +4,9 @@
 import json
 import sys
 
-from common import compile_c
-from support import LIBRARIES, ROOT, Site, equal, eventually, free_port, raises
+import fixtures
+from common import tcp_listener
+from support import ROOT, Site, equal, eventually, free_port, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
@@ -71,7 +72,7 @@ def check_pages(pool, address):
 
 with Site() as site:
     site.env["PYTHONPATH"] = str(ROOT / "python")
-    c = [compile_c(site, site.write("server.c", IN_C), f"-I{LIBRARIES / 'c'}")]
+    c = [fixtures.c(IN_C, name="server.c")]
     python = [sys.executable, site.write("labels.py", IN_PYTHON)]
     log = ("--slots", "1", "--access-log", "access.log")
     site.worker("--pool", "c", *log, "--server", "--", *c)
@@ -83,7 +84,7 @@ with Site() as site:
         site.start(*server, address)
         site.worker("--pool", pool, *log, "--connect", address)
     local = site.listener("--wait", "30s")
-    remote = "tcp://" + site.listener("--wait", "30s", address=f"127.0.0.1:{free_port()}")
+    remote = tcp_listener(site, "--wait", "30s")
     for pool in "c", "recorded", "python", "lasting", "far-c", "far-python":
         for address in local, remote:
             check_pages(pool, address)

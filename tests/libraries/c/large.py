@@ -8,8 +8,9 @@ import random
 import re
 from pathlib import Path
 
+import fixtures
 from common import Page, frame
-from support import LIBRARIES, PATIENCE, Site, equal, eventually
+from support import Site, equal, eventually
 
 BYTES, MB = {"$": "bytes", "v": 0}, 1_000_000
 dice = random.Random(1)
@@ -73,9 +74,7 @@ def check_pieces():
 
 
 with Site() as site:
-    flags = ["-std=c++17", "-pthread", "-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Werror", f"-I{LIBRARIES}/c"]
-    site.run("c++", *flags, Path(__file__).resolve().with_suffix(".cpp"), "-o", "large", seconds=3 * PATIENCE)
-    site.worker("--server", "--", "./large")
+    site.worker("--server", "--", fixtures.c(fixtures.TESTS / "c/large.cpp", *fixtures.WARNINGS))
     page = Page(site.listener("--wait", "30s"))
     process = Path("/proc", str(json.loads(call("pid")[0])["value"]))
     check_memory()

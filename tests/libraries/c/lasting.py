@@ -1,5 +1,7 @@
-"""The threads of a server with `setup` live on, and SIGTERM stops each server in order. The sanitizers find nothing."""
+"""The threads of a server with `setup` live on, and SIGTERM stops each server in order."""
 # needs: cc
+# again with -fsanitize=address,undefined: sanitizers
+# again with -fsanitize=thread: sanitizers
 
 from __future__ import annotations
 
@@ -10,9 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
-from support import LIBRARIES, PATIENCE, Site, equal, eventually
+import fixtures
+from common import again_with
+from support import PATIENCE, Site, equal, eventually
 
 NUMBERS = count()
+FLAGS = ["-pthread", again_with(), "-fno-sanitize-recover=undefined"] if again_with() else ["-std=c99"]
+PROGRAM = fixtures.c(fixtures.TESTS / "c/lasting.c", "-g", *FLAGS)
 
 
 class Connection:
@@ -52,7 +58,7 @@ class Server:
         if slots:
             env["ZHIT_SLOTS"] = str(slots)
         with socket.create_server(str(self.path), family=socket.AF_UNIX) as listener:
-            self.process = site.start("./lasting", *words, log=self.name, env=env, stdin=listener)
+            self.process = site.start(PROGRAM, *words, log=self.name, env=env, stdin=listener)
 
     def connect(self) -> Connection:
         return Connection(self.path)
@@ -164,13 +170,11 @@ def sigterm_belongs_to_the_user(site: Site) -> None:
     server.stop()
 
 
-for flags in (["-pthread", "-fsanitize=thread"], ["-pthread", "-fsanitize=address,undefined", "-fno-sanitize-recover"], ["-std=c99"]):
-    with Site() as site:
-        site.run("cc", "-g", *flags, f"-I{LIBRARIES}/c", Path(__file__).resolve().with_name("lasting.c"), "-o", "lasting", "-lpthread")
-        one_slot_is_the_main_thread(site)
-        each_slot_has_a_thread(site)
-        threads_start_as_needed(site)
-        a_failed_setup_ends_the_process(site)
-        a_stop_waits_for_calls(site)
-        a_stop_waits_for_calls(site, "setup", "teardown")
-        sigterm_belongs_to_the_user(site)
+with Site() as site:
+    one_slot_is_the_main_thread(site)
+    each_slot_has_a_thread(site)
+    threads_start_as_needed(site)
+    a_failed_setup_ends_the_process(site)
+    a_stop_waits_for_calls(site)
+    a_stop_waits_for_calls(site, "setup", "teardown")
+    sigterm_belongs_to_the_user(site)

@@ -10,13 +10,12 @@ import re
 import signal
 import socket
 import subprocess
-from pathlib import Path
 from typing import Any
 
 import common
-from support import LIBRARIES, PATIENCE, Site, equal, eventually
+import fixtures
+from support import PATIENCE, Site, equal, eventually
 
-SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
 UPLOAD = b'{"method":"upload","args":[{"$":"stream","v":0}]}\nabc'
 INVALID_ROWS = [
     ("METHOD", "", "expected the name of a method at column 1"),
@@ -71,7 +70,7 @@ def events(site: Site, log: str) -> list[str]:
 def serve(site: Site, name: str, **env: str) -> tuple[subprocess.Popen[Any], Page]:
     """Starts the server without a worker, and returns it with a page."""
     path = str(site.folder / f"{name}.sock")
-    process = site.start("./methods", path, log=name, env=env)
+    process = site.start(program, path, log=name, env=env)
 
     def listens() -> bool:
         with socket.socket(socket.AF_UNIX) as probe:
@@ -92,7 +91,7 @@ def end(process: subprocess.Popen[Any], page: Page) -> None:
 
 def check_invalid_tables(site: Site) -> None:
     for number, (table, row, problem) in enumerate(INVALID_ROWS):
-        process = site.start("./methods", "never.sock", log=f"row{number}", env={table: row})
+        process = site.start(program, "never.sock", log=f"row{number}", env={table: row})
         equal(process.wait(PATIENCE), 1)
         (message,) = site.log(f"row{number}").splitlines()
         assert message.startswith(f'cannot serve "{row}": ') and problem in message, message
@@ -199,21 +198,8 @@ def check_cut_streams(site: Site, address: str) -> None:
 
 
 with Site() as site:
-    source = Path(__file__).resolve().with_name("methods.cpp")
-    site.run(
-        "c++",
-        "-std=c++11",
-        "-pthread",
-        "-Wall",
-        "-Wextra",
-        "-Werror",
-        *SANITIZERS,
-        f"-I{LIBRARIES}/c",
-        source,
-        "-o",
-        "methods",
-        seconds=3 * PATIENCE,
-    )
+    flags = "-std=c++11", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"
+    program = fixtures.c(fixtures.TESTS / "c/methods.cpp", *flags)
     check_invalid_tables(site)
     check_life(site)
     check_ownership(site)
@@ -221,6 +207,6 @@ with Site() as site:
     check_limits(site)
     check_wrong_accessor(site)
     check_exit_after_lost(site)
-    site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", "./methods")
+    site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", program)
     check_broadcasts(site)
     check_cut_streams(site, site.listener("--wait", "30s"))

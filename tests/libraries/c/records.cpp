@@ -19,6 +19,10 @@ struct Row {
     std::vector<Part> parts;
 };
 
+struct Shelf {
+    std::vector<Part> top_parts, rest;
+};
+
 /** Text in arguments has no 0 bytes, so U+0001 stands for them. */
 static std::vector<Row> with_zeros(std::vector<Row> rows) {
     for (Row &row : rows) {
@@ -49,5 +53,8 @@ int main() {
         rows = with_zeros(std::move(rows));
         return std::vector<std::optional<Row>>(rows.begin(), rows.end());
     });
+    server.record<Shelf>("Shelf").field("top_parts", &Shelf::top_parts).field("rest", &Shelf::rest);
+    server.function("shelf(parts)", [](std::vector<Part> parts) { return Shelf{parts, parts}; });
+    server.function("pair(parts)", [](std::vector<Part> parts) { return std::make_tuple(parts, parts); });
     return server.serve();
 }

@@ -3,9 +3,9 @@
 
 import resource
 import socket
-from pathlib import Path
 
-from support import LIBRARIES, PATIENCE, Site, equal, eventually
+import fixtures
+from support import PATIENCE, Site, equal, eventually
 
 # Each wrapper stays the parent of the server. The last two reuse descriptor 3, as xvfb-run does, and the one of the loans.
 WRAPPERS = {
@@ -83,7 +83,7 @@ def threads_have_the_main_stack(site: Site) -> None:
 
 
 with Site() as site:
-    site.run("cc", "-pthread", f"-I{LIBRARIES}/c", Path(__file__).resolve().with_name("lasting.c"), "-o", "lasting")
+    (site.folder / "lasting").symlink_to(fixtures.c(fixtures.TESTS / "c/lasting.c", "-pthread"))
     lines_reach_the_log(site)
     threads_have_the_main_stack(site)
     a_replaced_server_cleans_up(site)

@@ -5,21 +5,15 @@ import contextlib
 import http.client
 import os
 import signal
-import socket
 import sys
 from pathlib import Path
 
-from common import Page, compile_c
+import fixtures
+from common import Page, listens
 from support import PATIENCE, ROOT, Site, equal, eventually, free_port
 
 TEXT = b"one two\nthree"
 COUNTED = (200, None, "13 bytes, 3 words, 2 lines\n")
-
-
-def listens():
-    with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
-        return True
-    return False
 
 
 def post(text):
@@ -34,20 +28,26 @@ def result(web):
         return response.status, response.getheader("Retry-After"), response.read().decode()
 
 
+def answer(text):
+    """On a slow machine, the slot may not be free in time."""
+    return eventually("the server is not busy", lambda: (got := result(post(text)))[0] != 503 and got)
+
+
 with Site() as site:
-    tcl = compile_c(site, ROOT / "examples/c/tcl.c", "-I/usr/include/tcl", "-ltcl")
+    tcl = fixtures.c(ROOT / "examples/c/tcl.c", "-I/usr/include/tcl", "-ltcl")
     site.env.update(ROOM=str(site.folder), TCL_LIBRARY=str(Path(__file__).resolve().parent))  # This folder has init.tcl.
     worker = ("--slots", "1", "--grace", "1s", "--server", "--", tcl)
     workers = [site.worker(*worker)]
     path, port = site.folder / "page.sock", free_port()
     command = (sys.executable, ROOT / "examples/web/app.py", path, str(port))
     app = site.start("zhit", "client", "--listen", path, "--wait", "2s", "--", *command, log="app")
-    eventually("the web server listens", listens)
-    equal(result(post(TEXT)), COUNTED)
-    equal(result(post(b"twenty bytes a line\n" * 1_000_000)), (200, None, "20000000 bytes, 4000000 words, 1000000 lines\n"))
+    eventually("the web server listens", lambda: listens(port))
+    equal(answer(TEXT), COUNTED)
+    equal(answer(b"twenty bytes a line\n" * 1_000_000), (200, None, "20000000 bytes, 4000000 words, 1000000 lines\n"))
 
     # The server is killed while it counts.
     counting = site.write("counting", "")
+    site.run("zhit", "client", "--wait", f"{PATIENCE}s", "pid")  # Waits for the slot.
     waiting = post(b"wait")
     eventually("the server counts", lambda: counting.read_text().endswith("\n"))
     os.kill(int(counting.read_text()), signal.SIGKILL)
@@ -56,6 +56,7 @@ with Site() as site:
 
     # Another client has the only slot; then a second worker starts.
     with contextlib.closing(Page(str(path))) as other:
+        other.send(f"wait={PATIENCE}s".encode(), b"H")
         other.ask(b"pid")
         equal(result(post(TEXT)), (503, "1", "The server is busy. Please try again in a second.\n"))
         workers.append(site.start("zhit", "worker", *worker, log="worker"))

@@ -1,5 +1,6 @@
-"""Client and server of zhit.h compile for Windows without a warning, and work under wine with a real worker and listener."""
+"""The headers compile for Windows without a warning, and work under wine: in the conformance tests, and with a real worker and listener."""
 # needs: x86_64-w64-mingw32-gcc wine wineserver
+# wide: wine
 
 import re
 import socket
@@ -8,11 +9,12 @@ import sys
 import zlib
 from pathlib import Path
 
+import fixtures
+from common import listens, tcp_listener
 from support import LIBRARIES, PATIENCE, Site, equal, eventually, free_port
-from wine import listens, wine_site
+from wine import wine_site
 
 DRIVERS = LIBRARIES / "conformance/drivers"
-WARNINGS = ["-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Wcast-qual", "-Wwrite-strings", "-Werror"]
 LARGE = 5_000_000
 
 # Plays all conversations over TCP, because the client has no Unix sockets on Windows.
@@ -21,6 +23,14 @@ import sys
 from suite import addresses, client, main
 kinds = {"unix": "tcp", "unix-missing": "tcp-refusing"}
 client.Address = lambda kind, *rest: addresses.Address(kinds.get(kind, kind), *rest)
+sys.exit(main.main())
+"""
+# Plays all conversations with the running server, because Windows cannot inherit a Unix socket.
+CONFORMANCE_OF_SERVER = """
+import os, socket, sys
+from suite import main, server
+address = "127.0.0.1", int(os.environ["PORT"])
+server.ServerPlayer._connect = lambda self, patience: server.Server(socket.create_connection(address), self.transcript, patience)
 sys.exit(main.main())
 """
 
@@ -36,7 +46,7 @@ def hex_of(text: str) -> str:
 class Page:
     """The driver of the client, under wine."""
 
-    def __init__(self, site: Site, program: str) -> None:
+    def __init__(self, site: Site, program: Path) -> None:
         self.process = site.start("wine", program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def do(self, command: str) -> str:
@@ -82,13 +92,12 @@ def check_client(page: Page, address: str) -> None:
 
 def check_lasting_threads(site: Site, first: Page, second: Page) -> None:
     """Threads live on, another one starts if all are busy, and Ctrl+C runs `teardown` on each. The exit waits until they have ended."""
-    source = Path(__file__).resolve().with_name("lasting.c")
-    site.run("x86_64-w64-mingw32-gcc", f"-I{LIBRARIES}/c", source, "-lws2_32", "-o", "lasting.exe")
-    site.run("wine", "lasting.exe", "setup", "fail", f"tcp://127.0.0.1:{free_port()}", env={"ZHIT_SLOTS": "2"}, code=1)
+    lasting = fixtures.c(fixtures.TESTS / "c/lasting.c", compiler=fixtures.MINGW)
+    site.run("wine", lasting, "setup", "fail", f"tcp://127.0.0.1:{free_port()}", env={"ZHIT_SLOTS": "2"}, code=1)
     assert "the function `setup` has failed with 7" in site.log("run")
 
     port = free_port()
-    process = site.start("wine", "lasting.exe", "setup", "teardown", f"tcp://127.0.0.1:{port}", log="lasting")
+    process = site.start("wine", lasting, "setup", "teardown", f"tcp://127.0.0.1:{port}", log="lasting")
     eventually("the server listens", lambda: listens(port))
     for _ in range(3):
         with socket.create_connection(("127.0.0.1", port), PATIENCE) as hit, hit.makefile("rb") as replies:
@@ -105,13 +114,24 @@ def check_lasting_threads(site: Site, first: Page, second: Page) -> None:
     equal(re.findall(r"<(ended|exit)", site.log("lasting")), ["ended", "ended", "exit"])
 
 
+def check_methods(site: Site, driver: Path) -> None:
+    port = free_port()
+    site.start("wine", driver, f"tcp://127.0.0.1:{port}", log="methods")
+    eventually("the server listens", lambda: listens(port))
+    suite = {"PYTHONPATH": str(DRIVERS.parent), "PORT": str(port)}
+    print(site.run(sys.executable, "-c", CONFORMANCE_OF_SERVER, "methods-server", "--", "true", env=suite, seconds=3 * PATIENCE))
+
+
+client = fixtures.c(DRIVERS / "c/driver.c", "-O1", compiler=fixtures.MINGW)
+server, methods = (
+    fixtures.c(DRIVERS / name / "driver.c", "-std=c99", *fixtures.PEDANTIC, compiler=fixtures.MINGW) for name in ("c-server", "c-methods")
+)
 with wine_site() as site:
-    site.run("x86_64-w64-mingw32-gcc", "-std=c99", *WARNINGS, "-fsyntax-only", f"-I{LIBRARIES}/c", DRIVERS / "c-server/driver.c")
-    client, server = (site.run(DRIVERS / "c/build", DRIVERS / name / "driver.c", "windows").strip() for name in ("c", "c-server"))
     page = Page(site, client)
     suite = {"PYTHONPATH": str(DRIVERS.parent)}
     print(site.run(sys.executable, "-c", CONFORMANCE, "client", "--", "wine", client, env=suite, seconds=5 * PATIENCE))
 
+    check_methods(site, methods)
     check_lasting_threads(site, page, Page(site, client))
 
     site.run("wine", server, code=1)
@@ -121,7 +141,7 @@ with wine_site() as site:
     site.start("wine", server, f"tcp://127.0.0.1:{port}", log="server")
     eventually("the server listens", lambda: listens(port))
     site.worker("--slots", "1", "--connect", f"127.0.0.1:{port}")
-    address = "tcp://" + site.listener("--wait", "50s", address=f"127.0.0.1:{free_port()}")
+    address = tcp_listener(site, "--wait", "50s")
     check_server(page, address)
     check_client(page, address)
 

@@ -1,16 +1,15 @@
-"""Pages on .NET and mono call a real C server and a real Python class. Calls.cs has the cases that the conformance tests cannot show.
+"""Pages on .NET call a real C server and a real Python class. Calls.cs has the cases that the conformance tests cannot show.
 
 $STREAM_BYTES sets the size of the large stream."""
-# needs: dotnet mono mcs cc
+# needs: dotnet cc
+# again with mono: mono
 
 import os
-import sys
-from pathlib import Path
 
-from support import LIBRARIES, ROOT, Site, equal, free_port
+import fixtures
+from common import C_METHODS, again_with, class_worker, tcp_listener
+from support import Site, equal
 
-SOURCES = [LIBRARIES / "dotnet/Zhit.cs", *map(Path(__file__).resolve().with_name, ["Calls.cs", "Interfaces.cs"])]
-DRIVERS = LIBRARIES / "conformance/drivers"
 STREAM_BYTES = os.environ.get("STREAM_BYTES", "120000000")  # More than the page may keep in memory.
 STREAM_SECONDS = 600
 
@@ -71,21 +70,12 @@ class Store(Sample):
         return Point(1, 2)
 """
 
-
-def listen(pool: str, wait: str) -> str:
-    return "tcp://" + site.listener("--pool", pool, "--wait", wait, address=f"127.0.0.1:{free_port()}")
-
-
 with Site() as site:
     site.write("store.py", STORE)
-    path = {"PYTHONPATH": f"{site.folder}:{ROOT / 'python'}:{DRIVERS / 'python-class'}"}
-    server = site.run(DRIVERS / "c/build", DRIVERS / "c-methods/driver.c").strip()
-    site.worker("--pool", "c", "--slots", "1", "--server", "--", server)
-    site.worker("--pool", "python", "--slots", "1", "--server", "--", sys.executable, "-m", "zhit.host", "store:Store", env=path)
-    native, python, busy = listen("c", "30s"), listen("python", "30s"), listen("none", "1ms")
-    page = site.run(LIBRARIES / "dotnet/compile", "--cached", *SOURCES).strip()
-    equal(site.run("mcs", "-define:ZHIT_NO_MAIN", "-out:calls.exe", *SOURCES), "")
-    for program in (["dotnet", page], ["mono", "calls.exe"]):
-        equal(site.run(*program, native, python, busy), "done\n")
-        equal(site.run(*program, native, STREAM_BYTES, seconds=STREAM_SECONDS), "done\n")
+    site.worker("--pool", "c", "--slots", "1", "--server", "--", C_METHODS)
+    class_worker(site, "store:Store", "--pool", "python", "--slots", "1")
+    native, python = (tcp_listener(site, "--pool", pool, "--wait", "30s") for pool in ("c", "python"))
+    page = fixtures.dotnet("Calls", again_with())
+    equal(site.run(*page, native, python, tcp_listener(site, "--pool", "none", "--wait", "1ms")), "done\n")
+    equal(site.run(*page, native, STREAM_BYTES, seconds=STREAM_SECONDS), "done\n")
     print(site.log("run"))

@@ -1,9 +1,11 @@
 """A page on mono connects with the certificates that the commands of docs/security.md make."""
 # needs: mono mcs openssl
+# wide: mono
 
 import re
 
-from support import LIBRARIES, ROOT, Site, equal, free_port
+import fixtures
+from support import ROOT, Site, equal, free_port
 
 PAGE = """
 class Page
@@ -26,6 +28,5 @@ with Site() as site:
     site.worker("--builtin", "echo")
     tls = ["--tls-cert", "localhost.pem", "--tls-key", "localhost.key", "--tls-clients", "ca.pem"]
     site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
-    sources = [LIBRARIES / "dotnet/Zhit.cs", site.write("Page.cs", PAGE)]
-    site.run("mcs", "-define:ZHIT_NO_MAIN", "-out:page.exe", *sources)
-    equal(site.run("mono", "page.exe", f"tls://localhost:{port}"), "3\n")
+    page = fixtures.csharp(fixtures.ZHIT_CS, PAGE, flags=["-define:ZHIT_NO_MAIN"], runtime="mono")
+    equal(site.run(*page, f"tls://localhost:{port}"), "3\n")

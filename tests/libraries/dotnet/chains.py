@@ -1,7 +1,8 @@
 """The client sends the intermediate CA of its .pfx file, and trusts the second CA of a bundle. A last page ends its session over TLS."""
 # needs: dotnet openssl
 
-from support import LIBRARIES, Site, equal, free_port
+import fixtures
+from support import Site, equal, free_port
 
 CERTIFICATES = """
 set -e
@@ -36,6 +37,6 @@ with Site() as site:
     site.worker("--slots", "1", "--builtin", "echo")
     tls = ["--tls-cert", "host.pem", "--tls-key", "host.key", "--tls-clients", "root.pem"]
     site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
-    page = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", site.write("Page.cs", PAGE)).strip()
-    equal(site.run("dotnet", page, f"tls://localhost:{port}", "bundle.pem"), "3\n")
-    equal(site.run("dotnet", page, f"tls://localhost:{port}", "other.pem"), "refused\n")
+    page = fixtures.dotnet_page(PAGE)
+    equal(site.run(*page, f"tls://localhost:{port}", "bundle.pem"), "3\n")
+    equal(site.run(*page, f"tls://localhost:{port}", "other.pem"), "refused\n")

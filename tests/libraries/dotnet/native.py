@@ -1,9 +1,8 @@
 """A page on .NET calls a server with zhit.hpp through interfaces, and compares a wrong interface with it."""
 # needs: dotnet c++
 
-from pathlib import Path
-
-from support import LIBRARIES, Site, equal
+import fixtures
+from support import Site, equal
 
 EXPECTED = """\
 (a, 0.5, 12) (b, 3, )
@@ -29,8 +28,5 @@ close has waited
 """
 
 with Site() as site:
-    here = Path(__file__).resolve().parent
-    site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", here / "library.cpp", "-pthread", "-o", "library")
-    site.worker("--slots", "1", "--server", "--", "./library")
-    page = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", here / "Native.cs").strip()
-    equal(site.run("dotnet", page, site.listener("--wait", "30s")), EXPECTED)
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    equal(site.run(*fixtures.dotnet("Native"), site.listener("--wait", "30s")), EXPECTED)

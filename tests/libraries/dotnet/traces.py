@@ -2,10 +2,10 @@
 # needs: dotnet
 
 import json
-import sys
-from pathlib import Path
 
-from support import LIBRARIES, ROOT, Site, equal, eventually
+import fixtures
+from common import class_worker
+from support import Site, equal, eventually
 
 SHOP = """
 import zhit
@@ -25,12 +25,8 @@ def traces_of(label):
 
 with Site() as site:
     site.write("shop.py", SHOP)
-    server = (sys.executable, "-m", "zhit.host", "shop:Shop")
-    site.worker(
-        "--slots", "1", "--access-log", "access.log", "--server", "--", *server, env={"PYTHONPATH": f"{site.folder}:{ROOT / 'python'}"}
-    )
-    page = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", Path(__file__).resolve().with_name("Traces.cs"))
-    trace = site.run("dotnet", page.strip(), site.listener("--wait", "30s")).strip()
+    class_worker(site, "shop:Shop", "--slots", "1", "--access-log", "access.log")
+    trace = site.run(*fixtures.dotnet("Traces"), site.listener("--wait", "30s")).strip()
     eventually("the access log has the last page", lambda: traces_of("/patient"))
     equal(traces_of("/traced"), [trace, trace])
     equal(traces_of("/untraced"), [None])

@@ -1,15 +1,13 @@
-"""The command line writes the interfaces of a C++ server and of a Python class. Pages on .NET and mono use them."""
-# needs: dotnet mono mcs c++
-# alone
+"""The command line writes the interfaces of a C++ server and of a Python class. A page uses them."""
+# needs: dotnet c++ -fsanitize=address,undefined
+# again with mono: mono
 
-import sys
-from pathlib import Path
+import fixtures
+from common import again_with, class_worker, tcp_listener
+from support import Site, equal
 
-from support import LIBRARIES, ROOT, Site, equal, free_port
-
-HERE = Path(__file__).resolve().parent
-CLIENT = LIBRARIES / "dotnet/Zhit.cs"
-BUILD_SECONDS = 300
+WRITTEN = fixtures.TESTS / "dotnet/written"
+FRAMEWORK = ["-langversion:5", "-sdk:4.6.2", "-warnaserror"]
 
 SHOP = """
 import dataclasses, datetime, decimal, enum, os, time, uuid, zhit
@@ -65,32 +63,26 @@ class Shop:
 """
 
 
-def serve(pool, *command):
-    site.worker("--pool", pool, "--slots", "1", "--server", "--", *command, env={"PYTHONPATH": f"{site.folder}:{ROOT / 'python'}"})
-
-
 def write(*flags):
-    return [
-        site.write(f"{pool}.cs", site.run("mono", "Zhit.exe", "--interfaces", address, name, "--pool", pool, *flags))
-        for pool, name in (("c", "Cpp.IClasses"), ("python", "Py.IShop"))
-    ]
+    names = {"c": "Cpp.IClasses", "python": "Py.IShop"}
+    return [site.run(*command, "--interfaces", address, name, "--pool", pool, *flags) for pool, name in names.items()]
 
 
 with Site() as site:
     site.write("shop.py", SHOP)
-    site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", HERE / "../c/classes.cpp", "-pthread", "-o", "classes", seconds=BUILD_SECONDS)
-    serve("c", "./classes")
-    serve("python", sys.executable, "-m", "zhit.host", "shop:Shop")
-    address = "tcp://" + site.listener("--wait", "30s", address=f"127.0.0.1:{free_port()}")
-    framework = ["mcs", "-langversion:5", "-sdk:4.6.2", "-warnaserror"]
-    site.run(*framework, "-out:Zhit.exe", CLIENT)
+    classes = fixtures.c(fixtures.TESTS / "c/classes.cpp", *fixtures.WARNINGS, "-fsanitize=address")  # As in c/classes.py.
+    site.worker("--pool", "c", "--slots", "1", "--server", "--", classes)
+    class_worker(site, "shop:Shop", "--pool", "python", "--slots", "1")
+    address = tcp_listener(site, "--wait", "30s")
+    before = site.log("run")
+    if again_with():
+        command = fixtures.csharp(fixtures.ZHIT_CS, flags=FRAMEWORK, runtime="mono", name="Zhit")
+        page = fixtures.csharp(WRITTEN / "Framework.cs", *write("--net-framework"), flags=[*FRAMEWORK, f"-r:{command[1]}"], runtime="mono")
+        equal(site.run(*page, address, env={"MONO_PATH": str(command[1].parent)}), "0 1 2 Or 8 Green\n")
+    else:
+        command = fixtures.dotnet("Zhit")
+        equal(site.run(*fixtures.dotnet_page(WRITTEN / "Page.cs", *write()), address), "done\n")
+    equal(site.log("run"), before)  # No warnings.
 
-    site.run(*framework, "-r:Zhit.exe", "-out:page.exe", HERE / "written/Framework.cs", *write("--net-framework"))
-    equal(site.run("mono", "page.exe", address), "0 1 2 Or 8 Green\n")
-
-    page = site.run(LIBRARIES / "dotnet/compile", "--cached", CLIENT, HERE / "written/Page.cs", *write(), seconds=BUILD_SECONDS).strip()
-    equal(site.log("run"), "")  # No warnings.
-    equal(site.run("dotnet", page, address), "done\n")
-
-    equal(site.run("mono", "Zhit.exe", "--interfaces", address, "IShop", code=1), "")
+    equal(site.run(*command, "--interfaces", address, "IShop", code=1), "")
     assert "write a namespace and a name" in site.log("run")

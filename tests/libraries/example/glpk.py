@@ -4,7 +4,8 @@
 import sys
 from array import array
 
-from support import LIBRARIES, PATIENCE, ROOT, Site, equal, raises
+import fixtures
+from support import PATIENCE, ROOT, Site, equal, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
@@ -47,8 +48,7 @@ def check_large_matrix(page):
 assert len((EXAMPLE / "server.c").read_text().splitlines()) <= LINES_MAX
 
 with Site() as site:
-    site.run("cc", "-Wall", "-Wextra", "-Werror", f"-I{LIBRARIES}/c", EXAMPLE / "server.c", "-lglpk", "-pthread", "-o", "server")
-    site.worker("--slots", "2", "--server", "--", "./server")
+    site.worker("--slots", "2", "--server", "--", fixtures.c(EXAMPLE / "server.c", "-Wall", "-Wextra", "-Werror", "-lglpk", "-pthread"))
     pool = zhit.Pool(address=site.listener("--wait", f"{PATIENCE}s"))
     with pool.open() as page, pool.open() as other:
         check_abort(page, other)

@@ -1,10 +1,10 @@
 """The server in C++ of the README, and each of docs/c.md, answers the page in .NET that follows it."""
 # needs: bash cc c++ dotnet
-# alone
 
 import re
 import shutil
 
+import fixtures
 from support import LIBRARIES, ROOT, Site, equal, eventually
 
 for document, name, language in ("README.md", "dice", "cpp"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp"):
@@ -17,7 +17,6 @@ for document, name, language in ("README.md", "dice", "cpp"), ("docs/c.md", "cou
                 shutil.copy(LIBRARIES / "c" / header, site.folder)
         site.write(f"{name}.{language}", server)
         site.run("bash", "-euc", script)
-        source = site.write("Page.cs", "using System;\nusing System.Threading.Tasks;\n" + page)
-        program = site.run(LIBRARIES / "dotnet/compile", "--cached", LIBRARIES / "dotnet/Zhit.cs", source).strip()
+        program = fixtures.dotnet_page("using System;\nusing System.Threading.Tasks;\n" + page)
         eventually("the socket exists", (site.folder / f"{name}.sock").exists)
-        equal(site.run("dotnet", program), page.rpartition("// ")[2].splitlines(keepends=True)[0])
+        equal(site.run(*program), page.rpartition("// ")[2].splitlines(keepends=True)[0])

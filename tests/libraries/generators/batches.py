@@ -4,10 +4,10 @@
 import asyncio
 import itertools
 import sys
-from pathlib import Path
 from unittest import mock
 
-from support import LIBRARIES, PATIENCE, ROOT, Site, equal
+import fixtures
+from support import ROOT, Site, equal
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
@@ -39,12 +39,10 @@ async def check_asyncio(pool):
 
 
 with Site() as site:
-    tests = Path(__file__).resolve().parents[1]
-    site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", tests / "dotnet/library.cpp", "-pthread", "-o", "library", seconds=3 * PATIENCE)
-    site.worker("--slots", "1", "--server", "--", "./library")
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
     address = site.listener("--wait", "30s")
     with zhit.Pool(address=address).open() as opened:
         check_sizes(opened)
     asyncio.run(check_asyncio(zhit.Pool(address=address)))
-    equal(site.run("node", tests / "node/batches.mjs", address), "passed\n")
-    equal(site.run("php", "-d", "display_errors=stderr", tests / "php/batches.php", address), "passed\n")
+    equal(site.run("node", fixtures.TESTS / "node/batches.mjs", address), "passed\n")
+    equal(site.run("php", "-d", "display_errors=stderr", fixtures.TESTS / "php/batches.php", address), "passed\n")

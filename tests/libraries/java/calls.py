@@ -1,10 +1,9 @@
 """Pages in Java call a real Python class (Calls.java) and a real C server (Methods.java), in a German locale."""
-# needs: java javac cc
+# needs: javac cc
 
-import sys
-from pathlib import Path
-
-from support import JAVAC, LIBRARIES, ROOT, Site, equal
+import fixtures
+from common import C_METHODS, class_worker
+from support import Site, equal
 
 STORE = """
 import array, collections
@@ -66,14 +65,9 @@ class Records {
 
 with Site() as site:
     site.write("store.py", STORE)
-    folders = [site.folder, ROOT / "python", LIBRARIES / "conformance/drivers/python-class", ROOT / "tests/libraries/conformance/classes"]
-    host = [sys.executable, "-m", "zhit.host", "store:Store"]
-    site.worker("--pool", "class", "--processes", "1", "--server", "--", *host, env={"PYTHONPATH": ":".join(map(str, folders))})
-    site.worker("--pool", "c", "--slots", "1", "--server", "--", LIBRARIES / "conformance/drivers/c-methods/start")
+    class_worker(site, "store:Store", "--pool", "class", "--processes", "1")
+    site.worker("--pool", "c", "--slots", "1", "--server", "--", C_METHODS)
     busy = site.listener("--pool", "none", "--wait", "1ms", address="busy.sock")
-    here = Path(__file__).resolve().parent
-    sources = [LIBRARIES / "java/Zhit.java", here / "Calls.java", here / "Methods.java", site.write("Records.java", RECORDS)]
-    site.run(*JAVAC, "-encoding", "UTF-8", "-d", ".", *sources)
-    java = ["java", "-Xmx32m", "-Duser.language=de", "-Duser.country=DE", "-cp", "."]
-    equal(site.run(*java, "Records", site.listener("--pool", "class", "--wait", "30s"), busy), "done\n")
-    equal(site.run(*java, "Methods", site.listener("--pool", "c", "--wait", "30s", address="c.sock")), "done\n")
+    small = {"JAVA_TOOL_OPTIONS": "-Xmx32m -Duser.language=de -Duser.country=DE"}
+    equal(site.run(*fixtures.java("Records", RECORDS), site.listener("--pool", "class", "--wait", "30s"), busy, env=small), "done\n")
+    equal(site.run(*fixtures.java("Methods"), site.listener("--pool", "c", "--wait", "30s", address="c.sock"), env=small), "done\n")

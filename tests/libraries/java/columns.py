@@ -1,9 +1,8 @@
 """A page in Java gets the same values and errors from columns as from JSON, and reads the doubles of a C server exactly."""
-# needs: java javac c++
+# needs: javac c++
 
-from pathlib import Path
-
-from support import JAVAC, LIBRARIES, Site
+import fixtures
+from support import Site
 
 PAGE = r"""
 import java.util.*;
@@ -81,8 +80,6 @@ class Tables {
             for (Class<?> type : List.of(Narrow[].class, Missing[].class, Picky[].class, int[].class, Row.class, String.class)) {
                 Calls.equal(error(hit, type, "as_columns", rows), error(hit, type, "as_objects", rows));
             }
-        }
-        try (var hit = Zhit.connect(arguments[1])) {
             var parts = IntStream.range(0, 100).mapToObj(i -> new Part(i, "m")).toList();
             for (String method : List.of("shelf", "pair")) {
                 Shelf shelf = hit.call(Shelf.class, method, parts);
@@ -94,28 +91,6 @@ class Tables {
 }
 """
 
-NESTED = """
-#include "zhit.hpp"
-
-struct Part { int size; std::string unit; };
-struct Shelf { std::vector<Part> top_parts, rest; };
-
-int main() {
-    zhit::server server;
-    server.record<Part>("Part").field("size", &Part::size).field("unit", &Part::unit);
-    server.record<Shelf>("Shelf").field("top_parts", &Shelf::top_parts).field("rest", &Shelf::rest);
-    server.function("shelf(parts)", [](std::vector<Part> parts) { return Shelf{parts, parts}; });
-    server.function("pair(parts)", [](std::vector<Part> parts) { return std::make_tuple(parts, parts); });
-    return server.serve();
-}
-"""
-
 with Site() as site:
-    here = Path(__file__).resolve().parent
-    addresses = []
-    for name, source in {"records": here.parent / "c/records.cpp", "nested": site.write("nested.cpp", NESTED)}.items():
-        site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", source, "-pthread", "-o", name)
-        site.worker("--pool", name, "--slots", "1", "--server", "--", f"./{name}")
-        addresses.append(site.listener("--pool", name, "--wait", "30s", address=f"{name}.sock"))
-    site.run(*JAVAC, "-encoding", "UTF-8", "-d", ".", LIBRARIES / "java/Zhit.java", here / "Calls.java", site.write("Tables.java", PAGE))
-    site.run("java", "-cp", ".", "Tables", *addresses)
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/records.cpp"))
+    site.run(*fixtures.java("Tables", PAGE), site.listener("--wait", "30s"))

@@ -1,9 +1,8 @@
 """A page in Java exchanges records, arrays and batches with a server with zhit.hpp, and its close waits for the destructors."""
-# needs: java javac c++
+# needs: javac c++
 
-from pathlib import Path
-
-from support import JAVAC, LIBRARIES, Site
+import fixtures
+from support import Site
 
 PAGE = """
 import java.time.*;
@@ -58,8 +57,5 @@ class Native {
 """
 
 with Site() as site:
-    here = Path(__file__).resolve().parent
-    site.run("c++", "-std=c++17", f"-I{LIBRARIES / 'c'}", here.parent / "dotnet/library.cpp", "-pthread", "-o", "library")
-    site.worker("--slots", "1", "--server", "--", "./library")
-    site.run(*JAVAC, "-encoding", "UTF-8", "-d", ".", LIBRARIES / "java/Zhit.java", here / "Calls.java", site.write("Native.java", PAGE))
-    site.run("java", "-cp", ".", "Native", site.listener("--wait", "30s"))
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    site.run(*fixtures.java("Native", PAGE), site.listener("--wait", "30s"))

@@ -1,7 +1,9 @@
 """An empty project with a package of its own imports the jar, and serves a page."""
-# needs: java javac jar
+# needs: javac jar
+# wide: packages
 
-from support import JAVAC, LIBRARIES, Site, equal
+from fixtures import JVM
+from support import LIBRARIES, Site, equal
 
 PAGE = """
 package shop;
@@ -25,5 +27,5 @@ public class Page {
 with Site() as site:
     jar = site.run(LIBRARIES / "java/package", "out").strip()
     site.worker("--builtin", "echo")
-    site.run(*JAVAC, "-cp", jar, "-d", "classes", site.write("shop/Page.java", PAGE))
+    site.run("javac", *(f"-J{flag}" for flag in JVM), "-cp", jar, "-d", "classes", site.write("shop/Page.java", PAGE))
     equal(site.run("java", "-cp", f"{jar}:classes", "shop.Page", site.listener()), "a page\n5\n")

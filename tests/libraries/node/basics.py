@@ -1,5 +1,5 @@
 """The command line reports each outcome, a page can choose options as text, and basics.mjs passes."""
-# needs: node
+# needs: node cc
 
 from pathlib import Path
 

@@ -3,7 +3,7 @@
 
 import sys
 
-from common import compile_c
+import fixtures
 from support import LIBRARIES, ROOT, Site, equal
 
 EXAMPLES = ROOT / "examples"
@@ -25,5 +25,5 @@ with Site() as site:
     site.run(sys.executable, "-c", "from server import serve", env={"PYTHONPATH": str(EXAMPLES)})
     site.worker("--server", "--", sys.executable, EXAMPLES / "server.py")
     address = site.listener("--wait", "30s")
-    for client in ([sys.executable, EXAMPLES / "clients/zhit.py"], [compile_c(site, EXAMPLES / "c/ask.c", "-O0")]):
+    for client in ([sys.executable, EXAMPLES / "clients/zhit.py"], [fixtures.c(EXAMPLES / "c/ask.c")]):
         equal([line.partition(",")[0] for line in site.run(*client, address, "1", "2").splitlines()], ["1", "3"])

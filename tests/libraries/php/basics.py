@@ -1,5 +1,5 @@
 """The command line reports each outcome, a page can choose options as text, and basics.php passes."""
-# needs: php php-pcntl
+# needs: php php-pcntl cc
 
 from pathlib import Path
 

@@ -1,25 +1,13 @@
-"""A page in PHP calls a real Python class. calls.php has the cases that the conformance tests cannot show."""
-# needs: php
+"""Pages in PHP call a real Python class (calls.php) and a real C server (methods.php)."""
+# needs: php cc
 
-import sys
-from pathlib import Path
-
-from support import LIBRARIES, ROOT, Site, equal
-
-FOLDERS = [ROOT / "python", LIBRARIES / "conformance/drivers/python-class", ROOT / "tests/libraries/conformance/classes"]
+from common import C_METHODS, class_worker
+from fixtures import TESTS
+from support import Site, equal
 
 with Site() as site:
-    site.worker(
-        "--processes",
-        "2",
-        "--server",
-        "--",
-        sys.executable,
-        "-m",
-        "zhit.host",
-        "shop:Shop",
-        env={"PYTHONPATH": ":".join(map(str, FOLDERS))},
-    )
-    equal(
-        site.run("php", "-d", "display_errors=stderr", Path(__file__).with_suffix(".php"), site.listener("--wait", "30s")).strip(), "passed"
-    )
+    class_worker(site, "shop:Shop", "--pool", "calls", "--processes", "2")
+    site.worker("--pool", "methods", "--slots", "2", "--server", "--", C_METHODS)
+    for name in "calls", "methods":
+        address = site.listener("--pool", name, "--wait", "30s", address=f"{name}.sock")
+        equal(site.run("php", "-d", "display_errors=stderr", TESTS / f"php/{name}.php", address).strip(), "passed")
