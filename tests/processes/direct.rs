@@ -596,7 +596,7 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
 }
 
 /// The broker reads only the heads of these messages and forwards them. The slot cannot decode them.
-#[test(alone)]
+#[test]
 fn a_flood_of_invalid_messages_gives_a_few_log_lines_and_a_count() {
     const FLOOD: usize = 20_000;
     let mut host = Host::serving(1, &["--builtin", "echo"]);

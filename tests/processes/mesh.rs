@@ -332,10 +332,18 @@ fn commands_skip_hosts_without_a_broker() {
     cluster.stop();
 }
 
-/// Each of about two hundred broadcasts from three hosts gets its own answers.
 #[test(alone)]
 fn concurrent_broadcasts_do_not_mix() {
-    const EACH: usize = 67;
+    assert_own_answers(40);
+}
+
+#[test(alone, wide("long storms"))]
+fn two_hundred_concurrent_broadcasts_do_not_mix() {
+    assert_own_answers(201);
+}
+
+/// Each of this many broadcasts from three hosts gets its own answers.
+fn assert_own_answers(count: usize) {
     let cluster = serving(&["alpha", "beta", "gamma"], 2, "cat");
     let ask = |number: usize| -> (String, Process) {
         let text = format!("request {number}");
@@ -344,7 +352,7 @@ fn concurrent_broadcasts_do_not_mix() {
         (text, asked)
     };
     // A small machine can start 20 commands at a time within the patience.
-    for batch in (0..EACH * 3).collect::<Vec<_>>().chunks(20) {
+    for batch in (0..count).collect::<Vec<_>>().chunks(20) {
         let asked: Vec<_> = batch.iter().map(|number| ask(*number)).collect();
         for (text, asked) in asked {
             let expected = format!("alpha/w[1-2],beta/w[1-2],gamma/w[1-2] (6)\n  {text}\n");

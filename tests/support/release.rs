@@ -13,10 +13,6 @@ const TOP: &str = env!("CARGO_MANIFEST_DIR");
 /// The name of the previous program. Both programs are in one directory, so the names must differ.
 const NAME: &str = "zhit-previous";
 
-/// The tests that our Cargo.toml names. The previous release gets empty ones: if a test is built, its libraries have the same
-/// features as here, and are not compiled again.
-const TESTS: [&str; 2] = ["tests/processes/main.rs", "tests/surroundings/main.rs"];
-
 /// Returns the path of the previous program, or the reason why this machine cannot build it.
 ///
 /// # Panics
@@ -66,18 +62,12 @@ fn sources(commit: &str) -> Result<PathBuf, String> {
     let unpack = |tree: &Path| {
         let archive = git(&["archive", commit]).expect("git has the commit");
         Start::new("tar", &["-x", "-C"]).arg(tree).stdin(archive).run().code(0);
-        let empty_tests = TESTS.map(|test| (test, "fn main() {}"));
-        for (file, text) in [("Cargo.toml", &*manifest), ("Cargo.lock", lock)]
-            .into_iter()
-            .chain(empty_tests)
-        {
+        for (file, text) in [("Cargo.toml", &*manifest), ("Cargo.lock", lock)] {
             fs::write(tree.join(file), text).expect("cannot write into the previous release");
         }
         // For Cargo, a library is the same one if its path is the same below the top.
-        for library in ["libzmq", "tests/harness"] {
-            let _ = fs::remove_dir_all(tree.join(library));
-            symlink(Path::new(TOP).join(library), tree.join(library)).expect("cannot link a library");
-        }
+        let _ = fs::remove_dir_all(tree.join("libzmq"));
+        symlink(Path::new(TOP).join("libzmq"), tree.join("libzmq")).expect("cannot link a library");
     };
     Ok(harness::build_once(
         env!("CARGO_TARGET_TMPDIR"),
@@ -149,9 +139,10 @@ fn build(sources: &Path) -> Result<String, String> {
         .expect("the directory of test files has no parent");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut cargo = Command::new(cargo);
-    cargo
-        .args(["build", "--bin", NAME, "--test", "surroundings", "--target-dir"])
-        .arg(target);
+    cargo.args(["build", "--bin", NAME, "--target-dir"]).arg(target);
+    // Only the simulators need an optimised core, and these sources never change.
+    cargo.args(["--config", "profile.dev.package.zhit-core.opt-level=0"]);
+    cargo.args(["--config", "profile.dev.package.zhit.incremental=false"]);
     // Cargo sets these for our tests. The build scripts of some libraries would notice that, and run again.
     let set_by_cargo =
         |name: &str| name == "OUT_DIR" || name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");

@@ -43,7 +43,7 @@ fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
     storm(SLOTS, &["--max-hits", "60"]);
 }
 
-#[test(alone)]
+#[test(alone, wide("long storms"))]
 fn pages_learn_the_truth_when_each_slot_is_a_process() {
     storm(8, &["--processes", "8", "--max-hits", "15"]);
 }
