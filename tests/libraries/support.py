@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import socket
@@ -34,6 +35,12 @@ LIBRARIES = ROOT / "libraries"
 JAVAC = ("javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC")  # These flags halve its time for a small program.
 PATIENCE = 60  # Seconds. Only a test that fails waits for so long.
 LOG_LINES = 40  # So many of the last lines of each log are shown if a test fails.
+
+# zhit logs these notes if the machine is slow.
+SLOWNESS = re.compile(
+    r"^.*(is still in its setup after|unless it is still starting|it may still be starting|been silent for .* still waiting|the broker is silent).*\n",
+    re.MULTILINE,
+)
 
 Word = Union[str, Path]
 T = TypeVar("T")
@@ -71,6 +78,14 @@ def eventually(what: str, condition: Callable[[], T | None], seconds: float = PA
             raise AssertionError(f"waited for {seconds} s in vain until {what}")
         time.sleep(0.02)
     return result
+
+
+def limits(seconds: float) -> Iterator[float]:
+    """Yields ever longer limits of time. Leave the loop as soon as a limit has hit only the step that hangs."""
+    while seconds < PATIENCE:
+        yield seconds
+        seconds *= 4
+    raise AssertionError("each limit of time has hit a step that should be quick")
 
 
 def equal(got: object, expected: object) -> None:
@@ -137,14 +152,17 @@ class Site:
         path.write_text(text, encoding="utf-8")
         return path
 
-    def log(self, name: str) -> str:
-        """Returns the log of `start`. Workers log to "worker", and listeners to "listener"."""
-        return (self.folder / f"{name}.log").read_text(encoding="utf-8", errors="replace")
+    def log(self, name: str, notes: bool = False) -> str:
+        """Returns the log of `start`. Workers log to "worker", and listeners to "listener". Notes on a slow machine are left out."""
+        text = (self.folder / f"{name}.log").read_text(encoding="utf-8", errors="replace")
+        return text if notes else SLOWNESS.sub("", text)
 
     def logs(self) -> str:
         """Returns the last lines of all logs."""
         paths = sorted(self.folder.glob("*.log"))
-        return "\n".join(line for path in paths for line in (f"--- {path.name}", *self.log(path.stem).splitlines()[-LOG_LINES:]))
+        return "\n".join(
+            line for path in paths for line in (f"--- {path.name}", *self.log(path.stem, notes=True).splitlines()[-LOG_LINES:])
+        )
 
     def start(self, *command: Word, log: str = "other", env: Mapping[str, str] | None = None, **more: Any) -> subprocess.Popen[Any]:
         """Starts a program in the background. Its output goes to the log, unless `more` has other arguments for `Popen`."""

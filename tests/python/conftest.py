@@ -10,15 +10,17 @@ from support import ROOT, Site, has
 pytest.register_assert_rewrite("pools")
 import elsewhere
 from pools import prepare
+from zhit import _warning
 
-MODES = ("program", "children", "in_process", *elsewhere.MODES)
+WIDE_MODES = ("children", *elsewhere.MODES)
+MODES = ("program", "in_process", *WIDE_MODES)
 
 
 def pytest_configure(config):
     os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
     if os.sep in os.environ["ZHIT"]:
         os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])
-    for mark in "modes(*names): run once in each mode", "needs(*programs): skip without them", "slow", "wide", *MODES:
+    for mark in "modes(*names): run in each mode", "needs(*programs): skip without them", "wide(what): the wide run", *MODES:
         config.addinivalue_line("markers", mark)
     config.pluginmanager.register(elsewhere.Reporter() if elsewhere.IS_CHILD else elsewhere.Runner())
 
@@ -26,7 +28,8 @@ def pytest_configure(config):
 def pytest_generate_tests(metafunc):
     if modes := metafunc.definition.get_closest_marker("modes"):
         assert set(modes.args) <= set(MODES), f"the modes are {MODES}"
-        cases = [pytest.param(name, marks=getattr(pytest.mark, name)) for name in modes.args]
+        wide = {*elsewhere.VERSIONS, *(name for name in modes.args[1:] if name in WIDE_MODES)}
+        cases = [pytest.param(name, marks=[getattr(pytest.mark, name), *[pytest.mark.wide] * (name in wide)]) for name in modes.args]
         metafunc.parametrize("mode", cases, indirect=True, scope="module")
 
 
@@ -53,6 +56,12 @@ def sites_of(item):
 @pytest.fixture(scope="module", autouse=True)
 def mode(request):
     return getattr(request, "param", "program")
+
+
+@pytest.fixture(autouse=True)
+def forget_warnings():
+    """The package prints each warning only once."""
+    _warning._printed.clear()
 
 
 def new_site(mode):

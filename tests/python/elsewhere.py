@@ -1,4 +1,4 @@
-"""Runs the cases that need another interpreter, or a patched one. One child pytest runs all selected cases of a file and a mode."""
+"""Runs the cases that need another interpreter, or a patched one. One child pytest runs all selected cases of a mode."""
 
 import json
 import os
@@ -16,8 +16,8 @@ REPORTS = os.environ.pop("TEST_REPORTS", None)
 IS_CHILD = REPORTS is not None
 
 
-def group(item):
-    return item.path, getattr(item, "callspec", None) and item.callspec.params.get("mode")
+def mode_of(item):
+    return getattr(item, "callspec", None) and item.callspec.params.get("mode")
 
 
 def interpreter(mode):
@@ -64,12 +64,12 @@ class Runner:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item):
-        if (mode := group(item)[1]) not in MODES:
+        if (mode := mode_of(item)) not in MODES:
             return None
         item.session._setupstate.teardown_exact(None)  # The previous case has kept the fixtures of its file for this one.
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
         if item.nodeid not in self.results:
-            self.results.update(run(mode, [other.nodeid for other in item.session.items if group(other) == group(item)]))
+            self.results.update(run(mode, [other.nodeid for other in item.session.items if mode_of(other) == mode]))
         outcome, text, seconds = self.results[item.nodeid]
         details = {"passed": None, "skipped": (*item.location[:2], text), "failed": text}[outcome]
         report = pytest.TestReport(item.nodeid, item.location, {}, outcome, details, "call", duration=seconds)

@@ -49,7 +49,7 @@ def prepare(site: Site, mode: str = "program") -> None:
     if mode == "children":
         site.env["ZHIT_CHILD_SERVERS"] = "1"
     site.patch = PATCHES.get(mode, "")
-    site.env["PYTHONPATH"] = str(ROOT / "python")
+    site.env["PYTHONPATH"] = f"{ROOT / 'python'}:{ROOT / 'tests/libraries'}:{ROOT / 'tests/python'}"
     del site.env["ZHIT_LOG"]
     site.write("probe.py", PROBE)
     site.write("console.py", site.patch + CONSOLE)
@@ -77,6 +77,21 @@ class User:
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
+
+
+def host(site: Site, name: str, *words: str, flags: Sequence[str] = ()) -> Path:
+    """Starts `zhit serve` with `zhit.host` and these words, and returns its socket. The log has this name, too."""
+    address = site.folder / f"{name}.sock"
+    site.start("zhit", "serve", "--listen", address, *flags, "--", sys.executable, "-m", "zhit.host", *words, log=name)
+    eventually("the socket exists", address.exists)
+    return address
+
+
+def pool_of(site: Site, arguments: str, log: str = "user", words: Sequence[str] = (), cwd: Path | None = None, **env: str) -> int:
+    """Returns the pid of the pool of a new user. The user stays, and so does its pool."""
+    pool = User(site, arguments, log=log, env=env, words=words, cwd=cwd or site.folder)()
+    assert isinstance(pool, int), pool
+    return pool
 
 
 def status(pid: int) -> list[str]:

@@ -1,6 +1,7 @@
 """Every kind of pool passes these checks, on every system. Run this file in an empty folder."""
 
 import asyncio
+import contextlib
 import ctypes
 import io
 import os
@@ -12,7 +13,7 @@ from fractions import Fraction
 from pathlib import Path
 
 import zhit
-from support import PATIENCE, equal, raises
+from support import PATIENCE, equal, limits, raises
 
 
 class Part:
@@ -88,12 +89,14 @@ def check_failures(pool):
         with raises(zhit.Lost, "crash") as caught:
             pool.call(Engine.crash)
         equal((caught[0].answered, caught[0].may_have_run), (0, 1))
-        with pool.options(timeout=2).open() as engine:
-            with raises(zhit.Timeout):
-                engine.obey()
-            hung = engine.pid()
-            with raises(zhit.Timeout):
-                engine.hang()
+        for seconds in limits(0.5):
+            with contextlib.suppress(zhit.Timeout), pool.options(timeout=seconds).open() as engine:
+                with raises(zhit.Timeout):
+                    engine.obey()
+                hung = engine.pid()
+                with raises(zhit.Timeout):
+                    engine.hang()
+                break
         assert (retired := pool.call(Engine.pid)) != hung
         assert pool.call(Engine.apply, zhit.retire)
         assert pool.call(Engine.pid) not in (retired, bystander.pid())

@@ -1,14 +1,16 @@
-"""The key `types` in a class's reply to `list`."""
+"""The key `types` in a class's reply to `list`. Only this key makes zhit evaluate annotations, also the lazy ones of Python 3.14."""
 
 from __future__ import annotations
 
 import dataclasses
 import enum
 import json
+import sys
 import typing
 from collections.abc import Iterable
 
 import pytest
+from support import equal
 from zhit._serve.session import Session
 
 pytestmark = pytest.mark.modes("in_process", "python39", "python314")
@@ -90,3 +92,34 @@ def test_annotations_are_evaluated_only_on_request():
     assert not EVALUATED
     ask(accept=["types"])
     assert EVALUATED == [1]
+
+
+SHOP = """
+import zhit
+from zhit._serve.session import Session
+
+class Shop:
+    def price(self, net: NotImported, tax: missing.Rate = 0) -> NotImported:
+        return net
+
+print(Session(Shop).answer(b'{"do":"list"}\\n').decode(), end="")
+"""
+SERVER = """
+import zhit
+
+def begin(resource: NotImported) -> NotImported:
+    return resource
+
+zhit.serve(begin, lambda state, request: state, setup=lambda: b"ready")
+"""
+
+
+@pytest.mark.modes("python314")
+def test_the_list_of_methods_evaluates_no_lazy_annotation(site):
+    equal(site.run(sys.executable, "-c", SHOP), '{"value":["price(net, tax=...)"]}\n')
+
+
+@pytest.mark.modes("python314")
+def test_serve_evaluates_no_lazy_annotation(site):
+    site.worker("--server", "--", sys.executable, site.write("shop.py", SERVER))
+    equal(site.run("zhit", "client", "state"), "ready\n")

@@ -3,8 +3,10 @@
 import sys
 
 import pytest
+import zhit
 from pools import User
 from support import equal
+from zhit._page import broadcasts
 
 PROCESS = """pool.ask_all('ask', 'int(os.environ["ZHIT_PROCESS"])')"""
 TROUBLE = "[lambda: b'fine', lambda: 1 / 0, lambda: os._exit(9), threading.Event().wait][int(os.environ['ZHIT_PROCESS']) - 1]()"
@@ -20,7 +22,6 @@ def test_a_pool_answers_while_a_page_has_a_slot(site):
     assert user("pool.ask_all('ask', 'x' * 2**20)").startswith("ValueError: cannot ask all servers")
 
 
-@pytest.mark.slow
 def test_a_named_pool_names_the_servers_that_fail_or_hang(site):
     user = User(site, f"'probe:Probe', address={site.listener('--pool', 'probes')!r}, pool='probes'")
     assert user(PROCESS).startswith("Busy: cannot ask")
@@ -39,3 +40,21 @@ def test_a_worker_without_broadcast_to_server_has_failed(site):
     user("(answers := zhit.Pool('probe:Probe', address='unused.sock', pool='plain').ask_all('ask', '1'))")
     equal(user("answers.results"), {})
     assert "--broadcast-to-server" in user("str(*answers.failed.values())")
+
+
+def problems(**more):
+    evidence = "the server (pid 7) has ended (exit 9); the server (pid 8) has not answered for 5s"
+    answers = zhit.Answers()
+    broadcasts._add_problems(answers, {"member": "a/w1", "verdict": "hung", "evidence": evidence, **more})
+    return {name: str(error) for name, error in answers.failed.items()}, answers.hung
+
+
+def test_ask_all_reads_the_field_of_failed_servers():
+    servers = [{"pid": 1, "verdict": "failed", "evidence": "any text"}, {"pid": 2, "verdict": "held", "evidence": "any text"}]
+    equal(problems(failed_servers=servers), ({"a/w1/1": "any text"}, ["a/w1/2"]))
+    equal(problems(failed_servers=[]), ({}, ["a/w1"]))
+
+
+@pytest.mark.parametrize("old", [{}, {"failed_servers": None}])
+def test_ask_all_reads_the_sentence_without_the_field(old):
+    equal(problems(**old), ({"a/w1/7": "the server (pid 7) has ended (exit 9)"}, ["a/w1/8"]))

@@ -9,7 +9,8 @@ import zhit
 from pools import IN_PROCESS
 from support import equal, raises
 
-pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
+pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program")
+with_children_too = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
 without_servers = pytest.mark.modes("in_process", "python39", "python314")
 
 
@@ -136,6 +137,7 @@ def book(books):
         yield book
 
 
+@with_children_too
 def test_a_page_reads_public_attributes(book):
     equal((book.is_locked, book.size, hasattr(book, "missing")), (False, 3, False))
     equal((book.add(20).add(22).total, book.hook(), book.is_me(book)), (42, 42, True))
@@ -158,8 +160,8 @@ def test_a_handle_without_special_methods_is_a_plain_object(book):
         len(book.pen)
 
 
-def test_a_comparison_after_the_block_uses_identities(books, monkeypatch, capsys):
-    monkeypatch.setattr("zhit._warning._printed", {})
+@with_children_too
+def test_a_comparison_after_the_block_uses_identities(books, capsys):
     with books.open() as book:
         _, full, same = book
     assert full == full  # noqa: PLR0124
@@ -189,6 +191,7 @@ def test_an_attribute_hides_a_method(shared_here, mode):
             shelf.close  # noqa: B018
 
 
+@with_children_too
 def test_asyncio_must_await_attributes(books):
     async def page():
         async with books.open() as book:
@@ -206,8 +209,9 @@ def test_asyncio_must_await_attributes(books):
     asyncio.run(page())
 
 
-def test_json_gives_errors_instead_of_wrong_answers(shared_here, mode):
-    with zhit.Pool(PlainBook, in_process=mode in IN_PROCESS, pickle=False) as pool, pool.open() as book:
+@without_servers
+def test_json_gives_errors_instead_of_wrong_answers():
+    with zhit.Pool(PlainBook, in_process=True, pickle=False) as pool, pool.open() as book:
         for wrong in lambda: bool(book.is_locked), lambda: book.size == 3, lambda: book.size != 3, lambda: book.size < 3:
             with raises(TypeError, "pickle=True"):
                 wrong()

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import zhit
+from pools import host
 from support import PATIENCE, equal, eventually, free_port, raises
 from zhit._wire.failures import read_failure
 
@@ -106,10 +107,9 @@ def error_of(book, code):
 
 
 def serve(site, library, name, *flags):
-    host = (sys.executable, "-m", "zhit.host", "library:Book")
-    site.start("zhit", "serve", "--listen", f"{name}.sock", *flags, "--", *host, log=name)
-    eventually("the socket exists", (address := site.folder / f"{name}.sock").exists)
-    return zhit.Pool(library.Book, address=address, wait=PATIENCE, pool=name if "--pool" in flags else None)
+    return zhit.Pool(
+        library.Book, address=host(site, name, "library:Book", flags=flags), wait=PATIENCE, pool=name if "--pool" in flags else None
+    )
 
 
 @pytest.fixture(scope="module")
@@ -412,8 +412,8 @@ def test_each_slot_keeps_its_thread(site, library):
 def test_a_failed_start_leaves_its_exception(site, name, kind, text):
     site.write("broken.py", "import missing_library")
     site.write("unready.py", "class Book:\n    @classmethod\n    def setup(cls):\n        raise KeyError('licence')")
-    host = (sys.executable, "-m", "zhit.host", "--failure", f"{name}.failure", f"{name}.py:Book")
-    site.run("zhit", "serve", "--listen", "broken.sock", "--", *host, code=2)
+    server = (sys.executable, "-m", "zhit.host", "--failure", f"{name}.failure", f"{name}.py:Book")
+    site.run("zhit", "serve", "--listen", "broken.sock", "--", *server, code=2)
     error = read_failure(site.folder / f"{name}.failure")
     assert type(error) is kind and text in str(error.__cause__), repr(error)
 

@@ -5,9 +5,7 @@ import sys
 import textwrap
 
 import pytest
-from support import ROOT, equal
-
-pytestmark = pytest.mark.slow
+from support import equal
 
 DEFINITIONS = """
 import dataclasses, enum, functools, os, typing, zhit
@@ -120,11 +118,6 @@ SCRIPTS = {
     "reloaded": "main = __import__('sys').modules.pop('__main__')" + DEFINITIONS + USES,
     "spawn": SPAWN,
 }
-
-
-@pytest.fixture(autouse=True)
-def helpers_in_the_path(site):
-    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}:{ROOT / 'tests/python'}"
 
 
 def test_a_class_without_a_file_is_copied(site):

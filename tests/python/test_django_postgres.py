@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from support import equal, eventually
 
-pytestmark = [pytest.mark.needs("psql", "pg_ctlcluster"), pytest.mark.slow]
+pytestmark = [pytest.mark.wide("PostgreSQL"), pytest.mark.needs("psql", "pg_ctlcluster")]
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path())  # Debian keeps them out of PATH.
 SETTINGS = """

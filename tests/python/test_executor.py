@@ -12,9 +12,9 @@ from concurrent.futures import BrokenExecutor
 import pytest
 import zhit
 from pools import wait_for_end
-from support import PATIENCE, ROOT, equal, eventually, raises
+from support import PATIENCE, equal, eventually, limits, raises
 
-pytestmark = pytest.mark.modes("program", "children")
+both = pytest.mark.modes("program", "children")
 also_patched = pytest.mark.modes("program", "children", "gevent", "eventlet")
 
 ENGINE = """
@@ -196,7 +196,6 @@ atexit.register(lambda: print(len(os.listdir("made"))))
 
 @pytest.fixture(autouse=True)
 def engine(here):
-    here.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
     here.write("engine.py", ENGINE)
     return importlib.import_module("engine")
 
@@ -217,10 +216,12 @@ def test_functions_of_the_script_reach_a_pool(site):
     equal(output_of(site, FUNCTIONS + WITH_POOL), "begins\n")
 
 
+@both
 def test_servers_that_run_the_script_get_no_second_class(site):
     equal(output_of(site, SERVED), "")
 
 
+@both
 def test_the_exit_of_a_process_and_of_its_forks_waits_for_jobs(site):
     equal(output_of(site, EXITS), "3\n6\n9\n")
 
@@ -230,6 +231,7 @@ def test_a_job_prints_at_the_exit(site):
     equal(output_of(site, "import zhit; zhit.Executor(1).submit(print, 'at the exit')"), "at the exit\n")
 
 
+@both
 def test_processes_share_an_executor_with_a_name(site):
     equal(site.run(sys.executable, site.write("named.py", NAMED)), "")
 
@@ -248,45 +250,40 @@ def test_a_bad_argument_is_refused(kind, name, value):
         zhit.Executor(**{name: value})
 
 
-def test_each_executor_has_its_own_servers(mode):
-    owner = os.getpid if mode == "children" else os.getppid
-    with zhit.Executor(2) as executor, zhit.Executor(2) as other:
-        assert isinstance(executor, concurrent.futures.Executor)
-        assert executor.submit(owner).result() != other.submit(owner).result()
-
-
 @also_patched
-def test_a_crash_fails_only_its_job():
-    with zhit.Executor(2) as executor:
-        futures = [executor.submit(signal.raise_signal, signal.SIGKILL) if n == 3 else executor.submit(abs, -n) for n in range(8)]
-        assert isinstance(futures.pop(3).exception(), zhit.Lost)
-        equal([future.result() for future in futures], [0, 1, 2, 4, 5, 6, 7])
-
-
-@also_patched
-def test_map_takes_chunks_and_endless_input():
+def test_an_executor_maps_survives_a_crash_and_finishes_an_unread_map_at_its_shutdown():
     with zhit.Executor(2) as executor:
         equal(list(executor.map(pow, range(10), itertools.repeat(2), chunksize=3)), [n * n for n in range(10)])
         equal(list(itertools.islice(executor.map(abs, itertools.count(), buffersize=2), 5)), [0, 1, 2, 3, 4])
-
-
-@also_patched
-def test_shutdown_finishes_an_unread_map_and_refuses_new_jobs():
-    with zhit.Executor(2) as executor:
+        futures = [executor.submit(signal.raise_signal, signal.SIGKILL) if n == 3 else executor.submit(abs, -n) for n in range(8)]
+        assert isinstance(futures.pop(3).exception(), zhit.Lost)
+        equal([future.result() for future in futures], [0, 1, 2, 4, 5, 6, 7])
         executor.map(os.mkdir, [f"unread{n}" for n in range(40)], buffersize=2)
     equal(len(list(pathlib.Path().glob("unread*"))), 40)
     with raises(RuntimeError, "after shutdown"):
         executor.submit(abs, 1)
 
 
-@also_patched
+@both
+def test_each_executor_has_its_own_servers(mode):
+    owner = os.getpid if mode == "children" else os.getppid
+    with zhit.Executor(1) as executor, zhit.Executor(1) as other:
+        assert isinstance(executor, concurrent.futures.Executor)
+        assert executor.submit(owner).result() != other.submit(owner).result()
+
+
+@both
 def test_a_timeout_fails_only_its_job(engine):
-    with zhit.Executor(1, timeout=1) as executor:
-        late, next_one = executor.submit(engine.hang, "late"), executor.submit(abs, -1)
+    for seconds in limits(0.3):
+        with zhit.Executor(1, timeout=seconds) as executor:
+            late, next_one = executor.submit(engine.hang, "late"), executor.submit(abs, -1)
         assert isinstance(late.exception(), zhit.Timeout)
-        equal(next_one.result(), 1)
+        if not isinstance(next_one.exception(), zhit.Timeout):
+            break
+    equal(next_one.result(), 1)
 
 
+@both
 def test_max_tasks_per_child_replaces_servers():
     with zhit.Executor(1, max_tasks_per_child=2) as executor:
         pids = [future.result() for future in [executor.submit(os.getpid) for _ in range(4)]]

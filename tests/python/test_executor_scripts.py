@@ -158,7 +158,7 @@ def test_a_statement_may_have_any_arguments(argument):
     equal(statements.effects(ast.parse(f"print({argument})\nshow({argument})")), {2})
 
 
-def test_a_subclass_may_have_its_own_attributes(here):
+def test_a_subclass_may_have_its_own_attributes_and_idle_threads_end(here):
     class Tracking(zhit.Executor):
         def __init__(self):
             super().__init__(1)
@@ -166,6 +166,7 @@ def test_a_subclass_may_have_its_own_attributes(here):
 
     with Tracking() as executor:
         equal(executor.submit(abs, -1).result(), 1)
+        eventually("the thread has ended", lambda: not job_threads())
 
 
 @both
@@ -283,12 +284,6 @@ with zhit.Executor(1) as executor:
 def test_a_fork_ends_idle_threads_and_waits_for_no_job(site):
     """Since 3.12, Python warns of a fork beside threads."""
     equal(run(site, FORKS), "2 1\n2\n")
-
-
-def test_idle_threads_end(here):
-    with zhit.Executor(1) as executor:
-        executor.submit(abs, 1).result()
-        eventually("the thread has ended", lambda: not job_threads())
 
 
 @pytest.mark.parametrize(("arguments", "is_kept"), [({}, True), ({"pool": "shared"}, False), ({"max_memory": "9GiB"}, False)])

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 import zhit
-from support import ROOT, equal, raises
+from support import equal, raises
 
 LIB = """
 import os
@@ -95,7 +95,6 @@ def test_ask_all_refuses_a_function(lib):
 
 
 def test_a_function_of_the_script_is_a_target(site):
-    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
     site.run(sys.executable, site.write("page.py", PAGE))
 
 

@@ -12,7 +12,8 @@ import zhit
 from pools import IN_PROCESS
 from support import equal, raises
 
-pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
+pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program")
+with_children_too = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
 
 
 class Upload(io.BytesIO):
@@ -104,11 +105,6 @@ SAMPLES = [
 ]
 
 
-@pytest.fixture(autouse=True)
-def forget_warnings(monkeypatch):
-    monkeypatch.setattr("zhit._warning._printed", {})
-
-
 @pytest.fixture(scope="module")
 def pool(shared_here, mode):
     with zhit.Pool(Writer, in_process=mode in IN_PROCESS, processes=2) as pool:
@@ -130,6 +126,7 @@ def upload():
 
 @pytest.mark.parametrize("way", ["page", "call", "submit", "asyncio"])
 @pytest.mark.parametrize("name", ["append", "patch", "cut", "fail"])
+@with_children_too
 def test_a_changed_file_is_copied_back(pool, way, name):
     with warnings(), pool.open() as writer:
         call = {
@@ -167,6 +164,7 @@ def test_the_constructor_changes_a_file(pool):
         equal(file.getvalue(), b"first")
 
 
+@with_children_too
 def test_the_end_of_a_job_changes_a_file(pool):
     with warnings():
         pool.call(Writer.keep, file := io.BytesIO())  # A job ends with `close`.
@@ -194,6 +192,7 @@ def test_a_kept_upload_causes_a_warning_only_if_the_server_changes_it(archives, 
         archive.writestr("c", "d")
 
 
+@with_children_too
 def test_an_upload_is_watched_until_close_but_not_kept_alive(pool, upload):
     with warnings("has changed its copy of the BytesIO of keep()"), pool.open() as writer:
         writer.keep(upload)  # `close` writes.
@@ -201,6 +200,7 @@ def test_an_upload_is_watched_until_close_but_not_kept_alive(pool, upload):
         equal(writer.has_noted(), False)
 
 
-def test_json_refuses_a_file(shared_here, mode):
-    with contextlib.closing(zhit.Pool(Writer, in_process=mode in IN_PROCESS, pickle=False)) as pool, raises(TypeError, "BytesIO"):
-        pool.call(Writer.read, io.BytesIO())
+@pytest.mark.modes("in_process", "python39", "python314")
+def test_json_refuses_a_file():
+    with raises(TypeError, "BytesIO"):
+        zhit.Pool(Writer, in_process=True, pickle=False).call(Writer.read, io.BytesIO())

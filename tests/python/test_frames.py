@@ -1,4 +1,4 @@
-"""The parser of frames, and what Hits and links do with buffers, `cancel` and the errors of signal handlers. The test plays the listener."""
+"""The parser of frames, and what Hits, links and jobs do with options, buffers, threads, signals and forks. The test plays the listener."""
 
 import asyncio
 import contextlib
@@ -8,13 +8,16 @@ import random
 import signal
 import socket
 import struct
+import sys
 import tempfile
+import textwrap
 import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import zhit
+from common import frame, passes_with_mock
 from support import PATIENCE, equal
 from zhit import client
 from zhit._page import places
@@ -22,10 +25,6 @@ from zhit._page.links import AsyncHitLink, HitLink
 from zhit._wire.messages import unpack
 
 LARGE = 16 << 20  # More than the buffers of a socket hold.
-
-
-def frame(kind, payload=b""):
-    return struct.pack(">cI", kind, len(payload)) + payload
 
 
 REPLY = frame(b"E", b'{"value":1}\n')
@@ -105,7 +104,6 @@ def restore_handlers():
         signal.signal(number, handler)
 
 
-@pytest.mark.slow
 def test_any_split_gives_the_same_frames():
     for seed in range(300):
         rng = random.Random(seed)
@@ -137,7 +135,6 @@ def test_any_split_gives_the_same_frames():
         assert pieces == [body[at : at + 65536] for body in bodies for at in range(0, len(body), 65536)], seed
 
 
-@pytest.mark.slow
 def test_any_parts_give_the_same_request():
     for seed in range(100):
         rng = random.Random(seed)
@@ -304,3 +301,151 @@ def test_the_next_listener_gets_the_whole_request(family, call):
     with listener(family, play) as first, listener(family, play) as second:
         equal(unpack(call(f"{first},{second}", data)), {"value": 1})
     data.clear()
+
+
+def tries_again(address, cause, text):
+    """A listener refuses a job in this way, and its second attempt in another. Only release 0.4.0 sends no cause."""
+    refusals = [(cause, text), (b"other", "second")]
+
+    def refuse():
+        for word, reason in refusals:
+            with listener.accept()[0] as page:
+                if not page.recv(1):
+                    return
+                page.sendall((frame(b"B", word) if word else b"") + frame(b"X", struct.pack(">IQQ", 5, 0, 0) + reason.encode()))
+                while page.recv(1000):
+                    pass
+
+    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as last:
+        listener.bind(address)
+        listener.listen()
+        thread = threading.Thread(target=refuse, daemon=True)
+        thread.start()
+        error = zhit.Pool("lib:Lib", address=address).submit("work").exception(PATIENCE)
+        last.connect(address)
+        last.close()
+        thread.join(PATIENCE)
+    equal(type(error), zhit.Busy)
+    return error.reason == "second"
+
+
+@pytest.mark.parametrize(
+    ("cause", "text", "expected"),
+    [
+        (b"full", "any text", True),
+        (b"starting", "any text", True),
+        (b"other", "the broker's queue is full", False),
+        (b"of a later release", "the broker's queue is full", False),
+        (None, "no slot of pool a became free within --wait: 2 of 2 are leased", True),
+        (None, "no slot of pool a could serve within --wait: 0 of 2 are leased, and 2 cannot serve yet", True),
+        (None, "no worker serves pool a on this host", False),
+    ],
+)
+def test_the_cause_decides_whether_a_job_tries_again(site, cause, text, expected):
+    equal(tries_again(str(site.folder / "page.sock"), cause, text), expected)
+
+
+PAGE = '''
+import array, os, signal, sys, zhit
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+ADDRESS = sys.argv[1]
+
+def fails(kind, function, *arguments, **named):
+    try:
+        function(*arguments, **named)
+    except kind:
+        return True
+    return False
+
+def options(*text, **named):
+    with zhit.Hit(ADDRESS, *text, **named) as hit:
+        return hit.ask("options").decode()
+
+def fork(check):
+    """Starts a child. Returns a function that waits for it, and returns the result of its check."""
+    child = os.fork()
+    if not child:
+        os._exit(0 if check() else 1)
+    return lambda: os.waitpid(child, 0)[1] == 0
+
+def time_out(*_):
+    raise TimeoutError
+'''
+
+
+def page_passes(site, code):
+    """The page is a process of its own, because it forks and gets signals, and its stderr must stay empty."""
+    passes_with_mock(site, sys.executable, site.write("page.py", f"{PAGE}{textwrap.dedent(code)}print('done')"))
+
+
+def test_options_are_clean(site):
+    code = r"""
+        assert options(label="/x\nttl=1h\r\0\x85") == "label=/x ttl=1h   "
+        assert options(label="ab" + "€" * 100_000) == "label=ab" + "€" * 84
+        assert options(label="\udcff") == "label=?"
+        text = options(pool="p", ttl=timedelta(minutes=1), hit="k", wait=0, timeout="2s")
+        assert text == "pool=p\nttl=60000ms\nhit=k\nwait=0ms\ntimeout=2s"
+        assert options("pool=p\nttl=1m", wait=0.25) == "pool=p\nttl=1m\nwait=250ms"
+        for name in ("pool", "ttl", "hit", "wait", "timeout"):
+            assert fails(ValueError, options, **{name: "1s\nttl=1h"})
+    """
+    page_passes(site, code)
+
+
+def test_buffers_are_sent_whole(site):
+    code = """
+        with zhit.Hit(ADDRESS) as hit:
+            for count in (0, 100, 30_000):
+                numbers = array.array("d", range(count))
+                for buffer in (numbers, memoryview(numbers), memoryview(numbers)[::2]):
+                    assert hit.ask(buffer) == buffer.tobytes()
+                    assert hit.ask([buffer, b"end"]) == buffer.tobytes() + b"end"
+            assert hit.ask(memoryview(b"abcdef").cast("B", (2, 3))) == b"abcdef"
+    """
+    page_passes(site, code)
+
+
+def test_each_thread_gets_its_own_reply(site):
+    code = """
+        with zhit.Hit(ADDRESS) as hit:
+            requests = [str(number).encode() * 30_000 for number in range(100)]
+            assert list(ThreadPoolExecutor(4).map(hit.ask, requests)) == requests
+    """
+    page_passes(site, code)
+
+
+def test_an_interrupted_call_ends_the_hit(site):
+    code = """
+        with zhit.Hit(ADDRESS) as hit:
+            signal.signal(signal.SIGUSR1, time_out)
+            assert fails(TimeoutError, hit.ask, f"signal {os.getpid()}")
+            assert fails(zhit.Lost, hit.ask, "next")
+    """
+    page_passes(site, code)
+
+
+def test_a_child_that_asks_first_owns_the_hit(site):
+    code = """
+        with zhit.Hit(ADDRESS) as hit:
+            assert fork(lambda: True)()
+            assert hit.ask("parent") == b"parent"
+            assert fork(lambda: hit.ask("only") + hit.ask("user") == b"onlyuser")()
+            assert fork(lambda: fails(zhit.Lost, hit.ask, "second child"))()
+            assert fails(zhit.Lost, hit.ask, "parent")
+    """
+    page_passes(site, code)
+
+
+def test_a_parent_that_asks_first_keeps_the_hit(site):
+    code = """
+        with zhit.Hit(ADDRESS) as hit:
+            reader, writer = os.pipe()
+            late_child = fork(lambda: os.read(reader, 1) and fails(zhit.Lost, hit.ask, "child"))
+            assert hit.ask("first") == b"first"
+            os.write(writer, b".")
+            assert late_child()
+            assert hit.ask("second") == b"second"
+    """
+    page_passes(site, code)

@@ -10,8 +10,6 @@ from common import Page, stop
 from elsewhere import PATCHES
 from support import PATIENCE, eventually
 
-pytestmark = pytest.mark.slow
-
 REFUSAL = "cannot give each Hit its own thread"
 SERVER = "import os, zhit; zhit.serve(list, lambda state, code: exec(code) or str(os.getpid()))"
 SOCKETS_ONLY = """
@@ -59,10 +57,11 @@ def application(environ, start_response):
     return [pool.call("same", b"page ") + pool.submit("same", b"job").result()]
 """
 
+WIDE = pytest.mark.wide("gevent and eventlet")
 with_both_kinds_of_servers = pytest.mark.modes("program", "children")
 
 
-@pytest.fixture(params=PATCHES)
+@pytest.fixture(params=["gevent", pytest.param("eventlet", marks=WIDE)])
 def patch(request):
     return PATCHES[request.param]
 
@@ -105,6 +104,7 @@ def test_server_keeps_threads_with_sockets_of_gevent(site):
 
 
 @with_both_kinds_of_servers
+@pytest.mark.parametrize("patch", PATCHES, indirect=True)
 def test_exit_waits_for_jobs_and_teardown(site, patch):
     run(site, patch + POOL + "touch('go'); pool.submit('note', 'a'); pool.submit('note', 'b')")
     assert (site.folder / "notes").read_text() == "ab"
@@ -112,7 +112,7 @@ def test_exit_waits_for_jobs_and_teardown(site, patch):
 
 
 @with_both_kinds_of_servers
-@pytest.mark.parametrize("is_late", [False, True], ids=["before_import", "after_pool"])
+@pytest.mark.parametrize("is_late", [False, pytest.param(True, marks=WIDE)], ids=["before_import", "after_pool"])
 def test_other_greenlets_run_during_waits(site, patch, is_late):
     source = """
 def release():
@@ -132,12 +132,14 @@ assert os.path.exists("ended")
 
 
 @pytest.mark.modes("children")
+@WIDE
 def test_late_teardown_is_killed_quietly(site, patch):
     run(site, patch + POOL + "touch('hold'); pool = zhit.Pool(Engine, grace=0.1); pool.start(); pool.close()")
     assert not (site.folder / "ended").exists()
 
 
 @with_both_kinds_of_servers
+@WIDE
 def test_gevent_without_its_subprocess(site):
     run(site, "import gevent.monkey; gevent.monkey.patch_all(subprocess=False)" + POOL + "pool.call('pid')")
     assert (site.folder / "ended").exists()
@@ -152,7 +154,8 @@ def test_gevent_without_its_threads(site):
     assert "pass subprocess=False and os=False to patch_all" in site.log("run")
 
 
-@with_both_kinds_of_servers
+@WIDE
+@pytest.mark.modes("children")
 def test_executor_survives_crash(site, patch):
     source = """
 import os, zhit
@@ -163,7 +166,7 @@ with zhit.Executor(1) as executor:
 
 
 @with_both_kinds_of_servers
-@pytest.mark.parametrize("moment", ["pass", "wait_for('notes')"], ids=["during_start", "during_job"])
+@pytest.mark.parametrize("moment", [pytest.param("pass", marks=WIDE), "wait_for('notes')"], ids=["during_start", "during_job"])
 def test_forked_child_leaves_jobs_to_parent(site, moment):
     """Unlike threads, the greenlets of gevent go on in the child."""
     source = f"""
@@ -186,6 +189,7 @@ assert os.waitpid(child, 0)[1] == 0
     assert (site.folder / "notes").read_text() == "ab"
 
 
+@WIDE
 def test_job_finds_test_runner_in_main_greenlet(site, patch):
     """Only an isolated pool differs by a variable that its servers never read."""
     source = """
@@ -202,6 +206,7 @@ Case().debug()
 
 
 @pytest.mark.needs("unshare")
+@WIDE
 def test_first_process_of_container(site, patch):
     box = ["unshare", "--user", "--map-current-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
     if subprocess.run([*box, "true"], capture_output=True, check=False).returncode:
@@ -211,6 +216,7 @@ def test_first_process_of_container(site, patch):
 
 @with_both_kinds_of_servers
 @pytest.mark.parametrize("flags", [[], ["--preload"]], ids=["plain", "preload"])
+@WIDE
 def test_gunicorn_stops_its_gevent_workers(site, flags):
     site.write("engine.py", ENGINE)
     site.write("web.py", POOL + APPLICATION)

@@ -14,10 +14,11 @@ from pathlib import Path
 
 import pytest
 import zhit
+from pools import host
 from support import PATIENCE, equal, eventually, raises
 from zhit._page import jobs
 
-pytestmark = pytest.mark.modes("program", "children")
+both = pytest.mark.modes("program", "children")
 
 ENGINE = """
 import logging, os, threading, time, zhit, zhit.server
@@ -128,15 +129,18 @@ def check_chunks(pool):
         pool.map("echo", [1], chunksize=0)
 
 
+@both
 def test_waiting_jobs_share_a_hit(pool):
     equal(hits(pool), 1)
 
 
+@both
 def test_retire_ends_the_sharing(pool):
     before, _, after = queued(pool, [lambda: pool.submit("hit"), lambda: pool.submit("work", "retire"), lambda: pool.submit("hit")])
     assert before[0] != after[0]
 
 
+@both
 def test_a_callback_can_use_the_slot(pool):
     def with_callback():
         future = pool.submit("hit")
@@ -148,6 +152,7 @@ def test_a_callback_can_use_the_slot(pool):
     equal(nested, ["nested"])
 
 
+@both
 def test_each_job_has_its_own_label_files_and_records(pool, monkeypatch):
     class Collect(logging.Handler):
         def emit(self, record):
@@ -161,10 +166,12 @@ def test_each_job_has_its_own_label_files_and_records(pool, monkeypatch):
     equal(([file.getvalue() for file in files], records[4:]), ([b"0w", b"1x", b"2y", b"3z"], list("wxyz")))
 
 
+@both
 def test_map_takes_chunks(pool):
     check_chunks(pool)
 
 
+@both
 def test_a_crash_fails_only_its_chunk(pool):
     results = pool.map("work", ["a", "crash", "b", "c"], chunksize=3, return_exceptions=True)
     equal(([type(result) for result in results], events()), ([zhit.Lost] * 3 + [str], ["a", "crash", "c"]))
@@ -180,6 +187,7 @@ def test_a_method_of_a_changed_instance_or_of_another_class_is_refused(pool, eng
     equal([pool.call(method, 1) for method in (engine.Engine().echo, engine.Base.echo)], [1, 1])
 
 
+@both
 def test_errors_do_not_keep_the_arguments_alive(pool, engine):
     for chunksize in 1, 2:
         documents = [engine.Document() for _ in range(4)]
@@ -190,17 +198,20 @@ def test_errors_do_not_keep_the_arguments_alive(pool, engine):
         equal({type(error) for error in errors}, {KeyError})
 
 
+@both
 def test_busy_recommends_submit(pool):
     with pool.open(), raises(zhit.Busy, "pool.submit") as caught:
         asyncio.run(pool.options(wait=0.1).call_async("echo", 1))
     assert "--" not in str(caught[0]) and "`wait`" in str(caught[0]), caught[0]
 
 
+@both
 def test_sharing_ends_after_its_time(pool, monkeypatch):
     monkeypatch.setattr(jobs, "SHARE_SECONDS", 0)
     equal(hits(pool), 5)
 
 
+@both
 def test_close_finishes_unread_maps(pool):
     pool.map("work", range(100))
     kept = pool.map("echo", range(100), chunksize=3)
@@ -211,11 +222,13 @@ def test_close_finishes_unread_maps(pool):
     equal((len(events()), list(kept), stderr.getvalue().count("only its first 8 items")), (100, list(range(100)), 1))
 
 
+@both
 def test_the_exit_finishes_an_unread_map(shared_site, engine):
     shared_site.run(sys.executable, "-c", UNREAD)
     equal(len(events()), 50)
 
 
+@both
 def test_jobs_share_no_hit_with_max_hits(engine):
     with zhit.Pool(engine.Engine, wait=PATIENCE, max_hits=100) as pool:
         equal(hits(pool), 5)
@@ -238,9 +251,7 @@ def test_each_instance_of_a_chunk_is_closed(engine):
 
 @pytest.mark.parametrize(("flags", "count"), [((), 5), (("--share-hits",), 1)], ids=["default", "share_hits"])
 def test_a_host_decides_whether_jobs_share_hits(shared_site, engine, flags, count):
-    address = f"engine{count}.sock"
-    shared_site.start("zhit", "serve", "--listen", address, "--", sys.executable, "-m", "zhit.host", *flags, "engine:Engine", log="serve")
-    eventually("the socket exists", Path(address).exists)
+    address = host(shared_site, f"engine{count}", *flags, "engine:Engine")
     with zhit.Pool(engine.Engine, address=address, slots=1, wait=PATIENCE) as pool:
         equal(hits(pool), count)
         check_chunks(pool)

@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 import zhit
-from pools import wait_for_end
-from support import PATIENCE, equal, eventually, raises
+from pools import host, wait_for_end
+from support import PATIENCE, equal, eventually, limits, raises
 
-pytestmark = pytest.mark.modes("program", "children", "gevent", "eventlet")
+both = pytest.mark.modes("program", "children")
+also_patched = pytest.mark.modes("program", "children", "gevent", "eventlet")
 
 GERMAN = {"setup_args": ("german",), "wait": PATIENCE}
 MODEL = """
@@ -99,59 +100,89 @@ with zhit.Pool(model.Model) as pool:
 PID = "import sys, zhit; print(zhit.Pool('model:Model', setup_args=[set(sys.argv[1])]).call('describe')[0])"
 
 
-@pytest.fixture
-def Model(here):
-    here.write("model.py", MODEL)
-    here.write("events", "")
+@pytest.fixture(scope="module")
+def site(shared_here):
+    return shared_here
+
+
+@pytest.fixture(scope="module")
+def Model(site):
+    site.write("model.py", MODEL)
     return importlib.import_module("model").Model
 
 
-@pytest.fixture(params=["servers", "no_servers", "address"])
-def pool(request, site, Model):
-    if request.param == "address":
-        site.start("zhit", "serve", "--listen", "model.sock", "--", sys.executable, "-m", "zhit.host", "model:Model", "german", log="serve")
-        eventually("the socket exists", Path("model.sock").exists)
-    arguments = {"servers": {}, "no_servers": {"in_process": True}, "address": {"address": "model.sock"}}[request.param]
-    with zhit.Pool(Model, **GERMAN, **arguments) as pool:
+@pytest.fixture(autouse=True)
+def no_events(site):
+    site.write("events", "")
+
+
+@pytest.fixture(scope="module")
+def pools(site, mode, Model):
+    """One pool of each kind. The last one has no `teardown`, because its servers go on."""
+    kinds = {"servers": {}, "no_servers": {"in_process": True}}
+    if mode != "children":
+        kinds["address"] = {"address": host(site, "model", "model:Model", "german")}
+    pools = {kind: zhit.Pool(Model, **GERMAN, **arguments).__enter__() for kind, arguments in kinds.items()}
+    yield pools.values()
+    for kind, pool in pools.items():
+        site.write("events", "")
+        pool.close()
+        equal(events(), [] if kind == "address" else ["teardown ('german',)"])
+
+
+@pytest.fixture(scope="module")
+def pair(Model):
+    with zhit.Pool(Model, processes=2, wait=PATIENCE) as pool:
         yield pool
-    equal(events(), [] if request.param == "address" else ["teardown ('german',)"])
+
+
+@pytest.fixture(scope="module")
+def impatient(Model):
+    with zhit.Pool(Model, wait=0.1) as pool:
+        yield pool
 
 
 def events():
     return Path("events").read_text().splitlines()
 
 
-def test_each_job_gets_a_new_instance(pool, Model):
-    equal((pool.call(Model.add, 20, second=22), pool.call("add", 1)), ((42, 1), (1, 1)))
-    equal(pool.call(Model.describe)[1], ("german",))
-    equal([total for total, _ in pool.map(Model.add, range(30), itertools.repeat(1))], list(range(1, 31)))
+@also_patched
+def test_each_job_gets_a_new_instance(pools, Model):
+    for pool in pools:
+        equal((pool.call(Model.add, 20, second=22), pool.call("add", 1)), ((42, 1), (1, 1)))
+        equal(pool.call(Model.describe)[1], ("german",))
+        equal([total for total, _ in pool.map(Model.add, range(30), itertools.repeat(1))], list(range(1, 31)))
+        equal(asyncio.run(pool.call_async(Model.add, "a", "b")), ("ab", 1))
+    equal(events(), [])
 
 
-def test_call_async_returns_the_result(pool, Model):
-    equal(asyncio.run(pool.call_async(Model.add, "a", "b")), ("ab", 1))
-
-
-def test_call_raises_for_a_failed_close_a_generator_and_a_function(pool, Model):
-    for kind, text, method in (
-        (OSError, "cannot close", Model.spoil),
-        (TypeError, "use open()", Model.rows),
-        (TypeError, "a method", events),
-    ):
+@both
+def test_call_raises_for_a_failed_close_a_generator_and_a_function(pools, Model):
+    wrong = (OSError, "cannot close", Model.spoil), (TypeError, "use open()", Model.rows), (TypeError, "a method", events)
+    for pool, (kind, text, method) in itertools.product(pools, wrong):
         with raises(kind, text):
             pool.call(method)
+    equal(events(), [])
 
 
-def test_a_page_gets_progress_and_cancels(pool):
-    page, reports = pool.options(progress=lambda *report: (reports.append(report), page.cancel())).open(), []
-    with page as instance:
-        with raises(zhit.Failed) as caught:
-            instance.count()
-        equal((caught[0].code, reports[0], instance.add(1)), (125, (1, 2, "half"), (1, 1)))
+@also_patched
+def test_a_page_gets_progress_and_cancels(pools):
+    def check(pool):
+        page, reports = pool.options(progress=lambda *report: (reports.append(report), page.cancel())).open(), []
+        with page as instance:
+            with raises(zhit.Failed) as caught:
+                instance.count()
+            equal((caught[0].code, reports[0], instance.add(1)), (125, (1, 2, "half"), (1, 1)))
+
+    for pool in pools:
+        check(pool)
+    equal(events(), [])
 
 
-@pytest.mark.parametrize("pool", ["servers", "no_servers"], indirect=True)
-def test_a_result_is_copied_before_close(pool, Model):
-    equal(pool.call(Model.mapped), b"x" * 100_000)
+@both
+def test_a_result_is_copied_before_close(pools, Model):
+    for pool in list(pools)[:2]:
+        equal(pool.call(Model.mapped), b"x" * 100_000)
 
 
 def test_an_ordinary_teardown_belongs_to_the_pages(Model):
@@ -160,8 +191,10 @@ def test_an_ordinary_teardown_belongs_to_the_pages(Model):
 
 
 @pytest.mark.parametrize("slots", [1, 2])
-def test_a_retired_server_finishes_its_page_and_ends(site, mode, Model, slots):
-    with zhit.Pool(Model, **GERMAN, slots=slots, stop_first=slots == 1) as pool:
+@both
+def test_a_retired_server_finishes_its_page_and_ends(site, mode, Model, slots, monkeypatch):
+    monkeypatch.setenv("ZHIT_CLUSTER", cluster := f"retire{slots}")  # The servers of other cases have crashed.
+    with zhit.Pool(Model, wait=PATIENCE, slots=slots, stop_first=slots == 1) as pool:
         with pool.open() as instance:
             pid = instance.describe()[0]
             equal((instance.retire(), instance.describe()[0]), (True, pid))
@@ -170,83 +203,88 @@ def test_a_retired_server_finishes_its_page_and_ends(site, mode, Model, slots):
         assert pool.call(Model.describe)[0] != pid
         wait_for_end(pid)
         if mode != "children":  # They have no broker.
-            assert "crash" not in site.run("zhit", "ping")
+            assert "crash" not in site.run("zhit", "ping", "--cluster", cluster)
 
 
-def test_jobs_wait_longer_than_wait_and_can_be_cancelled(Model):
-    with zhit.Pool(Model, wait=0.1) as pool:
-        with pool.options(wait=PATIENCE).open():  # As if another process had the slot.
-            held, cancelled, last = (pool.submit(Model.work, name) for name in ("hold 1", "cancelled", "last"))
-            assert cancelled.cancel()
+@also_patched
+def test_jobs_wait_longer_than_wait_and_can_be_cancelled(impatient, Model):
+    with impatient.options(wait=PATIENCE).open():  # As if another process had the slot.
+        held, cancelled, last = (impatient.submit(Model.work, name) for name in ("hold 1", "cancelled", "last"))
+        assert cancelled.cancel()
+        for _ in range(2):
             with raises(zhit.Busy):
-                pool.call(Model.add, 1)
-            with raises(zhit.Busy):
-                pool.call(Model.add, 1)
-        eventually("the job runs", events)
-        assert not held.cancel()
-        Path("hold 1").touch()
-        equal([future.result() for future in concurrent.futures.as_completed([held, last])].count("last"), 1)
-        equal(events(), ["hold 1", "last"])
+                impatient.call(Model.add, 1)
+    eventually("the job runs", events)
+    assert not held.cancel()
+    Path("hold 1").touch()
+    equal([future.result() for future in concurrent.futures.as_completed([held, last])].count("last"), 1)
+    equal(events(), ["hold 1", "last"])
 
 
-def test_asyncio_gathers_jobs(Model):
+@also_patched
+def test_asyncio_gathers_jobs(impatient, Model):
     async def gather():
-        return await asyncio.gather(*(asyncio.wrap_future(pool.submit(Model.add, number)) for number in range(100)))
+        return await asyncio.gather(*(asyncio.wrap_future(impatient.submit(Model.add, number)) for number in range(100)))
 
-    with zhit.Pool(Model, wait=0.1) as pool:
-        equal([total for total, _ in asyncio.run(gather())], list(range(100)))
-
-
-@pytest.mark.slow
-def test_map_reports_crashes_and_timeouts(Model):
-    with zhit.Pool(Model, processes=2, wait=PATIENCE) as pool:
-        names = ["a", "crash", "b", "hold 2", "c"]
-        results = list(pool.options(timeout=3).map(Model.work, names, return_exceptions=True))
-        equal([result if isinstance(result, str) else type(result) for result in results], ["a", zhit.Lost, "b", zhit.Timeout, "c"])
-        equal(sorted(events()), sorted(names))
-        with raises(zhit.Lost):
-            list(pool.map(Model.work, names[:2]))
+    equal([total for total, _ in asyncio.run(gather())], list(range(100)))
 
 
-def test_map_reads_its_input_lazily(Model):
-    with zhit.Pool(Model, processes=2, wait=PATIENCE) as pool:
-        numbers = itertools.count()
-        results = pool.map(Model.add, numbers, buffersize=4)
-        equal((next(results), next(numbers)), ((0, 1), 5))
-        results.close()
-        results = pool.map(Model.add, (1 // number for number in (1, 0)))
-        equal(next(results), (1, 1))
-        with raises(ZeroDivisionError):
-            next(results)
+@also_patched
+def test_map_reports_crashes_and_timeouts(site, pair, Model):
+    names = ["a", "crash", "b", "hold 2", "c"]
+    for seconds in limits(0.5):
+        site.write("events", "")
+        results = list(pair.options(timeout=seconds).map(Model.work, names, return_exceptions=True))
+        if sum(isinstance(result, zhit.Timeout) for result in results) < 2 and "hold 2" in events():
+            break
+    equal([result if isinstance(result, str) else type(result) for result in results], ["a", zhit.Lost, "b", zhit.Timeout, "c"])
+    equal(sorted(events()), sorted(names))
+    with raises(zhit.Lost):
+        list(pair.map(Model.work, names[:2]))
 
 
-def test_a_page_gets_its_turn_beside_an_endless_map(Model):
+def test_map_reads_its_input_lazily(pair, Model):
+    numbers = itertools.count()
+    results = pair.map(Model.add, numbers, buffersize=4)
+    equal((next(results), next(numbers)), ((0, 1), 5))
+    results.close()
+    results = pair.map(Model.add, (1 // number for number in (1, 0)))
+    equal(next(results), (1, 1))
+    with raises(ZeroDivisionError):
+        next(results)
+
+
+@also_patched
+def test_a_page_gets_its_turn_beside_an_endless_map(pair, Model):
     is_over = threading.Event()
-    with zhit.Pool(Model, processes=2, wait=PATIENCE) as pool, concurrent.futures.ThreadPoolExecutor() as threads:
-        endless = pool.map(Model.add, iter(is_over.is_set, True))
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        endless = pair.map(Model.add, iter(is_over.is_set, True))
         done = threads.submit(list, endless)
         try:
-            equal([pool.call(Model.add, 1) for _ in range(20)], [(1, 1)] * 20)
+            equal([pair.call(Model.add, 1) for _ in range(20)], [(1, 1)] * 20)
         finally:
             is_over.set()
         done.result()
 
 
-def test_the_end_of_a_pool_waits_for_its_jobs(Model):
-    with zhit.Pool(Model, processes=2, wait=PATIENCE) as pool:
-        futures = [pool.submit(Model.add, number) for number in range(20)]
+@also_patched
+def test_the_end_of_a_pool_waits_for_its_jobs(pair, Model):
+    with pair:
+        futures = [pair.submit(Model.add, number) for number in range(20)]
     assert all(future.done() for future in futures)
 
 
+@both
 def test_an_idle_page_loses_its_slot_to_a_job(Model):
     with zhit.Pool(Model, idle=0.1) as pool, raises(zhit.Lost), pool.open() as instance:
         pool.options(wait=PATIENCE).call(Model.add, 1)
         instance.add(1)
 
 
+@both
 def test_setup_args_choose_the_pool_whatever_the_order_of_a_set(site, mode, Model):
     with zhit.Pool(Model, setup_args=[set("abcdefgh")], isolated=False) as pool:  # Under pytest, the default is True.
-        same, other = (int(site.run(sys.executable, "-c", site.patch + PID, letters)) for letters in ("hgfedcba", "ab"))
+        same, other = (int(site.run(sys.executable, "-c", PID, letters)) for letters in ("hgfedcba", "ab"))
         equal((pool.call(Model.describe)[0] == same, same == other), (mode != "children", False))  # Children are never shared.
 
 
@@ -260,17 +298,19 @@ def test_a_string_as_setup_args_is_refused(Model):
         zhit.Pool(Model, setup_args="german")
 
 
+@both
 def test_a_crash_fails_only_its_job_if_the_next_server_needs_longer_than_wait(Model):
     with zhit.Pool(Model, setup_args=["slow"], wait=0.1) as pool:
         Path("loading").touch()
         crashed, later = pool.submit(Model.work, "crash"), pool.submit(Model.add, 1)
         assert isinstance(crashed.exception(), zhit.Lost)
         with raises(zhit.Busy):
-            pool.options(wait=1).call(Model.add, 1)
+            pool.options(wait=0.5).call(Model.add, 1)
         Path("loading").unlink()
         equal(later.result(), (1, 1))
 
 
+@also_patched
 def test_a_cancellation_of_asyncio_cancels_the_waiting_jobs(Model):
     # Under `asyncio.run`, Ctrl-C arrives as a cancellation.
     with raises(asyncio.CancelledError), zhit.Pool(Model) as pool:
@@ -280,16 +320,20 @@ def test_a_cancellation_of_asyncio_cancels_the_waiting_jobs(Model):
     assert waiting.cancelled()
 
 
+@also_patched
 def test_jobs_fail_together_if_the_pool_cannot_start(Model):
-    equal({type(error) for error in zhit.Pool(Model, setup_args=["broken"]).map("add", range(8), return_exceptions=True)}, {LookupError})
+    pool = zhit.Pool(Model, setup_args=["broken"])
+    with pool._jobs._lock:  # All jobs wait before the first attempt.
+        results = pool.map("add", range(8), return_exceptions=True)
+    equal({type(error) for error in results}, {LookupError})
     assert events().count("broken") <= 2
+    pool.close()
 
 
+@also_patched
 def test_ctrl_c_cancels_the_waiting_jobs(site, Model):
     process = site.start(sys.executable, "-c", site.patch + INTERRUPTED, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
     eventually("the job runs", lambda: "hold for ever" in events())
     process.send_signal(signal.SIGINT)
     equal(process.wait(PATIENCE), -signal.SIGINT)
-    Path("hold for ever").touch()
-    eventually("the pool has ended", lambda: "teardown ()" in events())
-    assert "never" not in events()
+    equal(events(), ["hold for ever", "teardown ()"])

@@ -1,16 +1,21 @@
-"""A pool without a class calls a real C server: blocking, with asyncio, as jobs, and with ask_all."""
+"""A pool without a class calls real servers in C and C++: blocking, with asyncio, as jobs, with ask_all, and with columns."""
 
 import asyncio
 import io
+import math
 import pickle
+import random
 from array import array
+from unittest import mock
 
+import fixtures
 import numpy as np
 import pytest
 import zhit
 from support import LIBRARIES, equal, eventually, raises
+from zhit._wire import columns, messages
 
-pytestmark = [pytest.mark.needs("cc"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("cc")
 
 ARRAYS = {"echo_ints": array("i", [1, -2]), "echo_int64s": array("q", [2**62]), "echo_doubles": array("d", [0.5, -0.0])}
 
@@ -124,3 +129,42 @@ def test_the_pool_outlives_a_crash(pool):
     with raises(zhit.Lost):
         pool.call("crash")
     equal(pool.call("count"), 1)
+
+
+INTEGERS = [0, -1, 2**53, 2**63 - 1, -(2**63)]
+DOUBLES = [math.nan, -0.0, math.inf, -math.inf, 2.0, 0.1, 5e-324, 1e300]
+TEXTS = ["", "a", "Köln 🙂", '"$"\\\n'] * 8 + ["ä" * 20_000]
+
+
+def random_row(pick, names):
+    return {
+        "id": pick([0, -(2**31), 2**31 - 1]),
+        "big": pick(INTEGERS),
+        "price": pick(DOUBLES),
+        "active": pick([True, False]),
+        "name": pick(names),
+        "count": pick([None, *INTEGERS]),
+        "weight": pick([None, *DOUBLES]),
+        "checked": pick([None, True, False]),
+        "note": pick([None, pick(TEXTS)]),
+        "parts": [{"size": size, "unit": pick(TEXTS[:4])} for size in range(pick([0, 0, 1, 2, 33]))],
+    }
+
+
+@pytest.mark.needs("c++")
+def test_random_records_are_equal_in_both_forms(site):
+    site.worker("--server", "--", fixtures.c(fixtures.TESTS / "c/records.cpp"))
+    pick = random.Random(1).choice
+    with zhit.Pool(address=site.listener("--wait", "30s")).open() as server:
+        for count, names in [(count, names) for count in (0, 31, 32, 100) for names in (TEXTS, ["", "a\1b"])]:
+            rows = [random_row(pick, names) for _ in range(count)]
+            expected = repr([{**row, "name": row["name"].replace("\1", "\0")} for row in rows])
+            for method, has_columns in ((server.as_objects, False), (server.as_columns, count >= 32)):
+                with mock.patch.object(columns, "rebuild", wraps=columns.rebuild) as rebuild:
+                    equal(repr(method(rows)), expected)
+                equal(any(call.args[0] == count for call in rebuild.call_args_list), has_columns)
+
+
+def test_columns_that_nobody_has_accepted_are_refused():
+    with raises(ValueError, "unknown"):
+        messages.unpack(b'{"args":{"$":"columns","rows":1,"v":[{"name":"a","values":[1]}]}}\n')

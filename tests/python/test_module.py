@@ -1,6 +1,7 @@
 """Pages and servers of the package, with all their types: mypy checks this file. With a name, it runs only that function."""
 
 import array
+import contextlib
 import hashlib
 import io
 import itertools
@@ -12,7 +13,7 @@ from typing import TypeVar
 
 import zhit
 import zhit.server
-from support import PATIENCE, ROOT, Site, equal, eventually
+from support import PATIENCE, Site, equal, eventually, limits
 
 E = TypeVar("E", bound=zhit.Error)
 THIS = (sys.executable, os.path.abspath(__file__))
@@ -156,11 +157,13 @@ def large_bodies(socket: str) -> None:
 
 def times(socket: str) -> None:
     """With a worker that has one slot, which sleeps."""
-    with zhit.Hit(socket, timeout=2) as hit:
-        assert error_of(hit, "1h", zhit.Failed).code == 124
-        hit.ask("0s")
-        with zhit.Hit(socket, label="/orders/7", wait=0.1) as other:
-            error_of(other, "0s", zhit.Busy)
+    for seconds in limits(0.3):
+        with zhit.Hit(socket, timeout=seconds, wait=PATIENCE) as hit, contextlib.suppress(zhit.Timeout):
+            assert error_of(hit, "1h", zhit.Failed).code == 124
+            hit.ask("0s")
+            with zhit.Hit(socket, label="/orders/7", wait=0.1) as other:
+                error_of(other, "0s", zhit.Busy)
+            return
 
 
 def error_of(hit: zhit.Hit, request: zhit.client.Request, kind: type[E]) -> E:
@@ -172,12 +175,7 @@ def error_of(hit: zhit.Hit, request: zhit.client.Request, kind: type[E]) -> E:
     raise AssertionError(f"{request!r} has the reply {reply!r}")
 
 
-def add_support(site: Site) -> None:
-    site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
-
-
 def passes_silently(site: Site, page: str, *handler: str) -> None:
-    add_support(site)
     worker = site.worker("--slots", "1", *handler)
     equal((site.start(*THIS, page, site.listener(), log=page).wait(PATIENCE), site.log(page)), (0, ""))
     worker.terminate()
@@ -209,14 +207,12 @@ def test_timeout_and_wait_have_their_errors(site: Site) -> None:
 
 
 def test_a_server_below_a_worker_needs_its_socket(site: Site) -> None:
-    add_support(site)
     site.worker("--slots", "1", "--", *THIS, "counter")
     site.run("zhit", "client", "x", code=1)
     assert "add --server to zhit worker" in site.log("run")
 
 
 def test_a_server_in_a_child_is_told_the_fix(site: Site) -> None:
-    add_support(site)
     site.start("zhit", "worker", "--server", "--", *THIS, "counter_in_a_child", log="worker")
     eventually("the log has the fix", lambda: "call serve() in the process that the worker starts" in site.log("worker"))
 

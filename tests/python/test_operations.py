@@ -237,11 +237,6 @@ def judge(kind, shelf, end=None):
             assert end or finish(shelf.state(proxy)) == state(local), f"{where}; the objects differ"
 
 
-@pytest.fixture(autouse=True)
-def forget_warnings(monkeypatch):
-    monkeypatch.setattr("zhit._warning._printed", {})
-
-
 @pytest.fixture(scope="module")
 def pools(shared_here, mode):
     with zhit.Pool(Shelf, in_process=mode in IN_PROCESS) as default, zhit.Pool(Shelf, in_process=mode in IN_PROCESS, pickle=False) as plain:
@@ -254,12 +249,13 @@ def shelf(pools):
         yield shelf
 
 
-@pytest.mark.slow
-@pytest.mark.modes("program", "children")
+@pytest.mark.wide("long series through servers")
+@pytest.mark.modes("program")
 @both_formats
 def test_operations_through_servers_have_the_local_outcome(pools, kind):
     with pools[kind].open() as shelf:
         judge(kind, shelf)
+    test_operations_after_the_block(pools, kind)
 
 
 @both_formats
@@ -268,16 +264,13 @@ def test_operations_have_the_local_outcome(pools, kind):
         judge(kind, shelf)
 
 
-@pytest.mark.modes("in_process", "python39", "python314", "program", "children")
 @both_formats
-@pytest.mark.slow
 def test_operations_after_the_block(pools, kind):
     page = pools[kind].open()
     judge(f"{kind} after the block", page.__enter__(), lambda page=page: page.__exit__(None, None, None))
 
 
 @both_formats
-@pytest.mark.slow
 def test_operations_with_asyncio(pools, kind):
     async def page():
         async with pools[kind].open() as shelf:

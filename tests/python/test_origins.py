@@ -7,8 +7,6 @@ import zipapp
 import pytest
 from support import equal
 
-pytestmark = pytest.mark.slow
-
 APP = """
 import dataclasses, threading, zhit
 
@@ -132,18 +130,19 @@ def run(site, name, source, *arguments):
     return site.run(sys.executable, site.write(name, source), *arguments).split()
 
 
-def warnings(site, source):
-    output = site.run(sys.executable, site.write("warns.py", source), stderr=subprocess.STDOUT)
-    lines = [line for line in output.splitlines() if line.startswith("zhit: warning:")]
+def warnings(site, source, printed):
+    equal(run(site, "warns.py", source), printed)
+    lines = [line for line in site.log("run").splitlines() if line.startswith("zhit: warning:")]
     assert all("warns.py" in line and "__main__" in line and "a module" in line for line in lines), lines
     return lines
 
 
-def test_a_module_of_the_callers_former_path_is_found(site):
+def test_a_module_of_the_callers_former_path_is_found_without_a_warning(site):
     site.write("project/tasks.py", "import neighbour\n" + APP + "by_name = zhit.Pool('late:Engine')")
     site.write("project/neighbour.py", "")
     site.write("project/late.py", "class Engine:\n    def answer(self): return 42")
     equal(run(site, "bin/celery.py", CELERY), ["True", "42"])
+    assert "zhit: warning:" not in site.log("run")
 
 
 @pytest.mark.parametrize(
@@ -163,11 +162,6 @@ def test_a_class_in_a_zipapp_is_found(site):
 
 def test_a_reloader_may_remove_main(site):
     equal(run(site, "reloads.py", TAX + "main = __import__('sys').modules.pop('__main__'); show()"), ["19"])
-
-
-@pytest.mark.parametrize("use", ["show()\n", "if __name__ == '__main__':\n    show()\n"], ids=["unguarded", "guarded"])
-def test_names_have_the_values_of_the_callers_line(site, use):
-    equal(run(site, "tax.py", TAX + use + LATER), ["19"])
 
 
 def test_names_have_the_values_of_the_callers_line_under_streamlit(site):
@@ -192,27 +186,24 @@ def test_a_later_string_does_not_replace_the_docstring(site, future):
     equal(run(site, "doc.py", f"'abc'\n{future}{TAX}'later'\nRATE = len(__doc__)\nshow()"), ["3"])
 
 
-@pytest.mark.parametrize("end", [GUARD, "pool.start()\n" + GUARD], ids=["plain", "started"])
-def test_a_guarded_script_gets_no_warning(site, end):
-    equal(warnings(site, TAX + end), [])
+@pytest.mark.parametrize("start", ["", "pool.start()\n"], ids=["plain", "started"])
+def test_a_guarded_script_has_the_values_of_the_callers_line_and_gets_no_warning(site, start):
+    equal(warnings(site, TAX + start + GUARD + ("" if start else LATER), ["19", "19"]), [])
 
 
-def test_a_class_of_a_module_gets_no_warning(site):
-    site.write("app.py", APP)
-    equal(warnings(site, "import app\napp.page()"), [])
-
-
-def test_a_script_without_a_guard_gets_one_warning(site):
-    (line,) = warnings(site, TAX + "show()\nshow()")
+def test_a_script_without_a_guard_has_the_values_of_the_callers_line_and_gets_one_warning(site):
+    (line,) = warnings(site, TAX + "show()\nshow()\n" + LATER, ["19", "19"])
     assert "no main guard" in line, line
 
 
 @pytest.mark.parametrize(
-    ("source", "number"), [(TAX + "show()\n" + GUARD, TAX.count("\n") + 1), (REMOVES + TAX + GUARD, 3)], ids=["page", "database"]
+    ("source", "number", "pages"),
+    [(TAX + "show()\n" + GUARD, TAX.count("\n") + 1, 3), (REMOVES + TAX + GUARD, 3, 2)],
+    ids=["page", "database"],
 )
-def test_a_skipped_statement_gets_one_warning(site, source, number):
+def test_a_skipped_statement_gets_one_warning(site, source, number, pages):
     site.write("old.db", "")
-    (line,) = warnings(site, source)
+    (line,) = warnings(site, source, ["19"] * pages)
     assert f"line {number}," in line, line
 
 

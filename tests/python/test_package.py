@@ -1,4 +1,4 @@
-"""The wheel without the program is reproducible, installs into an empty environment, and serves a page, also on a system like Windows."""
+"""The wheel without the program is reproducible, installs, and serves a page, also on a system like Windows. mypy knows its types."""
 
 import re
 import sys
@@ -6,9 +6,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from support import LIBRARIES, ROOT, equal, free_port
-
-pytestmark = pytest.mark.slow
+from support import LIBRARIES, ROOT, cache, equal, free_port
 
 SERVER = "import zhit; zhit.serve(dict, lambda state, request: request.upper())"
 PAGE = """
@@ -93,3 +91,72 @@ def test_the_installed_wheel_serves_a_page(run_page):
 
 def test_the_installed_wheel_serves_a_page_on_a_system_like_windows(run_page):
     assert run_page("windows").startswith("PAGE\nthis system has no Unix sockets")
+
+
+# Exactly the lines with a comment must fail.
+TYPED = """
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+from typing_extensions import assert_type
+import zhit
+
+class Sheet:
+    def text(self, line: int) -> str: return ""
+
+class Pdf:
+    handles = (Sheet,)
+    def __init__(self, data: bytes, password: str = "") -> None: ...
+    def render(self, page: int) -> bytes: return b""
+    def sheet(self) -> Sheet: return Sheet()
+    def words(self) -> Iterator[str]: yield ""
+    @classmethod
+    def count(cls, kind: str) -> int: return 0
+
+pdfs = zhit.Pool(Pdf, processes=4)
+with pdfs.open(b"", password="") as doc:
+    assert_type(doc.render(page=3), bytes)
+    assert_type(doc.sheet().text(1), str)
+    doc.render(page="3")  # error
+    doc.rendre(3)  # error
+pdfs.open("text")  # error
+pdfs.options(label="/").open()  # error
+pdfs.open(b"").render(3)  # error
+zhit.Pool(Pdf, processes="4")  # error
+assert_type(pdfs.ask_all(Pdf.count, "fonts"), zhit.Answers[int])
+pdfs.ask_all(Pdf.count, 1)  # error
+
+assert_type(pdfs.call(Pdf.render, page=3), bytes)
+assert_type(pdfs.submit(Pdf.render, 3).result(), bytes)
+assert_type(pdfs.map(Pdf.render, range(3)), Iterator[bytes])
+assert_type(pdfs.map(Pdf.render, range(3), return_exceptions=True), Iterator[bytes | Exception])
+pdfs.call(Pdf.render, "3")  # error
+pdfs.submit(Pdf.render)  # error
+
+with zhit.Pool(Pdf) as started, started.open(b"") as doc:
+    assert_type(doc, Pdf)
+with zhit.Pool("pdf:Pdf").open(1, any=2) as unknown:
+    assert_type(unknown, Any)
+
+async def page() -> None:
+    assert_type(await pdfs.call_async(Pdf.render, 3), bytes)
+    await pdfs.call_async(Pdf.render, "3")  # error
+    async with pdfs.open(b"") as doc:
+        await doc.render(page=3)
+        assert_type(await doc(Pdf.render, page=3), bytes)
+        assert_type(await doc(Pdf.words), AsyncIterator[str])
+        sheet = await doc(Pdf.sheet)
+        assert_type(await doc(sheet.text, 1), str)
+        await doc(Pdf.render, page="3")  # error
+        await doc(Pdf.render)  # error
+        await doc(sheet.text, "1")  # error
+"""
+
+
+def test_mypy_refuses_exactly_the_wrong_lines(site):
+    del site.env["PYTHONPATH"]
+    options = ("--strict", "--follow-imports=silent", "--cache-dir", cache("python-types/cache"))
+    command = (sys.executable, "-m", "mypy", *options, site.write("page.py", TYPED))
+    output = site.run(*command, code=1, env={"MYPYPATH": str(ROOT / "python")}, seconds=300)
+    print(output)
+    expected = {number for number, line in enumerate(TYPED.split("\n"), 1) if "  # " in line}
+    equal({int(number) for number in re.findall(r"page.py:(\d+): error", output)}, expected)

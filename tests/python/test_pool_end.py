@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from pools import User, status
-from support import PATIENCE, equal, eventually
+from support import PATIENCE, equal, eventually, limits
 
 pytestmark = pytest.mark.modes("program", "gevent", "eventlet")
 
@@ -95,9 +95,13 @@ def test_other_exits_wait_for_teardown(site, code):
     equal(events(site, "other"), TEARDOWN)
 
 
+@pytest.mark.modes("program")
 def test_the_kill_of_a_slow_teardown_is_never_silent(site):
-    equal(start(site, "slow", "zhit.Pool('work:Work', grace=0.3, setup_args=('never',)).start()").wait(PATIENCE), 0)
-    assert "during its teardown; if teardown needs more than 0.3 s" in site.log("slow"), site.log("slow")
+    for grace in limits(0.3):
+        equal(start(site, "slow", f"zhit.Pool('work:Work', grace={grace}, setup_args=('never',)).start()").wait(PATIENCE), 0)
+        if events(site, "slow"):
+            break
+    assert f"during its teardown; if teardown needs more than {grace:g} s" in site.log("slow"), site.log("slow")
 
 
 @pytest.mark.parametrize(
@@ -124,7 +128,6 @@ def test_teardown_keeps_its_grace_if_the_program_catches_ctrl_c_and_exits(site, 
     assert "warning" not in site.log(log), site.log(log)
 
 
-@pytest.mark.slow
 def test_ctrl_c_ends_the_wait_for_teardown(site):
     process = start(site, "hurry", "with zhit.Pool('work:Work', grace=1000, setup_args=('never',)): pass")
     wait_for(site, "teardown begins", "hurry")
@@ -133,6 +136,7 @@ def test_ctrl_c_ends_the_wait_for_teardown(site):
     assert "2 s after Ctrl-C" in site.log("hurry"), site.log("hurry")
 
 
+@pytest.mark.modes("program")
 def test_ctrl_c_does_not_reach_the_servers_of_another_user(site):
     user = User(site, "'work:Work', slots=2", log="shared")
     server = user("pool.call('run', 'os.getpid()')")
@@ -141,6 +145,7 @@ def test_ctrl_c_does_not_reach_the_servers_of_another_user(site):
     user("pool.close()")
 
 
+@pytest.mark.modes("program")
 def test_sigterm_to_all_processes_loses_neither_an_open_page_nor_teardown(site):
     """`zhit serve` gets the signal long after the keeper."""
     user = User(site, "'work:Work', setup_args=('stop',)", log="service")

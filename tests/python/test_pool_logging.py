@@ -4,7 +4,7 @@ import sys
 
 import pytest
 import zhit
-from support import ROOT, equal, raises
+from support import equal, raises
 
 LIB = """
 import logging, os, threading, time, uuid, warnings, zhit
@@ -36,7 +36,7 @@ class Lib:
 PAGE = r"""
 import asyncio, contextvars, logging, os, sys, threading, warnings, zhit
 from lib import Lib, Stale
-from support import equal, raises
+from support import equal, limits, raises
 
 route = sys.argv[1]
 pool = zhit.Pool(Lib, logging=True, **{"own": {"slots": 2}, "address": {"address": "page.sock"}, "here": {"in_process": True}}[route])
@@ -54,28 +54,7 @@ def taken():
 def texts():
     return [record.getMessage() for record in taken()]
 """
-ROUTES = ["here", "own", "address"]
-
-
-@pytest.fixture(scope="module")
-def site(shared_site):
-    shared_site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
-    shared_site.write("lib.py", LIB)
-    shared_site.worker("--slots", "2", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
-    shared_site.listener("--wait", "60s")
-    return shared_site
-
-
-def run_page(site, route, code, stderr=()):
-    site.write("run.log", "")
-    site.run(sys.executable, site.write("page.py", PAGE + code + "pool.close()"), route)
-    printed = [line.partition("stderr has ")[2] for line in site.log("run").splitlines() if "stderr has " in line]
-    equal([text for text in printed if text != "too late"], list(stderr))
-
-
-@pytest.mark.parametrize("route", ROUTES)
-def test_a_page_gets_its_records_and_warnings(site, route):
-    code = r"""
+RECORDS = r"""
 request.set("r1")
 with pool.options(label="/a").open(True) as lib:
     equal([texts(), lib.value("zhit.label()")], [["opens"], "/a"])
@@ -110,13 +89,7 @@ with pool.options(label="/a").open(True) as lib:
         lib.run("warnings.warn('strict')")
 equal([texts(), pool.call("value", "zhit.label()")], [["closes /a"], ""])
 """
-    run_page(site, route, code)
-
-
-@pytest.mark.parametrize("route", ROUTES)
-@pytest.mark.slow
-def test_the_records_of_jobs_and_tasks_have_their_context(site, route):
-    code = """
+CONTEXTS = """
 def submitted(name):
     request.set(name)
     return pool.submit("run", f"log.warning({name!r})")
@@ -134,13 +107,7 @@ async def tasks():
 asyncio.run(tasks())
 equal(sorted((record.msg, record.request) for record in taken()), [("a", "a"), ("a", "a"), ("b", "b"), ("b", "b")])
 """
-    run_page(site, route, code)
-
-
-@pytest.mark.parametrize("route", ["own", "address"])
-@pytest.mark.slow
-def test_odd_records_arrive_and_those_beyond_the_limit_go_to_stderr(site, route):
-    code = r"""
+ODD_AND_TOO_MANY = r"""
 logging.getLogger("lib.part").setLevel(logging.DEBUG)
 with pool.open() as lib:
     lib.run("log.warning('%d', 'no number'); log.warning('x' * 100_000, extra={'id': uuid.UUID(int=0), 'n': 10**5000})")
@@ -159,29 +126,42 @@ with pool.open() as lib:
     lib.run("other = threading.Thread(target=log.warning, args=['a thread']); other.start(); other.join()")
     equal(texts(), [])
 """
-    run_page(site, route, code, stderr=["number 10000.", "number 10001.", "a thread"] if route == "own" else [])
-
-
-@pytest.mark.parametrize("route", ["own", "address"])
-@pytest.mark.slow
-def test_records_arrive_before_a_timeout_or_a_crash(site, route):
-    code = r"""
-with raises(zhit.Timeout):
-    pool.options(timeout=1).call("run", "log.warning('hangs')\nwhile not zhit.cancelled(): time.sleep(0.01)\nlog.warning('too late')")
+BEFORE_TIMEOUT_AND_CRASH = r"""
+for seconds in limits(0.3):
+    with raises(zhit.Timeout):
+        pool.options(timeout=seconds).call("run", "log.warning('hangs')\nwhile not zhit.cancelled(): time.sleep(0.01)\nlog.warning('too late')")
+    if seen:
+        break
 equal(texts(), ["hangs"])
 with raises(zhit.Lost):
     pool.call("run", "for number in range(500): log.warning('last words')\nos.kill(os.getpid(), 9)")
 equal(texts(), ["last words"] * 500)
 """
-    run_page(site, route, code)
-
-
-def test_a_pool_without_logging_gets_no_records(site):
-    code = """
+NOT_ASKED_FOR = """
 zhit.Pool(Lib, address="page.sock", wait=60).call("run", "log.warning('not asked for')")
 equal(texts(), [])
 """
-    run_page(site, "address", code)
+
+
+@pytest.fixture(scope="module")
+def site(shared_site):
+    shared_site.write("lib.py", LIB)
+    shared_site.worker("--slots", "2", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
+    shared_site.listener("--wait", "60s")
+    return shared_site
+
+
+def run_page(site, route, code, stderr=()):
+    site.write("run.log", "")
+    site.run(sys.executable, site.write("page.py", PAGE + code + "pool.close()"), route)
+    printed = [line.partition("stderr has ")[2] for line in site.log("run").splitlines() if "stderr has " in line]
+    equal([text for text in printed if text != "too late"], list(stderr))
+
+
+@pytest.mark.parametrize("route", ["here", "own", "address"])
+def test_a_page_gets_its_records_and_warnings(site, route):
+    code = RECORDS + CONTEXTS + (ODD_AND_TOO_MANY + BEFORE_TIMEOUT_AND_CRASH) * (route != "here") + NOT_ASKED_FOR * (route == "address")
+    run_page(site, route, code, stderr=["number 10000.", "number 10001.", "a thread"] if route == "own" else [])
 
 
 def test_logging_takes_no_level():
@@ -189,7 +169,6 @@ def test_logging_takes_no_level():
         zhit.Pool("lib:Lib", logging="DEBUG")
 
 
-@pytest.mark.slow
 def test_each_filter_runs_once_and_a_class_collects_its_records(site):
     shared = """
 import contextvars, logging

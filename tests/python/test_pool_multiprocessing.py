@@ -4,10 +4,8 @@ import subprocess
 import sys
 
 import pytest
-from pools import User, wait_for_end
-from support import PATIENCE, equal, eventually
-
-pytestmark = pytest.mark.slow
+from pools import User, host, wait_for_end
+from support import PATIENCE, equal
 
 WORK = """
 import os, subprocess, sys
@@ -75,8 +73,7 @@ def test_the_proxy_of_a_manager_works_except_behind_an_address(site, user):
     user("(queue := (manager := __import__('multiprocessing').Manager()).Queue()) and None")
     equal(user("pool.call('put', [queue]) or queue.get()"), "called")
     equal(user("zhit.Pool('work:Work', setup_args=(queue,)).start() or queue.get()"), "set up")
-    site.start("zhit", "serve", "--listen", "work.sock", "--", sys.executable, "-m", "zhit.host", "work:Work", "--pickle", log="serve")
-    eventually("zhit listens", (site.folder / "work.sock").exists)
+    host(site, "work", "work:Work", "--pickle")
     refusal = user("zhit.Pool('work:Work', address='work.sock', pickle=True).call('put', [queue])")
     assert "proxy of a Manager" in refusal and "address=" in refusal, refusal
     user("manager.shutdown()")

@@ -1,13 +1,12 @@
-"""A process that differs from its servers is warned, or learns why there are two pools. `isolated` and `pool` settle it."""
+"""A process that differs from its servers is warned, or learns why there are two pools. `isolated`, `pool` and `setup_args` settle it."""
 
 import json
 import sys
 
 import pytest
-from pools import User
+from pools import User, pool_of
 from support import equal
-
-pytestmark = pytest.mark.slow
+from zhit._load import fingerprints
 
 # As in the README, the Pool stands beside its class.
 BESIDE = """
@@ -55,13 +54,6 @@ NAMED = "'locked:Free', pool='my-models'"
 def modules(site):
     for name, text in ("beside.py", BESIDE), ("locked.py", LOCKED), ("failure.py", TRACEBACK):
         site.write(name, text)
-
-
-def pool_of(site, arguments, log="user", words=(), cwd=None, **env):
-    """The user stays, and so does its pool."""
-    pool = User(site, arguments, log=log, env=env, words=words, cwd=cwd or site.folder)()
-    assert isinstance(pool, int), pool
-    return pool
 
 
 def warnings(site, log):
@@ -115,3 +107,55 @@ def test_with_a_name_settings_tests_and_edits_still_count(site):
 
 def test_a_name_is_no_path(site):
     assert User(site)("zhit.Pool('locked:Free', pool='../up')").startswith("ValueError: cannot use pool='../up'")
+
+
+PROGRAM = """
+import random, sys, zhit
+from zhit._load import fingerprints
+
+class City:
+    visits = 0
+    def __init__(self, name):
+        self.name, self.roads = name, set()
+    def __reduce_ex__(self, protocol):
+        City.visits += 1
+        return super().__reduce_ex__(protocol)
+
+def land(roads, size):
+    order = random.Random(sys.argv[1]).sample(range(size), size)  # The addresses of the cities decide their order in a set.
+    cities = {number: City(f"city {number}") for number in order}
+    for start, end in roads:
+        cities[start].roads.add(cities[end])
+    return [cities[number] for number in range(size)]
+"""
+MAPS = """
+chance = random.Random(1)
+maps = {frozenset((chance.randrange(5), chance.randrange(5)) for _ in range(chance.randrange(12))) for _ in range(200)}
+texts = [fingerprints.of(land(roads, 5)) for roads in sorted(map(sorted, maps))]
+assert len(set(texts)) == len(maps)
+print(*texts)
+"""
+LARGE = """
+texts = []
+texts.append(fingerprints.of(land([(start, end) for start in range(40) for end in range(40)], 40)))
+texts.append(fingerprints.of(land([(start, start + 1) for start in range(1999)], 2000)))
+assert City.visits == 2040, City.visits
+print(*texts)
+"""
+LADDER = """
+ladder = []
+for _ in range(40):
+    ladder = [ladder, ladder]
+print(fingerprints.of(ladder))
+zhit.Pool("probe:Probe", setup_args=(ladder,))
+"""
+
+
+def test_each_graph_has_its_own_fingerprint_in_all_processes_and_each_object_is_visited_once(site):
+    program = site.write("program.py", PROGRAM + LARGE + MAPS + LADDER)
+    equal(*(site.run(sys.executable, program, seed, env={"PYTHONHASHSEED": seed}) for seed in "12"))
+
+
+def test_types_count_and_identities_do_not():
+    row = [1]
+    assert fingerprints.of([row, row]) == fingerprints.of([[1], [1]]) != fingerprints.of([[1], [True]])

@@ -12,8 +12,6 @@ import pytest
 from pools import User
 from support import PATIENCE, equal, eventually
 
-pytestmark = pytest.mark.slow
-
 BURST = "[print(f'{n:099}') for n in range(50000)] and 0"
 BURST_TEXT = "".join(f"{n:099}\n" for n in range(50000))
 FLOOD_LINES = 7000  # More than the queues of `zhit serve` and of the keeper hold together: 32 MiB each.

@@ -6,10 +6,8 @@ import sys
 import zipapp
 
 import pytest
-from pools import User, wait_for_end
+from pools import User, pool_of, wait_for_end
 from support import ROOT, equal, eventually
-
-pytestmark = pytest.mark.slow
 
 READER = """
 import importlib.util, os, subprocess, sys, tempfile, urllib.request
@@ -38,21 +36,14 @@ def modules(site):
     site.write("reader.py", READER)
 
 
-def pool_of(site, arguments=READS, words=(), log="user", **env):
-    """The user stays, and so does its pool."""
-    pool = User(site, arguments, log=log, env=env, words=words)()
-    assert isinstance(pool, int), pool
-    return pool
-
-
 def test_only_the_variables_and_arguments_that_servers_read_count(site):
     user = User(site, READS, env={**SAME, "LISTEN_FDS": "7"})
     first = user()
     equal(user("""call(pool, 'run', 'os.environ["LISTEN_PORT"], os.environ["LISTEN_FDS"]')"""), ("8080", "1"))
-    equal(pool_of(site, **SAME, TERM="other", COLOUR="red", words=["report"], log="late"), first)
-    french = pool_of(site, MODEL="french", LISTEN_PORT="8080", log="french")
-    assert len({first, french, pool_of(site, **SAME, words=["--dry"]), pool_of(site, **SAME, OMP_NUM_THREADS="1")}) == 4
-    equal(pool_of(site, MODEL="french", log="french"), french)
+    equal(pool_of(site, READS, **SAME, TERM="other", COLOUR="red", words=["report"], log="late"), first)
+    french = pool_of(site, READS, MODEL="french", LISTEN_PORT="8080", log="french")
+    assert len({first, french, pool_of(site, READS, **SAME, words=["--dry"]), pool_of(site, READS, **SAME, OMP_NUM_THREADS="1")}) == 4
+    equal(pool_of(site, READS, MODEL="french", log="french"), french)
     eventually("the log has the reason", lambda: "differ in MODEL" in site.log("french"))
     assert site.log("french").count("another pool") == 1 and "german" not in site.log("french")
 
@@ -60,10 +51,10 @@ def test_only_the_variables_and_arguments_that_servers_read_count(site):
 def test_a_variable_that_is_read_later_gives_a_warning_and_counts_from_then_on(site):
     user = User(site, READS, env=SAME)
     first = user()
-    equal(pool_of(site, **SAME, COLOUR="red", log="late"), first)
+    equal(pool_of(site, READS, **SAME, COLOUR="red", log="late"), first)
     user("""call(pool, 'run', 'os.getenv("COLOUR")')""")
     eventually("the log has a warning", lambda: "differ in COLOUR; pass isolated=True" in site.log("user"))
-    assert pool_of(site, **SAME, COLOUR="blue") != first
+    assert pool_of(site, READS, **SAME, COLOUR="blue") != first
 
 
 def test_processes_that_start_together_learn_during_the_start_that_they_differ(site):

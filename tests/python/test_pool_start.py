@@ -8,7 +8,7 @@ import pytest
 from pools import User
 from support import equal
 
-pytestmark = pytest.mark.modes("program", "gevent", "eventlet")
+also_patched = pytest.mark.modes("program", "gevent", "eventlet")
 
 SCRIPT = """
 import dataclasses, sys, zhit
@@ -79,6 +79,7 @@ def test_a_server_starts_no_pool(shared_user):
     assert "inside a server" in shared_user("""call(pool, 'run', '__import__("zhit").Pool("probe:Probe").open().__enter__()')""")
 
 
+@also_patched
 def test_a_failed_start_raises_the_exception_of_the_server_and_the_next_page_tries_again(site):
     user = User(site, "'broken:Broken', processes=2")
     site.write("broken.py", "import missing_module")
@@ -102,15 +103,9 @@ def test_the_work_of_a_script_with_the_class_runs_once(site, command):
 
 
 @pytest.mark.parametrize("early", ["", "pool.start()"], ids=["late", "early"])
-@pytest.mark.slow
+@also_patched
 def test_a_spawned_child_uses_a_class_of_the_script(site, early):
     equal(site.run(sys.executable, write_script(site, "spawns.py", early + SPAWN), "100"), "True\n")
-
-
-def test_a_program_that_embeds_python_gets_the_python_of_the_same_prefix(site):
-    user = User(site)
-    user("setattr(sys, 'executable', '/usr/bin/uwsgi')")
-    equal(user("call(zhit.Pool('probe:Probe'), 'run', 'sys.prefix')"), sys.prefix)
 
 
 def test_a_folder_that_others_could_have_prepared_is_refused(site):
@@ -131,11 +126,11 @@ def test_a_folder_that_others_could_have_prepared_is_refused(site):
     folder.unlink()
 
 
-def test_a_long_name_does_not_make_the_path_of_the_socket_too_long(site):
-    user = User(site)
-    name = "Long" * 30
+def test_a_program_that_embeds_python_starts_a_class_whose_name_is_too_long_for_a_socket(site):
+    user, name = User(site), "Long" * 30
+    user("setattr(sys, 'executable', '/usr/bin/uwsgi')")
     site.write("long.py", f"from probe import Probe\nclass {name}(Probe): pass")
-    equal(user(f"call(pool := zhit.Pool('long:{name}'), 'run', '5'), pool.close()"), (5, None))
+    equal(user(f"call(pool := zhit.Pool('long:{name}'), 'run', 'sys.prefix'), pool.close()"), (sys.prefix, None))
 
 
 @pytest.mark.parametrize(

@@ -3,9 +3,7 @@
 import sys
 
 import pytest
-from support import ROOT, eventually
-
-pytestmark = pytest.mark.slow
+from support import eventually
 
 LIB = """
 import contextvars, os, time
@@ -63,11 +61,31 @@ def ids(span):
 def page(parent, *calls):
     return {"zhit.page": parent, "zhit.wait": "zhit.page", **{f"zhit.call {name}": "zhit.page" for name in calls}}
 """
+WAIT = """
+with pool.open():
+    exporter.clear()
+    with raises(zhit.Busy):
+        pool.options(wait=0.1).call("now")
+    equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
+    waiting = pool.options(wait=60).submit("now")
+    for _ in range(2):
+        still_full_at = time.time_ns()
+        with raises(zhit.Busy):
+            pool.options(wait=0.2).call("now")
+waiting.result()
+(wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
+assert wait.start_time < still_full_at < wait.end_time
+"""
+FUNCTION_OF_JOB = """
+with zhit.Executor(1) as executor:
+    for name, chunksize in ("abs", 1), ("hex", 2):
+        list(executor.map(eval(name), range(chunksize), chunksize=chunksize))
+        equal(taken(page(None, "run"))["zhit.call run"].attributes["zhit.function"], name)
+"""
 
 
 @pytest.fixture(scope="module")
 def site(shared_site):
-    shared_site.env["PYTHONPATH"] += f":{ROOT / 'tests/libraries'}"
     shared_site.write("lib.py", LIB)
     shared_site.worker("--slots", "1", "--access-log", "access.json", "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib")
     shared_site.listener("--wait", "60s")
@@ -79,7 +97,7 @@ def run_page(site, route, code):
 
 
 @pytest.mark.parametrize("route", ["here", "own", "address"])
-def test_pages_calls_and_jobs_are_spans(site, route):
+def test_pages_calls_jobs_and_waits_are_spans(site, route):
     code = """
 with tracer.start_as_current_span("request"), pool.options(label="/a").open() as lib:
     with tracer.start_as_current_span("step"):
@@ -98,39 +116,9 @@ for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyn
         parent = job("parent")
     equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit.call parent"]))
 """
-    trace = run_page(site, route, code)
+    trace = run_page(site, route, code + (FUNCTION_OF_JOB if route == "here" else WAIT))
     if route == "address":
         eventually("the access log has the trace", lambda: trace in (site.folder / "access.json").read_text())
-
-
-@pytest.mark.parametrize("route", ["own", "address"])
-def test_the_wait_for_a_slot_is_a_span(site, route):
-    code = """
-with pool.open():
-    exporter.clear()
-    with raises(zhit.Busy):
-        pool.options(wait=0.1).call("now")
-    equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
-    waiting = pool.options(wait=60).submit("now")
-    for _ in range(2):
-        still_full_at = time.time_ns()
-        with raises(zhit.Busy):
-            pool.options(wait=0.2).call("now")
-waiting.result()
-(wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
-assert wait.start_time < still_full_at < wait.end_time
-"""
-    run_page(site, route, code)
-
-
-def test_the_span_of_a_job_names_its_function(site):
-    code = """
-with zhit.Executor(1) as executor:
-    for name, chunksize in ("abs", 1), ("hex", 2):
-        list(executor.map(eval(name), range(chunksize), chunksize=chunksize))
-        equal(taken(page(None, "run"))["zhit.call run"].attributes["zhit.function"], name)
-"""
-    run_page(site, "here", code)
 
 
 def test_only_real_errors_count(site):

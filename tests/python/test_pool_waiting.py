@@ -6,9 +6,7 @@ import sys
 
 import pytest
 from pools import User, status, wait_for_end
-from support import equal, eventually
-
-pytestmark = pytest.mark.slow
+from support import PATIENCE, equal, eventually
 
 # The file `plan` has the code that each server runs in `setup`.
 SLOW = """
@@ -150,12 +148,16 @@ def test_pages_without_time_limits_are_busy_when_descriptors_run_out(site):
     end(site, user)
 
 
-def test_pages_give_up_if_zhit_is_stopped_and_the_pool_still_ends(site):
+@pytest.mark.parametrize("by_ctrl_c", [True, pytest.param(False, marks=pytest.mark.wide("long waits"))])
+def test_pages_give_up_if_zhit_is_stopped_and_the_pool_still_ends(site, by_ctrl_c):
     user = begin(site, "pass", "wait=30")
     os.kill(user(), signal.SIGSTOP)
     user("(short := pool.options(wait='100ms', timeout=0.1))")
     assert "is stopped" in user("call(short)") and "is stopped" in user("short.open(bytes(9_000_000)).__enter__()")
     equal(user("pages.in_tasks(short, 3)[0]"), ["Lost"])
+    if by_ctrl_c:  # Otherwise the keeper waits for ten seconds.
+        user.send("exec('raise KeyboardInterrupt')")
+        user.process.wait(PATIENCE)
     end(site, user)
 
 

@@ -1,4 +1,4 @@
-"""A pool has an access log and records, `zhit.replay` repeats them, and `zhit ping` knows a pool that cannot start."""
+"""A pool has an access log and records, `zhit.replay` repeats them, a crash names what has run, and `zhit ping` knows a pool that cannot start."""
 
 import io
 import json
@@ -89,7 +89,6 @@ def test_the_command_of_a_report_repeats_the_crash(here):
     assert [line["method"] for line in lines if line.get("raised")] == ["divide"]
 
 
-@pytest.mark.slow
 def test_pdb_stops_at_a_recorded_exception(here):
     with zhit.Pool("lib:Lib", record_failed="records", record_raised=True) as pool:
         key = pool._place.running()["key"].encode()
@@ -112,7 +111,6 @@ def test_a_job_is_replayed_alone_after_its_initializer(site):
     assert "ran 1 of 1 requests" in replay(site, *words, "[8]")
 
 
-@pytest.mark.slow
 def test_a_replay_has_the_code_of_the_script_and_the_globals_of_the_job(site):
     source = """
 import enum, os, zhit
@@ -156,7 +154,6 @@ def test_wrong_options_are_refused(wrong):
 
 
 @pytest.mark.parametrize("end", ["start", "close", "age", "kill"])
-@pytest.mark.slow
 def test_ping_and_top_show_a_pool_that_cannot_start(site, end):
     site.worker("--slots", "1")
     site.write("broken", "")
@@ -200,3 +197,52 @@ def test_into_warns_once_of_returned_bytes(here, capsys):
         lib.rows(zhit.Into(io.BytesIO()))
         assert [lib.export(zhit.Into(io.BytesIO())) for _ in range(2)] == [b"data"] * 2
     assert capsys.readouterr().err.count("stays empty") == 1
+
+
+ENGINE = """
+import os
+
+def convert(item):
+    os._exit(1)
+
+class Engine:
+    def __init__(self, crashes=False):
+        if crashes: os._exit(1)
+    def command(self):
+        return open("/proc/self/cmdline").read().split("\\0")
+    @property
+    def size(self):
+        os._exit(1)
+    def rows(self):
+        yield os._exit(1)
+"""
+PAGE = """
+import zhit
+from engine import Engine, convert
+
+def check(name, function):
+    try:
+        function()
+    except zhit.Lost as error:
+        assert f"during {name}, the server" in str(error), error
+    else:
+        raise AssertionError(name)
+
+def page(use, *args):
+    with pool.open(*args) as engine:
+        use(engine)
+
+with zhit.Pool(Engine, processes=1) as pool:
+    assert pool.call("command")[2] == "zhit=engine:Engine"
+    check("__init__", lambda: page(id, True))
+    check("size", lambda: page(lambda engine: engine.size))
+    check("next(rows)", lambda: page(lambda engine: list(engine.rows())))
+with zhit.Executor(1) as executor:
+    check("convert", executor.submit(convert, 1).result)
+    check("convert", lambda: list(executor.map(convert, range(4), chunksize=4)))
+"""
+
+
+def test_a_crash_names_what_has_run(site):
+    site.write("engine.py", ENGINE)
+    site.run(sys.executable, site.write("page.py", PAGE), seconds=150)

@@ -9,8 +9,6 @@ import pytest
 import zhit
 from support import LIBRARIES, PATIENCE, equal, eventually, free_port
 
-pytestmark = pytest.mark.slow
-
 SERVER = """
 import atexit, ctypes, multiprocessing, os, resource, signal, subprocess, sys, tempfile, threading, time
 libc = ctypes.CDLL(None)

@@ -70,8 +70,7 @@ def books(shared_here):
 
 
 @pytest.fixture
-def warnings(monkeypatch, capsys):
-    monkeypatch.setattr("zhit._warning._printed", {})
+def warnings(capsys):
     return lambda: capsys.readouterr().err.count("compare identities")
 
 

@@ -6,9 +6,8 @@ import sys
 import pytest
 from support import ROOT, equal
 
-pytestmark = [pytest.mark.needs("git"), pytest.mark.slow]
-
-OLDEST, LATEST = "f3f2e052", (ROOT / "tests/previous-release").read_text().split()[-1]  # The first one is 0.4.0.
+COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "previous": (ROOT / "tests/previous-release").read_text().split()[-1]}
+WIDE = [pytest.mark.wide("the previous release"), pytest.mark.needs("git")]
 CURRENT = ROOT / "python"
 LIB = """
 import collections, dataclasses, enum, pickle
@@ -66,7 +65,7 @@ from lib import *
 from support import equal, raises
 
 address, own, other, release = sys.argv[1:]
-has_oldest_server = release == "oldest" and address.endswith("old_server.sock")
+has_oldest_server = release == "0.4.0" and address.endswith("old_server.sock")
 with zhit.Pool(Lib, address=address, pickle=True, slots=1) as pool:
     chunks = {"chunksize": 3} if hasattr(zhit, "Executor") else {}
     items = [*range(10), *([n] * n for n in range(10)), Point(1), bytes(100_000), None]
@@ -85,7 +84,7 @@ with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
     equal(lib.echo(lib.parts())[0].size(), 3)
     equal(type(lib.answers()), zhit.Answers)
     with contextlib.redirect_stderr(io.StringIO()) as stderr:
-        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b"" if release == "oldest" else b"saved"])
+        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b"" if release == "0.4.0" else b"saved"])
     equal("too old to copy it back" in stderr.getvalue(), has_oldest_server)
 
     class OnlyHere: pass
@@ -163,14 +162,14 @@ with zhit.Executor(1) as executor:
 """
 
 
-@pytest.fixture(params=["oldest", "latest"])
+@pytest.fixture(params=[pytest.param(name, marks=WIDE) for name in COMMITS])
 def release(request):
     return request.param
 
 
 @pytest.fixture
 def previous(site, release):
-    commit = OLDEST if release == "oldest" else LATEST
+    commit = COMMITS[release]
     if not site.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
         pytest.skip("needs the history of git")
     site.run("git", "-C", ROOT, "archive", "--output", site.folder / "previous.tar", commit, "python", "libraries/python")
@@ -186,15 +185,15 @@ def using(package):
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_the_releases_understand_each_other(site, previous, release, name):
     page, server = (previous, CURRENT) if name == "old_page" else (CURRENT, previous)
-    host = (sys.executable, "-m", "zhit.host", "--pickle", *["--share-hits"] * (release == "latest"), "lib:Lib")
+    host = (sys.executable, "-m", "zhit.host", "--pickle", *["--share-hits"] * (release != "0.4.0"), "lib:Lib")
     site.worker("--pool", name, "--server", "--", *host, env=using(server))
     address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
     site.run(sys.executable, site.write("page.py", PAGE), address, page, server, release, env=using(page))
+    equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
 
 
-def test_functions_keep_their_names_in_pickles(site, previous):
-    for page in previous, CURRENT:
-        equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
+def test_functions_keep_their_names_in_pickles(site):
+    equal(site.run(sys.executable, "-c", NAMES), "")
 
 
 def replace(site, first, second, script):
@@ -208,7 +207,7 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, UPGRADE)
 
 
-@pytest.mark.parametrize("release", ["latest"])
+@pytest.mark.parametrize("release", [pytest.param(name, marks=WIDE) for name in ("0.5.0", "previous")])
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)

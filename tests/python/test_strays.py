@@ -79,11 +79,6 @@ def fill(book):
     equal(book.rows(), [1])
 
 
-@pytest.fixture(autouse=True)
-def forget_warnings(monkeypatch):
-    monkeypatch.setattr("zhit._warning._printed", {})
-
-
 def test_harmless_results_cause_no_warning():
     equal(printed(lambda book: book.harmless()), [])
     equal(printed(lambda folder: folder.harmless(), Folder), [])

@@ -130,7 +130,6 @@ def test_the_list_of_methods_hides_default_values(hit):
     equal(signatures[:2], ["echo(value, password=...)", "keep(stream)"])
 
 
-@pytest.mark.slow
 def test_pieces_arrive_while_the_stream_is_open_and_need_little_memory(hit):
     has_arrived = threading.Event()
 

@@ -2,11 +2,11 @@
 
 import contextlib
 import socket
-import struct
 import sys
 
 import pytest
 import zhit
+from common import frame
 from support import LIBRARIES, PATIENCE, equal, eventually, free_port
 
 SERVER = """
@@ -46,10 +46,6 @@ def serve(open=lambda resource: [resource], **more):
 
 exec(sys.argv[2])
 """
-
-
-def frame(kind, payload):
-    return struct.pack(">cI", kind, len(payload)) + payload
 
 
 def command(site, code="serve()"):

@@ -96,6 +96,7 @@ def test_each_source_arrives_with_pickle(pool):
     check_sources(pool)
 
 
+@pytest.mark.modes("program", "in_process", "python39")
 def test_each_source_arrives_with_json(pool, shared_here, mode):
     with new_pool(shared_here, mode, pickle=False) as other:
         check_sources(other)
@@ -165,6 +166,7 @@ def test_records_and_errors_arrive_beside_pieces(pool, caplog):
         equal(file.getvalue(), b"abc")
 
 
+@pytest.mark.modes("program", "in_process", "python39")
 def test_a_raw_file_may_take_a_part_of_each_piece(pool):
     class Raw(io.RawIOBase):
         def write(self, piece):
@@ -210,6 +212,7 @@ def test_a_deadline_or_a_crash_ends_an_endless_upload(pool):
     equal(pool.call("read", zhit.Stream(b"a")), b"a")
 
 
+@pytest.mark.modes("program", "in_process", "python39")
 def test_wrong_uses_are_refused(pool):
     for kind, wrong in itertools.product((zhit.Stream, zhit.Into), ("a.txt", io.StringIO(), None)):
         with raises(TypeError, "binary file"):

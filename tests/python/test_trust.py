@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 import zhit
+from pools import host
 from support import PATIENCE, equal, eventually, raises
 
 ENGINE = """
@@ -36,12 +37,6 @@ class Engine:
 class Touch:
     def __reduce__(self):
         return os.mkdir, (os.path.abspath("touched"),)
-
-
-def serve(site, name, *flags):
-    site.start("zhit", "serve", "--listen", name, "--", sys.executable, "-m", "zhit.host", *flags, "engine:Engine", log="serve")
-    eventually("the socket exists", (site.folder / name).exists)
-    return {"address": site.folder / name, "wait": PATIENCE}
 
 
 def forged(**keys):
@@ -172,7 +167,7 @@ def test_the_key_is_in_no_command_line_environment_log_or_report(site, pool):
 
 
 def test_a_host_refuses_pickle_without_the_flag(site):
-    plain = serve(site, "plain.sock")
+    plain = {"address": host(site, "plain", "engine:Engine"), "wait": PATIENCE}
     with raises(ValueError, "add --pickle"), zhit.Pool("engine:Engine", **plain, pickle=True).open(Touch()):
         pass
     with raises(ValueError, "add --pickle"):
@@ -181,7 +176,7 @@ def test_a_host_refuses_pickle_without_the_flag(site):
 
 
 def test_a_host_with_the_flag_serves_both_formats(site):
-    open_to_all = serve(site, "pickle.sock", "--pickle")
+    open_to_all = {"address": host(site, "pickle", "--pickle", "engine:Engine"), "wait": PATIENCE}
     with zhit.Pool("engine:Engine", **open_to_all, pickle=True).open() as engine:
         equal((engine.secret, type(engine.echo(collections.Counter()))), (7, collections.Counter))
     with zhit.Pool("engine:Engine", **open_to_all).open() as engine, raises(TypeError, "pickle=True"):

@@ -13,7 +13,7 @@ import zhit
 import zhit.server
 from support import equal
 
-pytestmark = [pytest.mark.needs("root", "bridges"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("root", "bridges")
 
 
 def connect(user, host, port):

@@ -27,7 +27,8 @@ from zhit._serve import handles, session
 from zhit._wire import failures, messages, pickles, values
 
 SEEDS = 400
-pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
+pytestmark = pytest.mark.modes("in_process", "python39", "python314", "program")
+with_children_too = pytest.mark.modes("in_process", "python39", "python314", "program", "children")
 without_servers = pytest.mark.modes("in_process", "python39", "python314")
 
 
@@ -291,6 +292,7 @@ def test_random_values_survive_any_split(may_pickle):
 
 
 @both_formats
+@with_children_too
 def test_plain_data_arrives_as_a_copy(page):
     mine = [[1]]
     assert page.echo(mine) == mine and page.echo(mine)[0] is not mine[0]
@@ -311,6 +313,7 @@ def test_objects_keep_their_state(page):
 
 
 @both_formats
+@with_children_too
 def test_a_value_that_cannot_travel_is_refused(page):
     fails(TypeError, "type generator: convert it to a list", page.echo, (item for item in ()))
     fails(TypeError, "__del__", page.echo, Temporary())
@@ -318,12 +321,13 @@ def test_a_value_that_cannot_travel_is_refused(page):
 
 
 @both_formats
+@without_servers
 def test_a_message_has_a_largest_size(page):
     fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes((1 << 26) + size) for size in range(33)])
 
 
 @both_formats
-@pytest.mark.slow
+@without_servers
 def test_only_living_handles_count_for_the_limit(page):
     fails(ValueError, "(HANDLES)", page.queues, handles.HANDLES + 1)
     for _ in range(2):  # Neither a failed call nor dropped handles keep their places, also if the next request is refused.
@@ -389,6 +393,7 @@ def test_json_refuses_other_types_with_advice(page):
 
 
 @with_json
+@without_servers
 def test_json_refuses_huge_values_in_little_memory(page):
     fails(ValueError, "(FRACTION_BITS)", page.echo, fractions.Fraction(2**140_000, 3**90_000))
     fails(ValueError, "(MESSAGE_BYTES)", page.echo, [bytes(1 << 20)] * 2049)

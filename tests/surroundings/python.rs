@@ -1,12 +1,13 @@
 //! Python's environment for all tests, and the tests under pytest (tests/python).
 //!
-//! The cases of `test_NAME.py` are the test `python::NAME`. Those with a mark of [`GROUPS`] are `python::NAME::MARK` instead.
+//! The cases of `test_NAME.py` are the test `python::NAME`. Its wide cases are `wide::python::NAME`, except that each of
+//! the [`MODES`] is one wide test for all files.
 
 use std::env;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use harness::Test;
@@ -19,8 +20,17 @@ const TOP: &str = env!("CARGO_MANIFEST_DIR");
 /// The folder of the environment, with which the PATH begins. It is empty if tests/environment has failed.
 const ENTERED: &str = "PYTHON_OF_TESTS";
 
-/// A case belongs to the first of these marks that it has.
-const GROUPS: [&str; 6] = ["children", "python39", "python314", "gevent", "eventlet", "slow"];
+/// The modes of tests/python/conftest.py that have wide cases, and what they add to the wide run.
+const MODES: [(&str, &str); 5] = [
+    ("children", "child servers"),
+    ("gevent", "gevent and eventlet"),
+    ("eventlet", "gevent and eventlet"),
+    ("python39", "other Pythons"),
+    ("python314", "other Pythons"),
+];
+
+/// How a file marks its other wide cases.
+const WIDE: &str = "mark.wide";
 
 /// pytest's exit code if no case has been selected.
 const NO_CASES: i32 = 5;
@@ -65,48 +75,48 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn trials() -> Vec<Test> {
-    let files = entries(&Path::new(TOP).join("tests/python"));
-    files.iter().filter_map(|file| trials_of(file)).flatten().collect()
+    let folder = Path::new(TOP).join("tests/python");
+    let of_modes = MODES.map(|(mode, what)| trial(mode, &folder, format!("wide and {mode}")).wide(what));
+    let files = entries(&folder);
+    let of_files = files.iter().filter_map(|file| trials_of(file)).flatten();
+    of_files.chain(of_modes).collect()
 }
 
 fn trials_of(file: &Path) -> Option<Vec<Test>> {
     let name = file.file_name()?.to_str()?.strip_prefix("test_")?.strip_suffix(".py")?;
     let source = fs::read_to_string(file).expect("cannot read a test");
     assert!(source.contains("def test_"), "{} has no case", file.display());
-    let is_alone = source.lines().any(|line| line == "# alone");
-    let trial = |name: String, marks: &[String]| {
-        let (file, marks) = (file.to_owned(), marks.join(" and "));
-        let test = Test::new(name, move || run(file, &marks));
-        if is_alone { test.alone() } else { test }
+    let has_line = |start: &str, part: &str| {
+        source
+            .lines()
+            .any(|line| line.starts_with(start) && line.contains(part))
     };
-    let marked: Vec<&str> = source.lines().filter(|line| line.contains("pytest.mark.")).collect();
-    let (mut trials, mut others) = (Vec::new(), Vec::new());
-    for group in GROUPS {
-        let spellings = [format!("\"{group}\""), format!("mark.{group}")];
-        if marked
-            .iter()
-            .any(|line| spellings.iter().any(|word| line.contains(word)))
-        {
-            let marks = [&others[..], &[group.to_owned()]].concat();
-            trials.push(trial(format!("python::{name}::{group}"), &marks));
-            others.push(format!("not {group}"));
-        }
+    let mut trials = Vec::new();
+    if !has_line("pytestmark", WIDE) {
+        trials.push(trial(name, file, "not wide".to_owned()));
     }
-    if !marked
-        .iter()
-        .any(|line| line.starts_with("pytestmark") && line.contains("mark.slow"))
-    {
-        trials.push(trial(format!("python::{name}"), &others));
+    if let Some((_, rest)) = source.split_once(WIDE) {
+        let named = rest.strip_prefix("(\"").and_then(|rest| rest.split('"').next());
+        let marks = format!("wide and not ({})", MODES.map(|(mode, _)| mode).join(" or "));
+        trials.push(trial(name, file, marks).wide(named.unwrap_or("further cases of Python")));
+    }
+    if has_line("# alone", "") {
+        trials = trials.into_iter().map(Test::alone).collect();
     }
     Some(trials)
 }
 
+fn trial(name: &str, path: &Path, marks: String) -> Test {
+    let path = path.to_owned();
+    Test::new(format!("python::{name}"), move || run(&path, &marks))
+}
+
 /// Runs the cases with these marks. An error is the reason why pytest has skipped one.
-fn run(file: PathBuf, marks: &str) -> Result<(), String> {
+fn run(path: &Path, marks: &str) -> Result<(), String> {
     needs::check("python3")?;
     let mut pytest = command();
     pytest.args(["-m", "pytest", "-v", "--color=no", "-m", marks]);
-    let mut pytest = pytest.arg(file).stdout(Stdio::piped()).spawn().expect("python3 starts");
+    let mut pytest = pytest.arg(path).stdout(Stdio::piped()).spawn().expect("python3 starts");
     let mut result = Ok(());
     for line in BufReader::new(pytest.stdout.take().expect("a pipe")).split(b'\n') {
         let line = String::from_utf8_lossy(&line.expect("cannot read the output")).into_owned();

@@ -1,9 +1,11 @@
 """Web processes start, fork and are killed, also during the start of their pool, and so are keepers, `zhit serve` and servers.
 
-Each page gets its own result from servers with its own settings, or one of zhit's errors. No call runs twice, and nothing stays."""
+Each page gets its own result from servers with its own settings, or one of zhit's errors. No call runs twice, no job gets lost, and nothing stays."""
 
 import collections
+import concurrent.futures
 import contextlib
+import importlib
 import os
 import random
 import signal
@@ -11,12 +13,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from support import equal, eventually
-
-pytestmark = pytest.mark.slow
+import zhit
+from support import PATIENCE, equal, eventually
 
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS = 200 if os.environ.get("ZHIT_STORM") == "full" else 30
+LONG = pytest.mark.wide("long storms")
 
 LIBRARY = """
 import os, time
@@ -84,12 +86,13 @@ def pages(site):
     return [line.split(" ", 1) for line in (site.folder / "pages").read_text().splitlines()]
 
 
-def test_pages_survive_a_storm_of_kills(site):
+@pytest.mark.parametrize("faults", [5, pytest.param(FAULTS, marks=LONG)])
+def test_pages_survive_a_storm_of_kills(site, faults):
     site.write("counter.py", LIBRARY)
     site.write("web.py", WEB)
     site.write("pages", "")
     rng = random.Random(SEED)
-    for step in range(FAULTS):
+    for step in range(faults):
         while len(processes(site, b"web.py")) < 3:
             process = site.start(sys.executable, "web.py", f"{SEED}-{step}-{rng.random()}", log="web", env={"MODEL": rng.choice("ab")})
             eventually("the process runs", lambda: process.pid in processes(site, b"web.py"))  # noqa: B023
@@ -115,3 +118,58 @@ def test_pages_survive_a_storm_of_kills(site):
     equal(max(collections.Counter((site.folder / "calls").read_text().split()).values()), 1)
     assert "Traceback" not in site.log("web")
     print(collections.Counter(text for _, text in pages(site)))
+
+
+WORKER = """
+import os, time
+
+LOG = os.open("runs", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+class Worker:
+    def work(self, number, fate):
+        os.write(LOG, b"%d\\n" % number)
+        if fate == "crash":
+            os._exit(1)
+        if fate == "hang":
+            time.sleep(600)
+        return number, os.getpid()
+"""
+
+
+@pytest.mark.parametrize(("jobs", "faults"), [(400, 2), pytest.param(20_000, 8, marks=LONG)])
+def test_no_job_runs_twice_or_gets_lost(here, jobs, faults):
+    """Some jobs crash, hang or are cancelled, while servers are killed."""
+    here.write("worker.py", WORKER)
+    Worker = importlib.import_module("worker").Worker
+
+    kinds = ["crash"] * faults + ["hang"] * 2 + ["cancel"] * (jobs // 40) + ["kill"] * faults
+    fates = dict(zip(random.Random(73).sample(range(jobs), len(kinds)), kinds))
+    with zhit.Pool(Worker, processes=3, timeout=PATIENCE, grace=0.1) as pool:
+        impatient, futures = pool.options(timeout=0.5), []
+        for number in range(jobs):
+            fate = fates.get(number)
+            futures.append((impatient if fate == "hang" else pool).submit(Worker.work, number, fate))
+            if fate == "cancel":
+                futures[-1].cancel()
+        for number, future in enumerate(futures):
+            assert concurrent.futures.wait([future], PATIENCE).done, number
+            if fates.get(number) == "kill":
+                with contextlib.suppress(zhit.Lost, ProcessLookupError):
+                    os.kill(future.result()[1], signal.SIGKILL)
+
+    runs = collections.Counter(map(int, Path("runs").read_text().split()))
+    equal([number for number, count in runs.items() if count > 1], [])
+    outcomes = collections.Counter()
+    for number, future in enumerate(futures):
+        fate = fates.get(number)
+        if future.cancelled():
+            assert fate == "cancel" and number not in runs, number
+            outcomes["cancelled"] += 1
+        elif (error := future.exception()) is None:
+            assert fate not in ("crash", "hang") and future.result()[0] == number and number in runs, number
+            outcomes["done"] += 1
+        else:
+            assert isinstance(error, (zhit.Lost, zhit.Timeout) if fate == "hang" else zhit.Lost), (number, error)
+            outcomes[fate if fate in ("crash", "hang") else "killed"] += 1
+    print(dict(outcomes))
+    assert outcomes["cancelled"] and outcomes["killed"] <= faults, outcomes

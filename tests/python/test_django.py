@@ -1,13 +1,13 @@
-"""Each page gets a working connection of Django, and a test never reaches the real database."""
+"""Each page gets a working connection of Django, a test never reaches the real database, and other databases get other pools."""
 
 import contextlib
 import sqlite3
+import subprocess
 import sys
 
 import pytest
-from support import equal, eventually
-
-pytestmark = pytest.mark.slow
+from pools import host
+from support import equal
 
 SETTINGS = """
 import os
@@ -99,46 +99,71 @@ class Test(TransactionTestCase):
 RUNNER = "import django; django.setup(); from django.test.runner import DiscoverRunner; DiscoverRunner().run_tests(['shop'])"
 
 
-@pytest.fixture(autouse=True)
-def shop_keeps_its_orders(site):
+@pytest.fixture
+def shop(site):
+    """A site whose real database must keep its orders."""
     site.env["DJANGO_SETTINGS_MODULE"] = "settings"
     files = {"settings": SETTINGS, "pages": PAGES, "shop/__init__": "", "shop/models": MODELS, "shop/apps": APPS, "shop/tests": TESTS}
     for name, text in files.items():
         site.write(f"{name}.py", text)
     with contextlib.closing(sqlite3.connect(site.folder / "real.db", isolation_level=None)) as real:
         real.execute("create table shop_order as select 1 as id union select 2")
-        yield
+        yield site
         equal(real.execute("select count(*) from shop_order").fetchone(), (2,))
 
 
-def run_tests(site, **variables):
-    return site.run(sys.executable, "-m", "django", "test", "--noinput", "shop", env=variables)
+def run_tests(shop, **variables):
+    return shop.run(sys.executable, "-m", "django", "test", "--noinput", "shop", env=variables)
 
 
-def test_each_page_gets_a_working_connection(site):
-    equal(site.run(sys.executable, "pages.py").split(), ["2", "2"])
+def test_each_page_gets_a_working_connection(shop):
+    equal(shop.run(sys.executable, "pages.py").split(), ["2", "2"])
 
 
-def test_each_page_of_a_host_gets_a_working_connection(site):
-    site.start("zhit", "serve", "--listen", site.folder / "shop.sock", "--", sys.executable, "-m", "zhit.host", "shop.models:Orders")
-    eventually("zhit listens", (site.folder / "shop.sock").exists)
-    equal(site.run(sys.executable, "pages.py", site.folder / "shop.sock"), "2\n")
+def test_each_page_of_a_host_gets_a_working_connection(shop):
+    equal(shop.run(sys.executable, "pages.py", host(shop, "shop", "shop.models:Orders")), "2\n")
 
 
-def test_no_way_leads_a_test_to_the_real_database(site):
-    output = run_tests(site, TEST_NAME="test.db")
+def test_no_way_leads_a_test_to_the_real_database(shop):
+    output = run_tests(shop, TEST_NAME="test.db")
     for text in "purged 1 left 0", "settings deletes 1", "parameters deletes 1", "alias fails: cannot use the database 'other'":
         assert text in output, output
 
 
-def test_a_test_database_in_memory_is_refused(site):
-    output = run_tests(site)
+def test_a_test_database_in_memory_is_refused(shop):
+    output = run_tests(shop)
     assert "in_process=True" in output and "deletes" not in output, output
 
 
-def test_a_pool_that_starts_early_gets_the_test_database(site):
-    assert "purged 1 left 0" in run_tests(site, TEST_NAME="test.db", STARTS_EARLY="1")
+def test_a_pool_that_starts_early_gets_the_test_database(shop):
+    assert "purged 1 left 0" in run_tests(shop, TEST_NAME="test.db", STARTS_EARLY="1")
 
 
-def test_a_runner_without_the_command_gets_the_test_database(site):
-    assert "purged 1 left 0" in site.run(sys.executable, "-c", RUNNER, env={"TEST_NAME": "test.db", "STARTS_EARLY": "1"})
+def test_a_runner_without_the_command_gets_the_test_database(shop):
+    assert "purged 1 left 0" in shop.run(sys.executable, "-c", RUNNER, env={"TEST_NAME": "test.db", "STARTS_EARLY": "1"})
+
+
+CHOSEN = """
+import os
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["DATABASE"]}}
+"""
+PAGE = """
+import django, zhit
+django.setup()
+print(zhit.Pool("probe:Probe", pool="models").call("pool"), flush=True)
+input()
+"""
+
+
+def pool_of(site, settings, database):
+    variables = {"DJANGO_SETTINGS_MODULE": settings, "DATABASE": database}
+    process = site.start(sys.executable, "page.py", env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    return int(process.stdout.readline())
+
+
+def test_the_database_chooses_the_pool(site):
+    for name, text in ("web.py", CHOSEN), ("tasks.py", CHOSEN), ("page.py", PAGE):
+        site.write(name, text)
+    live = pool_of(site, "web", "live.db")
+    equal(pool_of(site, "tasks", "live.db"), live)
+    assert pool_of(site, "web", "staging.db") != live
