@@ -21,6 +21,7 @@ FILES = ("certificate", "ca")
 MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 ENDS_WITH_HEX = ("reply", "progress", "key", "failed", "busy", "lost", "error", "ask", "watch", "cancel")
 LOOK_SECONDS = 0.1  # So often a wait looks for requests on unexpected connections.
+LATE_SECONDS = 2  # After a slower handshake, a client may give up. Those of zhit wait for 3 s.
 SHOWN_LETTERS = 200
 
 
@@ -87,6 +88,7 @@ class ClientPlayer(Player):
         self.wrong: list[Client] = []  # These must not get a request.
         self.used: list[Address] = []
         self.current: Client | None = None
+        self.looked_at = 0.0  # All connections that have come before this time are accepted.
 
     def greet(self) -> None:
         self._write("abilities")
@@ -167,6 +169,7 @@ class ClientPlayer(Player):
         for name, value in named.items():
             text = value if name in DURATIONS else _hex(bytes(pem(self.folder, value)) if name in FILES else body(value))
             words.append(f"{name}={text}")
+        self.looked_at = time.monotonic()
         self._write(" ".join(words))
 
     def _cannot_open(self, options: list[str]) -> None:
@@ -211,9 +214,12 @@ class ClientPlayer(Player):
             is_late = time.monotonic() > end  # This process may have been the slow one, so it looks once more.
             self._refuse_requests(expects_no_request)
             listening = {address.fileno(): address for address in self.addresses if address.is_listening}
+            now = time.monotonic()
             readable, writable, _ = select.select([self.results, *listening], [self.commands] if self.unwritten else [], [], LOOK_SECONDS)
             for descriptor in listening.keys() & readable:
                 self._accept(listening[descriptor])
+                self.was_late |= bool(listening[descriptor].tls) and time.monotonic() > self.looked_at + LATE_SECONDS
+            self.looked_at = now
             if self.results in readable:
                 data = os.read(self.results, PIECE)
                 if not data:

@@ -57,6 +57,7 @@ class Player(ABC):
         self.abilities: set[str] = set()
         self.transcript = Transcript()
         self.position = 0
+        self.was_late = False  # In this conversation, the library had a reason to give up.
 
     @abstractmethod
     def greet(self) -> None:
@@ -82,6 +83,7 @@ class Player(ABC):
         """Prepares a conversation whose steps begin with these words."""
         self.transcript = Transcript()
         self.position = variant.position or 0
+        self.was_late = False
         self.driver.new_output()
 
     def play_step(self, step: Step, /) -> None:

@@ -20,6 +20,7 @@ from .wire import Mismatch, Silence
 
 PATIENCE = 30
 SILENCES_MAX = 3  # Each one takes the whole patience, so the run ends after so many.
+LATE_PLAYS_MAX = 5  # So often a conversation begins again if this program was too slow for the library.
 SHOWN_LINES = 24
 FOLDER_BYTES_MAX = 70  # The path of a socket has at most 103 bytes on some systems.
 
@@ -118,20 +119,25 @@ class Run:
         player = self._working_player()
         if missing := set(conversation.needs) - player.abilities:
             return f"skipped without {min(missing)}"
-        for variant in conversation.variants():
+        return "passed" if all(self._passes(conversation, variant) for variant in conversation.variants()) else "failed"
+
+    def _passes(self, conversation: Conversation, variant: Variant, plays_left: int = LATE_PLAYS_MAX) -> bool:
+        player, step = self._working_player(), None
+        try:
+            player.begin(variant, {each.words[0] for each in conversation.steps})
+            for step in conversation.steps:
+                player.play_step(step)
             step = None
-            try:
-                player.begin(variant, {each.words[0] for each in conversation.steps})
-                for step in conversation.steps:
-                    player.play_step(step)
-                step = None
-                player.finish()
-            except Mismatch as mismatch:
-                self.silences += isinstance(mismatch, Silence)
-                self.reports.append(_report(conversation, variant, step, mismatch, player))
-                self.stop()
-                return "failed"
-        return "passed"
+            player.finish()
+        except Mismatch as mismatch:
+            report = _report(conversation, variant, step, mismatch, player)
+            self.stop()
+            if player.was_late and plays_left:
+                return self._passes(conversation, variant, plays_left - 1)
+            self.silences += isinstance(mismatch, Silence)
+            self.reports.append(report)
+            return False
+        return True
 
 
 def _summary(results: Counter[str]) -> str:
