@@ -36,7 +36,7 @@ ZHIT_CS = LIBRARIES / "dotnet/Zhit.cs"
 RUNTIME = """{"runtimeOptions": {
     "framework": {"name": "Microsoft.NETCore.App", "version": "8.0.0"},
     "rollForward": "LatestMajor",
-    "configProperties": {"System.Globalization.Invariant": true}
+    "configProperties": {"System.Globalization.Invariant": true, "System.Runtime.TieredPGO": false}
 }}"""
 # Starts the Main of the class that the first argument names.
 START_CS = """
@@ -65,6 +65,12 @@ def c(source: Word, *flags: str, compiler: str = "", name: str = "") -> Path:
     program = Path(name).stem + ".exe" * is_windows
     linked = [] if {"-c", "-fsyntax-only"} & set(flags) else ["-lws2_32" if is_windows else "-lpthread"]
     return _build([*command, *linked, "-o", program], _included(command, texts), texts) / program
+
+
+def by_script(script: str, files: dict[str, str]) -> Path:
+    """Returns a folder with these files and a link `libraries`, in which this script has compiled C or C++."""
+    inputs = [*sorted(LIBRARIES.glob("c/*.h*")), _program("cc"), _program("c++")]
+    return _build(["sh", "-ec", f'ln -sfn "$0" libraries\n{script}', LIBRARIES], inputs, files)
 
 
 def java(main: str, text: str = "") -> list[str]:
@@ -133,13 +139,14 @@ def _build(command: Sequence[Word], inputs: Sequence[Path], texts: dict[str, str
         key.update(hashlib.sha256(path.read_bytes()).digest())
     folder = FOLDER / key.hexdigest()[:16]
     folder.mkdir(parents=True, exist_ok=True)
-    with _without_time_limit(), (folder / "lock").open("w") as lock:
+    with without_time_limit(), (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         os.utime(folder)
         if not (folder / "done").exists():
             for name, text in (texts or {}).items():
                 (folder / name).write_text(text, encoding="utf-8")
             env = {name: value for name, value in os.environ.items() if name != "JAVA_TOOL_OPTIONS"}  # Java would print it.
+            env.update(DOTNET_gcServer="0", DOTNET_TieredPGO="0", DOTNET_TC_CallCountThreshold="1000")  # Quicker for one small build.
             ended = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, check=False)
             printed = ended.stdout + ended.stderr
             assert not (ended.returncode or printed), f"{' '.join(map(str, command))} has exited with {ended.returncode}:\n{printed}"
@@ -157,8 +164,8 @@ def _remove_old_builds() -> None:
 
 
 @contextlib.contextmanager
-def _without_time_limit() -> Iterator[None]:
-    """The same as in tests/harness."""
+def without_time_limit() -> Iterator[None]:
+    """The time of this block does not count for the limit of tests/harness."""
     marks = [Path(room, "untimed")] if (room := os.environ.get("ROOM_OF_TEST")) else []
     for mark in marks:
         mark.touch()

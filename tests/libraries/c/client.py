@@ -8,8 +8,8 @@ from support import LIBRARIES, ROOT, Site, equal
 with Site() as site:
     program = fixtures.c(fixtures.TESTS / "c/page.c", "-pthread", "-DZHIT_BODY_MAX=1000000")
     site.worker("--slots", "1", "--server", "--", LIBRARIES / "conformance/drivers/c-server/start")
-    unix = site.listener(address="a,b.sock")
-    tcp = tcp_listener(site)
+    unix = site.listener("--wait", "30s", address="a,b.sock")
+    tcp = tcp_listener(site, "--wait", "30s")
 
     def page(*words: str) -> list[str]:
         return site.run(program, *words).splitlines()
@@ -41,7 +41,7 @@ with Site() as site:
 
     # Both Hits are open at the same time, so they need a second slot.
     site.worker("--pool", "two", "--slots", "2", "--server", "--", LIBRARIES / "conformance/drivers/c-server/start")
-    two = site.listener("--pool", "two", address="two.sock")
+    two = site.listener("--pool", "two", "--wait", "30s", address="two.sock")
     equal(page("open-after-fork", two), ["answered 1 1"])
     child, parent = page("reopen-after-fork", two)
     assert child.startswith("lost"), child

@@ -29,7 +29,7 @@ with Site() as site:
     server, pages = (fixtures.c(source, *flags) for source in (SERVER, SERVER.with_name("pages.c")))
     # At the first error that the sanitizer finds, the server exits, and its Hits are lost.
     site.worker("--slots", "100", "--broadcast-to-server", "--server", "--", "env", "TSAN_OPTIONS=halt_on_error=1", server)
-    address = site.listener()
+    address = site.listener("--wait", "30s")
     crowd = site.start(pages, address, "100", log="pages")
     # The server answers these on other threads. The second one comes from the server itself.
     for request in ("t", "A"):

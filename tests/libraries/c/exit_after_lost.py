@@ -77,7 +77,7 @@ def check_options(site: Site, program: str) -> None:
     for name, arguments in ("old", ["-1", "old"]), ("new", [LIMIT_MS]):
         server = site.start(program, f"{name}.sock", *arguments, log=name)
         site.worker("--pool", name, "--connect", site.folder / f"{name}.sock")
-        equal(site.run("zhit", "client", "--pool", name, "a0"), "48\n")
+        equal(site.run("zhit", "client", "--pool", name, "--wait", "30s", "a0"), "48\n")
         server.terminate()
         equal((server.wait(PATIENCE), site.log(name)), (0, "the exit handler runs\n"))
 

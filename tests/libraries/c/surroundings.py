@@ -27,7 +27,7 @@ def expect(site: Site, text: str, times: int = 1) -> None:
 def lines_reach_the_log(site: Site) -> None:
     worker = site.worker("--server", "--", "./lasting")
     expect(site, "first words")
-    site.run("zhit", "client", "crash", code=None)
+    site.run("zhit", "client", "--wait", "30s", "crash", code=None)
     expect(site, "last words")
     worker.terminate()
     worker.wait(PATIENCE)

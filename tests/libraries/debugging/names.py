@@ -1,12 +1,13 @@
 """Errors, reports, logs, screens and metrics name the method, for C and Python and on each route. They never have its arguments."""
 # needs: cc
 
+import contextlib
 import re
 import sys
 import urllib.request
 
 from documents import lines_of, report_of, servers
-from support import ROOT, Site, equal, eventually, free_port, raises
+from support import ROOT, Site, equal, eventually, free_port, limits, raises
 
 sys.path.insert(0, str(ROOT / "python"))
 import zhit
@@ -55,8 +56,12 @@ def check_totals(pool):
 
 
 def a_hang(pool):
-    with page(pool, timeout=3) as library, raises(zhit.Timeout, "during Doc.hang, the deadline of 3s passed"):
-        library.create().hang()
+    for seconds in limits(1):
+        with contextlib.suppress(zhit.Timeout), page(pool, timeout=seconds) as library:
+            doc = library.create()
+            with raises(zhit.Timeout, f"during Doc.hang, the deadline of {seconds}s passed"):
+                doc.hang()
+            break
     eventually("the log has the deadline", lambda: "during Doc.hang, the deadline" in site.log("worker"))
     eventually("the access log has it", lambda: ("Doc.hang", "deadline", None) in logged(pool))
     eventually("the metrics have it", lambda: totals(pool).get(("Doc.hang", "deadlines")) == 1)

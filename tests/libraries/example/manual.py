@@ -11,12 +11,11 @@ for document, name, language in ("README.md", "dice", "cpp"), ("docs/c.md", "cou
     text = (ROOT / document).read_text()
     server, script, page = re.findall(r"^```\w+\n(.*?)^```", text[text.index(f"```{language}\n") :], re.MULTILINE | re.DOTALL)[:3]
     with Site() as site:
-        (site.folder / "libraries").symlink_to(LIBRARIES)
-        if "-I" not in script:
-            for header in "zhit.h", "zhit_methods.h", "zhit.hpp":
-                shutil.copy(LIBRARIES / "c" / header, site.folder)
-        site.write(f"{name}.{language}", server)
-        site.run("bash", "-euc", script)
+        headers = [] if "-I" in script else ["zhit.h", "zhit_methods.h", "zhit.hpp"]
+        files = {f"{name}.{language}": server, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
+        compiles, _, serves = script.partition("\n")
+        shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
+        site.run("bash", "-euc", serves)
         program = fixtures.dotnet_page("using System;\nusing System.Threading.Tasks;\n" + page)
         eventually("the socket exists", (site.folder / f"{name}.sock").exists)
         equal(site.run(*program), page.rpartition("// ")[2].splitlines(keepends=True)[0])

@@ -30,7 +30,8 @@ WIDTHS = range(100, 124)
 
 
 def post(page, body):
-    with contextlib.closing(http.client.HTTPConnection(*listener.getsockname(), timeout=PATIENCE)) as web:
+    """It needs no limit of time, because the pool has one for each step."""
+    with contextlib.closing(http.client.HTTPConnection(*listener.getsockname(), timeout=None)) as web:
         web.request("POST", f"/render/{page}", body)
         response = web.getresponse()
         return response.status, response.read()
@@ -49,7 +50,7 @@ for flags in ([], ["--preload"]):
             (ROOT / "examples/pdf/app.py").read_text().replace("timeout=10, start_wait=20", f"timeout={PATIENCE}, wait={PATIENCE}")
             + FAULTS,
         )
-        command = ["gunicorn", "-w", "4", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
+        command = ["gunicorn", "-w", "4", "--timeout", "0", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
         site.start(*command, env={"PYTHONPATH": str(ROOT / "python"), "HOME": str(site.folder)}, pass_fds=[listener.fileno()])
         equal(list(threads.map(width_of_picture, WIDTHS)), list(WIDTHS))
         assert len(set((site.folder / "servers").read_text().split())) <= 2

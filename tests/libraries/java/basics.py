@@ -5,7 +5,7 @@ from contextlib import closing
 
 import fixtures
 from common import Page, command_reports_each_outcome, passes_with_mock, stop
-from support import ROOT, Site, equal
+from support import Site, equal
 
 ECHO = """
 import java.nio.channels.*;
@@ -23,9 +23,7 @@ class Echo {
 
 with Site() as site:
     passes_with_mock(site, *fixtures.java("Basics"))
-    address = command_reports_each_outcome(site, *fixtures.java("Zhit"))
-    # Java also starts the source itself, here at its old path.
-    assert site.run("java", *fixtures.JVM, ROOT / "examples/clients/Zhit.java", address, "t").endswith(" request 1\n")
+    command_reports_each_outcome(site, *fixtures.java("Zhit"))
 
     site.worker("--pool", "echo", "--slots", "1", "--server", "--", *fixtures.java("Echo", ECHO))
     address = site.listener("--pool", "echo", "--wait", "30s", address="echo.sock")

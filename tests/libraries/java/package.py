@@ -1,9 +1,9 @@
-"""An empty project with a package of its own imports the jar, and serves a page."""
+"""An empty project with a package of its own imports the jar, and serves a page. Java also starts the source, here at its old path."""
 # needs: javac jar
 # wide: packages
 
 from fixtures import JVM
-from support import LIBRARIES, Site, equal
+from support import LIBRARIES, ROOT, Site, equal
 
 PAGE = """
 package shop;
@@ -28,4 +28,6 @@ with Site() as site:
     jar = site.run(LIBRARIES / "java/package", "out").strip()
     site.worker("--builtin", "echo")
     site.run("javac", *(f"-J{flag}" for flag in JVM), "-cp", jar, "-d", "classes", site.write("shop/Page.java", PAGE))
-    equal(site.run("java", "-cp", f"{jar}:classes", "shop.Page", site.listener()), "a page\n5\n")
+    address = site.listener("--wait", "30s")
+    equal(site.run("java", "-cp", f"{jar}:classes", "shop.Page", address), "a page\n5\n")
+    equal(site.run("java", *JVM, ROOT / "examples/clients/Zhit.java", address, "a request"), "a request\n")
