@@ -34,11 +34,23 @@ const TABLE: &str = "
     python::class       | calls-server   | python-class       |                               | german
 ";
 
+/// These conversations repeat others over TLS, so they belong to the wide run.
+const OVER_TLS: [&str; 2] = ["tls: A reply that is cut", "tls: The client reads"];
+
+/// With these variables, short programs on the JVM and on .NET, and their compilers, need less time.
+const QUICK_JVM: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
+const QUICK_DOTNET: [(&str, &str); 2] = [("DOTNET_gcServer", "0"), ("DOTNET_TieredPGO", "0")];
+
 pub(crate) fn trials() -> Vec<Test> {
-    TABLE.trim().lines().map(trial).collect()
+    TABLE.trim().lines().flat_map(trials_of).collect()
 }
 
-fn trial(row: &'static str) -> Test {
+fn trials_of(row: &'static str) -> impl Iterator<Item = Test> {
+    let again = row.contains("| tls").then(|| trial(row, true).wide("other transports"));
+    [trial(row, false)].into_iter().chain(again)
+}
+
+fn trial(row: &'static str, is_over_tls: bool) -> Test {
     let cells: Vec<&str> = row.split('|').map(str::trim).collect();
     let [name, role, driver, abilities, needs] = cells[..] else {
         panic!("this row must have five cells: {row}");
@@ -47,7 +59,8 @@ fn trial(row: &'static str) -> Test {
     let mut needs: Vec<&str> = needs.split_whitespace().chain(["python3"]).collect();
     let is_german = needs.contains(&"german");
     needs.retain(|need| *need != "german");
-    named(format!("conformance::{name}"), &needs, move || {
+    let (suffix, choice) = if is_over_tls { ("::tls", "only") } else { ("", "skip") };
+    named(format!("conformance::{name}{suffix}"), &needs, move || {
         let mut suite = crate::python::command();
         suite
             .args([&format!("{FOLDER}/run"), role])
@@ -56,6 +69,9 @@ fn trial(row: &'static str) -> Test {
                     .split_whitespace()
                     .map(|ability| format!("--require={ability}")),
             )
+            .args(OVER_TLS.map(|title| format!("--{choice}={title}")))
+            .env("JAVA_TOOL_OPTIONS", QUICK_JVM)
+            .envs(QUICK_DOTNET)
             .args(["--", &format!("{FOLDER}/drivers/{driver}/start")])
             .args(arguments.split_whitespace());
         if is_german && crate::needs::check("german").is_ok() {
@@ -94,7 +110,7 @@ fn german() -> [(&'static str, String); 4] {
         ("PYTHONUTF8", "1"),
         (
             "JAVA_TOOL_OPTIONS",
-            "-Duser.language=de -Duser.country=DE -Dfile.encoding=UTF-8",
+            &format!("{QUICK_JVM} -Duser.language=de -Duser.country=DE -Dfile.encoding=UTF-8"),
         ),
     ];
     let printed = Command::new("locale").arg("decimal_point").envs(variables).output();
