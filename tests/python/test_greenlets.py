@@ -166,7 +166,7 @@ with zhit.Executor(1) as executor:
 
 
 @with_both_kinds_of_servers
-@pytest.mark.parametrize("moment", [pytest.param("pass", marks=WIDE), "wait_for('notes')"], ids=["during_start", "during_job"])
+@pytest.mark.parametrize("moment", ["pass", "wait_for('notes')"], ids=["during_start", "during_job"])
 def test_forked_child_leaves_jobs_to_parent(site, moment):
     """Unlike threads, the greenlets of gevent go on in the child."""
     source = f"""
