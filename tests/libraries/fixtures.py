@@ -100,7 +100,7 @@ def csharp(*sources: Word, flags: Sequence[str] = (), runtime: str = "", name: s
         return ["mono", _build(["mcs", *flags, f"-out:{name}.exe", *files, *texts], [*files, _program("mono")], texts) / f"{name}.exe"]
     compiler = LIBRARIES / "dotnet/compile"
     sdks = sorted(_program(os.environ.get("DOTNET", "dotnet")).parent.glob("sdk/*/.version"))
-    command = [compiler, *flags, f"-out:{name}.dll", *files, *texts]
+    command: list[Word] = [compiler, *flags, f"-out:{name}.dll", *files, *texts]
     return ["dotnet", _build(command, [compiler, *sdks, *files], {**texts, f"{name}.runtimeconfig.json": RUNTIME}) / f"{name}.dll"]
 
 
