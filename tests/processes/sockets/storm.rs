@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use zhit::os::clock;
 
-use crate::support::host::{NEVER, eventually};
+use crate::support::host::{NEVER, while_changing};
 use crowd::Crowd;
 use faults::Faults;
 use processes::{Processes, SLOTS, Server};
 
-/// After its planned faults, the storm goes on for at most this long until each kind of page and of fault has happened.
-const OVERTIME: Duration = Duration::from_secs(60);
+/// After its planned faults, the storm goes on until each kind of page and of fault has happened. It gives up after this many pages.
+const OVERTIME_PAGES: u64 = 10_000;
 
 /// The shortest run without faults.
 const CALM: Duration = Duration::from_secs(2);
@@ -66,9 +66,9 @@ fn storm(slots: u32, flags: &[&str]) {
         while faults.count < planned_faults && !progress.is_over() {
             faults.cause_next(&mut all);
         }
-        let until = clock::now() + OVERTIME;
+        let pages_max = progress.kinds().pages + OVERTIME_PAGES;
         let is_complete = |faults: &Faults| faults.missing.is_empty() && progress.kinds().missing().is_empty();
-        while !is_complete(&faults) && !progress.is_over() && clock::now() < until {
+        while !is_complete(&faults) && !progress.is_over() && progress.kinds().pages < pages_max {
             faults.cause_next(&mut all);
         }
         let missing = &faults.missing;
@@ -97,7 +97,8 @@ fn pages_keep_their_hits_when_no_process_fails() {
     };
     let until = clock::now() + CALM;
     let records = crowd.run(scale().0, |progress| {
-        eventually("each kind of page", || {
+        let pages = || progress.kinds().pages.min(OVERTIME_PAGES);
+        while_changing("each kind of page", pages, || {
             (progress.is_over() || (clock::now() >= until && progress.kinds().missing().is_empty())).then_some(())
         });
     });

@@ -21,7 +21,10 @@ pub(super) enum Kind {
 type Case = (Kind, Transport, Language);
 
 #[derive(Debug)]
-pub(super) struct Kinds(BTreeMap<Case, u64>);
+pub(super) struct Kinds {
+    counts: BTreeMap<Case, u64>,
+    pub(super) pages: u64,
+}
 
 impl Kinds {
     pub(super) fn new(languages: &[Language]) -> Self {
@@ -35,13 +38,14 @@ impl Kinds {
                 counts.extend(languages.iter().map(|language| ((kind, transport, *language), 0)));
             }
         }
-        Self(counts)
+        Self { counts, pages: 0 }
     }
 
     pub(super) fn count(&mut self, record: &Record) {
+        self.pages += 1;
         let page = &record.page;
         let mut count = |kind, has_happened: bool| {
-            *self.0.entry((kind, page.transport, page.language)).or_default() += u64::from(has_happened);
+            *self.counts.entry((kind, page.transport, page.language)).or_default() += u64::from(has_happened);
         };
         count(Kind::CutGreeting, page.steps.is_empty());
         for (step, (ran, end)) in page.steps.iter().zip(&record.requests) {
@@ -52,7 +56,7 @@ impl Kinds {
     }
 
     pub(super) fn missing(&self) -> Vec<Case> {
-        self.0
+        self.counts
             .iter()
             .filter(|(_, count)| **count == 0)
             .map(|(case, _)| *case)
@@ -61,16 +65,17 @@ impl Kinds {
 
     /// Whether one of the first steps of this Hit aims at a kind that has not happened yet.
     pub(super) fn needs(&self, pages: &[Page]) -> bool {
-        pages.iter().take(2).any(|page| {
-            let is_missing = |kind| self.0.get(&(kind, page.transport, page.language)) == Some(&0);
+        pages.iter().take(2).enumerate().any(|(at, page)| {
+            let is_missing = |kind| self.counts.get(&(kind, page.transport, page.language)) == Some(&0);
             (page.steps.is_empty() && is_missing(Kind::CutGreeting))
+                || (at > 0 && is_missing(Kind::Session))
                 || page.steps.iter().take(2).any(|step| is_missing(Kind::Act(step.act)))
         })
     }
 
     pub(super) fn totals(&self) -> BTreeMap<Kind, u64> {
         let mut totals = BTreeMap::new();
-        for ((kind, ..), count) in &self.0 {
+        for ((kind, ..), count) in &self.counts {
             *totals.entry(*kind).or_default() += count;
         }
         totals
