@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import zhit
-from pools import host, wait_for_end
+from pools import host
 from support import PATIENCE, equal, eventually, limits, raises
 
 both = pytest.mark.modes("program", "children")
@@ -84,9 +84,6 @@ class Model:
         while not zhit.cancelled():
             zhit.progress(1, 2, "half")
             time.sleep(0.01)
-
-    def retire(self):
-        return zhit.retire()
 
 class Ordinary:
     def teardown(self):
@@ -188,22 +185,6 @@ def test_a_result_is_copied_before_close(pools, Model):
 def test_an_ordinary_teardown_belongs_to_the_pages(Model):
     model = importlib.import_module("model")
     equal(zhit.Pool(model.Ordinary, in_process=True).call("teardown"), "ordinary")
-
-
-@pytest.mark.parametrize("slots", [1, 2])
-@both
-def test_a_retired_server_finishes_its_page_and_ends(site, mode, Model, slots, monkeypatch):
-    monkeypatch.setenv("ZHIT_CLUSTER", cluster := f"retire{slots}")  # The servers of other cases have crashed.
-    with zhit.Pool(Model, wait=PATIENCE, slots=slots, stop_first=slots == 1) as pool:
-        with pool.open() as instance:
-            pid = instance.describe()[0]
-            equal((instance.retire(), instance.describe()[0]), (True, pid))
-            if pool._jobs.slots > 1:
-                assert pool.call(Model.describe)[0] != pid
-        assert pool.call(Model.describe)[0] != pid
-        wait_for_end(pid)
-        if mode != "children":  # They have no broker.
-            assert "crash" not in site.run("zhit", "ping", "--cluster", cluster)
 
 
 @also_patched

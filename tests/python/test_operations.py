@@ -249,19 +249,18 @@ def shelf(pools):
         yield shelf
 
 
-@pytest.mark.wide("long series through servers")
-@pytest.mark.modes("program")
-@both_formats
-def test_operations_through_servers_have_the_local_outcome(pools, kind):
-    with pools[kind].open() as shelf:
-        judge(kind, shelf)
-    test_operations_after_the_block(pools, kind)
-
-
 @both_formats
 def test_operations_have_the_local_outcome(pools, kind):
     with pools[kind].open() as shelf:
         judge(kind, shelf)
+
+
+@pytest.mark.wide("long series through servers")
+@pytest.mark.modes("program")
+@both_formats
+@pytest.mark.parametrize("is_late", [False, True], ids=["in_the_block", "after_the_block"])
+def test_operations_through_servers(pools, kind, is_late):
+    (test_operations_after_the_block if is_late else test_operations_have_the_local_outcome)(pools, kind)
 
 
 @both_formats

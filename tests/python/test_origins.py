@@ -187,8 +187,12 @@ def test_a_later_string_does_not_replace_the_docstring(site, future):
 
 
 @pytest.mark.parametrize("start", ["", "pool.start()\n"], ids=["plain", "started"])
-def test_a_guarded_script_has_the_values_of_the_callers_line_and_gets_no_warning(site, start):
-    equal(warnings(site, TAX + start + GUARD + ("" if start else LATER), ["19", "19"]), [])
+def test_a_guarded_script_gets_no_warning(site, start):
+    equal(warnings(site, TAX + start + GUARD, ["19", "19"]), [])
+
+
+def test_a_guarded_script_has_the_values_of_the_callers_line(site):
+    equal(run(site, "tax.py", TAX + "if __name__ == '__main__':\n    show()\n" + LATER), ["19"])
 
 
 def test_a_script_without_a_guard_has_the_values_of_the_callers_line_and_gets_one_warning(site):

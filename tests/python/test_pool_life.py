@@ -9,8 +9,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import zhit
 from pools import User, status, wait_for_end
-from support import equal, eventually
+from support import PATIENCE, equal, eventually
 from zhit._keeper import life
 from zhit._keeper.life import Action, Event, Life, State
 
@@ -119,6 +120,22 @@ def test_the_pool_of_a_user_that_survives_ctrl_c_survives(site):
     server = user("call(pool, 'run', 'os.getpid()')")
     os.killpg(user.process.pid, signal.SIGINT)
     equal(user("call(pool, 'run', 'os.getpid()')"), server)
+
+
+@pytest.mark.modes("program", "children")
+@pytest.mark.parametrize("slots", [1, 2])
+def test_a_retired_server_finishes_its_page_and_ends(here, mode, slots):
+    with zhit.Pool("probe:Probe", wait=PATIENCE, slots=slots, stop_first=slots == 1) as pool:
+        with pool.open() as probe:
+            pid = probe.run("os.getpid()")
+            equal(probe.run("sys.modules['zhit'].retire()"), True)
+            equal(probe.run("os.getpid()"), pid)
+            if pool._jobs.slots > 1:
+                assert pool.call("run", "os.getpid()") != pid
+        assert pool.call("run", "os.getpid()") != pid
+        wait_for_end(pid)
+        if mode != "children":  # They have no broker.
+            assert "crash" not in here.run("zhit", "ping")
 
 
 def test_the_pool_does_not_keep_the_stderr_of_its_starter_open(site):

@@ -17,7 +17,7 @@ import zhit
 from support import PATIENCE, equal, eventually
 
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
-FAULTS = 200 if os.environ.get("ZHIT_STORM") == "full" else 30
+FAULTS, JOBS = (200, 20_000) if os.environ.get("ZHIT_STORM") == "full" else (30, 5000)
 LONG = pytest.mark.wide("long storms")
 
 LIBRARY = """
@@ -136,7 +136,7 @@ class Worker:
 """
 
 
-@pytest.mark.parametrize(("jobs", "faults"), [(400, 2), pytest.param(20_000, 8, marks=LONG)])
+@pytest.mark.parametrize(("jobs", "faults"), [(400, 2), pytest.param(JOBS, 8, marks=LONG)])
 def test_no_job_runs_twice_or_gets_lost(here, jobs, faults):
     """Some jobs crash, hang or are cancelled, while servers are killed."""
     here.write("worker.py", WORKER)
