@@ -7567,6 +7567,13 @@ public sealed class Zhit : System.IDisposable
         // This needs no thread of the pool, which may be exhausted by pages that wait for replies.
         private static void ConnectInTime(System.Net.Sockets.Socket socket, System.Net.EndPoint target)
         {
+#if NET
+            if (System.OperatingSystem.IsLinux())
+            {
+                ConnectUntilAlarm(socket, target);
+                return;
+            }
+#endif
             socket.Blocking = false;
             try
             {
@@ -7595,6 +7602,25 @@ public sealed class Zhit : System.IDisposable
 
             socket.Blocking = true;
         }
+
+#if NET
+        // Once a socket has been non-blocking, .NET only emulates blocking reads, and some of them need a thread of the pool.
+        private static void ConnectUntilAlarm(System.Net.Sockets.Socket socket, System.Net.EndPoint target)
+        {
+            var watch = System.Diagnostics.Stopwatch.StartNew();
+            try
+            {
+                using (new Alarm(socket.Dispose).Start(ConnectMilliseconds))
+                {
+                    socket.Connect(target);
+                }
+            }
+            catch (System.Exception error) when (watch.ElapsedMilliseconds >= ConnectMilliseconds)
+            {
+                throw new System.TimeoutException("no answer within " + ConnectMilliseconds + " ms", error);
+            }
+        }
+#endif
 
         // Makes the system notice within about a minute that the other host has died.
         private static void Watch(System.Net.Sockets.Socket socket)

@@ -309,6 +309,7 @@ internal static partial class Calls
 
         s_isAsync = false;
         On(address, CancelledCallKeepsTheHit);
+        On(address, hit => Equal(Enumerable.Range(0, 20000).Count(number => hit.Call<int>("echo_int", number) == number), 20000));
         using (var hit = new Zhit(address, deadline: TimeSpan.FromMilliseconds(300)))
         {
             Fails<Lost>("deadline", () => hit.Call("pattern", 9, new Into(new Stalled(() => { }))));

@@ -119,6 +119,13 @@ private sealed class Address
     // This needs no thread of the pool, which may be exhausted by pages that wait for replies.
     private static void ConnectInTime(Socket socket, EndPoint target)
     {
+#if NET
+        if (OperatingSystem.IsLinux())
+        {
+            ConnectUntilAlarm(socket, target);
+            return;
+        }
+#endif
         socket.Blocking = false;
         try
         {
@@ -147,6 +154,25 @@ private sealed class Address
 
         socket.Blocking = true;
     }
+
+#if NET
+    // Once a socket has been non-blocking, .NET only emulates blocking reads, and some of them need a thread of the pool.
+    private static void ConnectUntilAlarm(Socket socket, EndPoint target)
+    {
+        var watch = Stopwatch.StartNew();
+        try
+        {
+            using (new Alarm(socket.Dispose).Start(ConnectMilliseconds))
+            {
+                socket.Connect(target);
+            }
+        }
+        catch (Exception error) when (watch.ElapsedMilliseconds >= ConnectMilliseconds)
+        {
+            throw new TimeoutException("no answer within " + ConnectMilliseconds + " ms", error);
+        }
+    }
+#endif
 
     // Makes the system notice within about a minute that the other host has died.
     private static void Watch(Socket socket)
