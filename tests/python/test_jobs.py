@@ -94,6 +94,14 @@ import model, zhit
 with zhit.Pool(model.Model) as pool:
     futures = [pool.submit("work", name) for name in ("hold for ever", "never")]
 """
+# As on a busy machine, the page learns only after Ctrl-C that the call has begun.
+LATE_NAME = """
+import threading
+from zhit._children import child, group
+is_closing, exchange, close = threading.Event(), child._Channel.exchange, group.Group.close
+child._Channel.exchange = lambda *arguments: (frame for frame in exchange(*arguments) if frame[0] != b"M" or is_closing.wait())
+group.Group.close = lambda self: (is_closing.set(), close(self))
+"""
 PID = "import sys, zhit; print(zhit.Pool('model:Model', setup_args=[set(sys.argv[1])]).call('describe')[0])"
 
 
@@ -312,9 +320,15 @@ def test_jobs_fail_together_if_the_pool_cannot_start(Model):
 
 
 @also_patched
-def test_ctrl_c_cancels_the_waiting_jobs(site, Model):
-    process = site.start(sys.executable, "-c", site.patch + INTERRUPTED, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
+def test_ctrl_c_cancels_the_waiting_jobs(site, Model, before=""):
+    source = site.patch + before + INTERRUPTED
+    process = site.start(sys.executable, "-c", source, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
     eventually("the job runs", lambda: "hold for ever" in events())
     process.send_signal(signal.SIGINT)
     equal(process.wait(PATIENCE), -signal.SIGINT)
     equal(events(), ["hold for ever", "teardown ()"])
+
+
+@pytest.mark.modes("children")
+def test_ctrl_c_interrupts_a_call_that_has_just_begun(site, Model):
+    test_ctrl_c_cancels_the_waiting_jobs(site, Model, LATE_NAME)

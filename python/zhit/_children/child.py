@@ -96,7 +96,7 @@ class Child:
         self.requests = 0
         self.method = ""  # Of the running call.
         self.lease: Lease | None = None
-        self.is_ready = False
+        self.is_ready = self._must_interrupt = False
 
     def load(self, plan: bytes, is_needless: Callable[[], bool]) -> bytes:
         """Waits for the import and `setup`. Returns their packed exception, if any."""
@@ -181,6 +181,9 @@ class Child:
                 done, total = _NUMBERS[kind].unpack_from(payload)
                 call.reports.append((done, total, payload[_NUMBERS[kind].size :].decode()))
                 call.wake()
+            if self._must_interrupt and self.method:
+                self._must_interrupt, self._grace = False, min(self._grace, INTERRUPT_SECONDS)
+                self.process.interrupt()
             if (now := time.monotonic()) > deadline and not call.is_done:
                 lease.answered = lease.begun
                 call.finish(Timeout(_TIMED_OUT, f"the call has taken longer than {lease.timeout:g} s (timeout){self._during()}"))
@@ -201,8 +204,8 @@ class Child:
         return bool((lease := self.lease) and lease.end_reason) and self.is_ready and not self.method
 
     def interrupt(self) -> None:
-        self._grace = min(self._grace, INTERRUPT_SECONDS)
-        self.process.interrupt()
+        """The server ignores a signal before its call, and this process may not know yet that the call has begun. So `_run` sends it."""
+        self._must_interrupt = True
 
     def broadcast(self, request: bytes) -> bytes | None:
         """Returns None if the server still works on an earlier broadcast."""

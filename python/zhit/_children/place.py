@@ -176,7 +176,7 @@ def _end_pages(group: Group, is_interrupted: bool) -> None:
     for child in group.children():
         if lease := child.lease:
             lease.end("cannot call the server: its pool has ended")
-            if is_interrupted and child.method:
+            if is_interrupted:
                 child.interrupt()
 
 
