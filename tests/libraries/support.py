@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[2]
 LIBRARIES = ROOT / "libraries"
-JAVAC = ("javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC")  # These flags halve its time for a small program.
 PATIENCE = 60  # Seconds. Only a test that fails waits for so long.
+WAITS_MAX = 5  # So often `Site.run` waits again for a program that still computes.
 LOG_LINES = 40  # So many of the last lines of each log are shown if a test fails.
 
 # zhit logs these notes if the machine is slow.
@@ -112,6 +112,19 @@ def free_port() -> int:
         return int(probe.getsockname()[1])
 
 
+def _wait(process: subprocess.Popen[Any], seconds: float) -> int:
+    """Returns the exit code. The limit of time begins again if the program has computed for a hundredth of it."""
+    used = 0.0
+    for _ in range(WAITS_MAX):
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            return process.wait(seconds)
+        ticks = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[11:15]
+        before, used = used, sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+        if used < before + seconds / 100:
+            break
+    raise subprocess.TimeoutExpired(process.args, seconds)
+
+
 class Site:
     """A temporary folder with its own broker, workers and listeners. All programs run in this folder, and have `zhit` in their PATH.
 
@@ -166,6 +179,8 @@ class Site:
 
     def start(self, *command: Word, log: str = "other", env: Mapping[str, str] | None = None, **more: Any) -> subprocess.Popen[Any]:
         """Starts a program in the background. Its output goes to the log, unless `more` has other arguments for `Popen`."""
+        if room := os.environ.get("ROOM_OF_TEST"):
+            Path(room, "next-case").touch()  # For tests/harness, this is progress.
         with (self.folder / f"{log}.log").open("ab") as file:
             arguments = {"cwd": self.folder, "stdin": subprocess.DEVNULL, "stdout": file, "stderr": file, **more}
             process = subprocess.Popen(command, env={**self.env, **(env or {})}, **arguments)
@@ -177,7 +192,7 @@ class Site:
     ) -> str:
         """Runs a program, checks its exit code unless `code` is None, and returns its stdout. Its stderr goes to the log "run"."""
         with tempfile.TemporaryFile() as output:  # With a pipe, this would also wait for the children of the program.
-            got = self.start(*command, log="run", env=env, stdout=output, **more).wait(seconds)
+            got = _wait(self.start(*command, log="run", env=env, stdout=output, **more), seconds)
             output.seek(0)
             text = output.read().decode(errors="replace")
         if code is not None and got != code:
