@@ -11,7 +11,7 @@ import threading
 import warnings
 from typing import Any
 
-from zhit._serve.page_loggers import OF_CALL, PageLoggers, filtered
+from zhit._serve.page_loggers import OF_CALL, PageLoggers, filtered, filtered_copy
 from zhit._wire import notes, records
 from zhit.server import _Connection, frame
 
@@ -69,21 +69,23 @@ class Forwarder:
         if not (record := filtered(original, own if of_page else [logger])):  # A subclass may have its own method `filter`.
             return
         collectors = list(self.page.collectors(logger)) if record.levelno >= own_level else []
-        if (collectors and record.levelno < self.level_of(logger)) or self.send_record(record):
-            for handler in collectors:
-                if record.levelno >= handler.level:
-                    handler.handle(record)
-        elif record.levelno >= own_level and (record := filtered(record, of_page, Exception)):  # They may remove secrets.
-            logger.callHandlers(record)
-
-    def send_record(self, record: logging.LogRecord) -> bool:
-        """Returns false if the server must handle the record."""
         try:
-            line = self._is_open and notes.pack(records.describe(record))
+            is_sent = (collectors and record.levelno < self.level_of(logger)) or self._send_record(record)
         except Exception:  # noqa: BLE001 - as in a handler, a wrong format must not fail the call
-            logging.Handler().handleError(record)
-            return True
-        return bool(line and self._send(line))
+            is_sent = True
+            if shown := filtered_copy(record, of_page):  # The report has the arguments.
+                logging.Handler().handleError(shown)
+        if not ((collectors or not is_sent) and record.levelno >= own_level and (record := filtered_copy(record, of_page))):
+            return
+        if not is_sent:
+            logger.callHandlers(record)
+        for handler in collectors if is_sent else ():
+            if record.levelno >= handler.level:
+                handler.handle(record)
+
+    def _send_record(self, record: logging.LogRecord) -> bool:
+        """Returns false if the server must handle the record."""
+        return self._is_open and self._send(notes.pack(records.describe(record)))
 
     def send_warning(self, warning: Warning, filename: str, lineno: int) -> bool:
         """A loop may repeat a warning very often, so the page gets it once for each call."""

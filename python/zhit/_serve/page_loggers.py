@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import functools
 import io
 import json
@@ -72,6 +73,23 @@ def filtered(record: logging.LogRecord, filters: list[Any], *ignored: type[Excep
             if isinstance(passed, logging.LogRecord) and sys.version_info >= (3, 12):
                 record = passed
     return record
+
+
+def filtered_copy(record: logging.LogRecord, filters: list[Any]) -> logging.LogRecord | None:
+    """The page's filters may remove secrets for the server's handlers. They lack the page's context here, so they may fail."""
+    if filters:
+        record = copy.copy(record)
+        with contextlib.suppress(RuntimeError):  # A value is nested too deep, or another thread changes it.
+            record.__dict__ = _copied(vars(record), {})
+    return filtered(record, filters, Exception)
+
+
+def _copied(value: Any, known: dict[int, Any]) -> Any:
+    if type(value) in (dict, list) and id(value) not in known:
+        new = known[id(value)] = value.copy()
+        for key in value if type(value) is dict else range(len(value)):
+            new[key] = _copied(value[key], known)
+    return tuple(_copied(item, known) for item in value) if type(value) is tuple else known.get(id(value), value)
 
 
 def _is_in_memory(handler: logging.Handler) -> bool:

@@ -82,6 +82,7 @@ class RecordNote(TypedDict, total=False):  # It also has the other attributes in
     created: float
     msg: Any
     args: Sequence[Any]
+    shaped: list[Any]
     extra: Fields
     loggers: dict[str, str]
     stack_info: str

@@ -2,50 +2,40 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import logging
+import re
 import sys
 from typing import Any, cast
 
-from zhit._wire import failures
+from zhit._wire import failures, shapes
 from zhit._wire.keys import Description, Fields, RecordNote, WarningNote
+from zhit._wire.shapes import CUT, Shaper
 from zhit._wire.values import SCALARS
 
-RECORD_CHARACTERS = 1 << 16  # The message and its arguments have at most so many, and so do the extra fields together.
-RECORD_DEPTH = 10  # Values that are nested deeper become text.
-CUT = " [cut]"
+RECORD_DEPTH = 10  # Extra fields that are nested deeper become text.
 
 _COPIED = ("name", "levelno", "levelname", "pathname", "filename", "module", "lineno", "funcName", "created", "msecs", "process")
 _STANDARD = {*vars(logging.LogRecord("", 0, "", 0, "", (), None)), "message", "asctime"}
 _JSON_SCALARS = SCALARS - {bytes}
-_LONGEST_INTEGER = 1 << 1024  # Python refuses to print much longer ones.
+_named_keys = re.compile(r"%\((.*?)\)").findall
 
 
-class _Plain:
+class _Plain(shapes.Printer):
     """Copies values as far as JSON has them, and turns the others into their text."""
-
-    def __init__(self) -> None:
-        self.room = RECORD_CHARACTERS
 
     def __call__(self, value: Any, depth: int = RECORD_DEPTH) -> Any:
         self.room -= 4
-        if value is None or type(value) in (bool, float) or (type(value) is int and abs(value) < _LONGEST_INTEGER):
+        if shapes.is_scalar(value):
             return value
         if depth and isinstance(value, dict):
-            pairs = [(self._text(key), self(item, depth - 1)) for key, item in list(value.items()) if self.room > 0]
+            pairs = [(self.text(key), self(item, depth - 1)) for key, item in list(value.items()) if self.room > 0]
             return dict(pairs if len(pairs) == len(value) else [*pairs, (CUT.strip(), True)])
         if depth and isinstance(value, (list, tuple)):
             items = [self(item, depth - 1) for item in value if self.room > 0]
             return items if len(items) == len(value) else [*items, CUT.strip()]
-        return self._text(value)
-
-    def _text(self, value: object) -> str:
-        try:
-            text = str(value)
-        except Exception:  # noqa: BLE001 - the rest of the record must arrive
-            text = f"<{type(value).__name__} that cannot be printed>"
-        room, self.room = max(self.room, 100), self.room - len(text)  # A short key stays whole.
-        return text if len(text) <= room else text[:room] + CUT
+        return self.text(value)
 
 
 def kind_of(item: Any) -> str:
@@ -67,11 +57,7 @@ def describe(record: logging.LogRecord) -> RecordNote:
         if (error := _error_of(record.msg.get("exc_info"))) is not None:
             note["msg_error"] = _describe_error(error)
     else:
-        text = record.getMessage()
-        if args and type(record.msg) is str and type(args) is tuple and _JSON_SCALARS.issuperset(map(type, args)):
-            note["msg"], note["args"] = plain(record.msg), plain(args)  # Sentry groups events by the template.
-        if "msg" not in note or plain.room <= 0 or note["args"] != list(args or ()):  # A huge integer has become text.
-            note["msg"], note["args"] = _Plain()(text), ()
+        note.update(_describe_message(record))
     extra = {name: value for name, value in vars(record).items() if name not in _STANDARD}
     note["loggers"] = {name: extra.pop(name).name for name, value in list(extra.items()) if isinstance(value, logging.Logger)}
     note["extra"] = _Plain()(extra)
@@ -82,15 +68,28 @@ def describe(record: logging.LogRecord) -> RecordNote:
     return note
 
 
+def _describe_message(record: logging.LogRecord) -> RecordNote:
+    """Pages of 0.6.0 ignore `shaped`, and take the whole text."""
+    if (args := record.args) and type(record).getMessage is logging.LogRecord.getMessage:
+        template = _Plain().text(record.msg)
+        shape = [Shaper()(each) for each in args] if isinstance(args, tuple) else Shaper()(args, _named_keys(template))
+        with contextlib.suppress(Exception):  # If the format is wrong, `getMessage` raises the error about the real values.
+            text = template % (tuple(map(shapes.rebuild, shape)) if isinstance(args, tuple) else shapes.rebuild(shape))
+            if isinstance(args, tuple) and _JSON_SCALARS.issuperset(map(type, shape)):
+                return {"msg": template, "args": shape}
+            return {"msg": _Plain()(text), "args": (), "shaped": [template, *(shape if isinstance(args, tuple) else [shape])]}
+    return {"msg": _Plain()(record.getMessage()), "args": ()}
+
+
 def rebuild(note: RecordNote) -> logging.LogRecord:
     """The page's factory of records runs, and its fields replace the server's fields."""
     error = failures.rebuild(note["error"]) if "error" in note else None
-    message = note["msg"]
+    message, *args = map(shapes.rebuild, note["shaped"]) if "shaped" in note else (note["msg"], *note.get("args", ()))
     if "msg_error" in note:
         message["exc_info"] = failures.rebuild(note["msg_error"])
     place = (note["name"], note["levelno"], note["pathname"], note["lineno"])
     raised = None if error is None else (type(error), error, None)
-    record = logging.getLogRecordFactory()(*place, message, tuple(note.get("args", ())), raised, note["funcName"], note.get("stack_info"))
+    record = logging.getLogRecordFactory()(*place, message, tuple(args), raised, note["funcName"], note.get("stack_info"))
     record.relativeCreated += (note["created"] - record.created) * 1000
     vars(record).update({name: cast(Fields, note)[name] for name in _COPIED})
     if error is not None:

@@ -1,0 +1,150 @@
+"""Carries the arguments of a log record as JSON, so that the page's filters can find a secret in them.
+
+A list and a scalar of JSON stand for themselves. Each other value is an object with its *forms*: its content under the name of its built-in
+type. Unless it has exactly this type, it also has the results of `str`, `repr`, `int` and `float` that the message may need."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Container, Mapping
+from typing import Any
+
+from zhit._wire.keys import Fields
+
+RECORD_CHARACTERS = 1 << 16  # A message has at most so many, and so do each argument, and the extra fields together.
+SHAPE_DEPTH = 40  # Arguments are cut below this depth.
+CUT = " [cut]"
+
+_LONGEST_INTEGER = 1 << 1024  # Python refuses to print much longer ones.
+
+
+def is_scalar(value: Any) -> bool:
+    return value is None or type(value) in (bool, float) or (type(value) is int and abs(value) < _LONGEST_INTEGER)
+
+
+class Printer:
+    """Cuts texts when their room is full."""
+
+    def __init__(self) -> None:
+        self.room = RECORD_CHARACTERS
+
+    def text(self, value: object, show: Callable[[Any], str] = str) -> str:
+        try:
+            text = show(value)
+        except Exception:  # noqa: BLE001 - the rest of the record must arrive
+            text = f"<{type(value).__name__} that cannot be printed>"
+        room, self.room = max(self.room, 100), self.room - len(text)  # A short key stays whole.
+        return text if len(text) <= room else text[:room] + CUT
+
+
+class _Forms(dict[str, Any]):
+    """Adds the forms that the message asks for. Others could be slow, or warn."""
+
+    value: Any
+
+    def __missing__(self, form: str) -> Any:
+        value = self.value
+        return self.setdefault(form, Printer().text(value, repr) if form == "repr" else hex(int(value)) if form == "int" else float(value))
+
+
+class Shaper(Printer):
+    """Describes one argument."""
+
+    def __call__(self, value: Any, named: Container[object] = (), outer: tuple[int, ...] = ()) -> Any:
+        """The message has the `named` keys as arguments of their own. `outer` has the `id` of each container around the value."""
+        self.room -= 2
+        if is_scalar(value):
+            self.room -= len(repr(value))
+            return value
+        if type(value) is str:
+            return self.text(value)
+        if id(value) in outer or len(outer) == SHAPE_DEPTH:
+            text = CUT.strip() if id(value) not in outer else "[...]" if isinstance(value, list) else "{...}"
+            return {"str": text, "repr": text}
+        forms = _Forms()
+        with contextlib.suppress(Exception):  # Such a container has only its text.
+            forms.update(self._content(value, named, (*outer, id(value))))
+        if forms and (type(value) in _TYPES.values() or self.room <= 0):  # Its own text could show what was cut.
+            return forms.get("list", forms)
+        printer, forms.value = Printer() if forms else self, value
+        forms["str"] = printer.text(value)
+        if outer:
+            forms["repr"] = Printer().text(value, repr)
+            printer.room -= len(forms["repr"]) - len(forms["str"])
+        return forms
+
+    def _content(self, value: Any, named: Container[object], outer: tuple[int, ...]) -> Fields:
+        if isinstance(value, Mapping):
+            pairs = [
+                [key, Shaper()(value[key])] if key in named else [self(key, (), outer), self(value[key], (), outer)]
+                for key in list(value)
+                if self.room > 0 or key in named
+            ]
+            return {"dict": pairs if len(pairs) == len(value) else [*pairs, [CUT.strip(), True]]}
+        if isinstance(value, (list, tuple)):
+            items = [self(item, (), outer) for item in value if self.room > 0]
+            return {"list" if isinstance(value, list) else "tuple": items if len(items) == len(value) else [*items, CUT.strip()]}
+        if isinstance(value, bytes):
+            return {"bytes": self.text(value[: RECORD_CHARACTERS + 1].decode("latin-1"))}
+        return {"text": self.text(value, str.__str__)} if issubclass(type(value), str) else {}
+
+
+class Printed:
+    """Stands for a value of the server, and prints as that did."""
+
+    _forms: Fields
+
+    def __str__(self) -> str:
+        return str(self._forms["str"])
+
+    def __repr__(self) -> str:
+        with contextlib.suppress(KeyError):
+            return str(self._forms["repr"])
+        return str(self._forms["str"])
+
+
+class Other(Printed):
+    def __index__(self) -> int:
+        return int(self._number("int"), 16)
+
+    def __float__(self) -> float:
+        return float(self._number("float"))
+
+    def _number(self, form: str) -> Any:
+        with contextlib.suppress(KeyError):
+            return self._forms[form]
+        raise TypeError(f"cannot convert {self} to {form}: only its text has come from the server")
+
+
+class _Subclass(Printed):
+    """It prints as its built-in type after a filter has changed it."""
+
+    _at_first: str | None = None
+
+    def _content(self) -> str:
+        return super(Printed, self).__repr__()
+
+    def __str__(self) -> str:
+        return super().__str__() if self._content() == self._at_first else super(Printed, self).__str__()
+
+    def __repr__(self) -> str:
+        return super().__repr__() if self._content() == self._at_first else self._content()
+
+
+_TYPES = {"dict": dict, "list": list, "tuple": tuple, "bytes": bytes, "text": str}
+_SUBCLASSES = {name: type(name.title(), (_Subclass, base), {}) for name, base in _TYPES.items()}
+globals().update({cls.__name__: cls for cls in _SUBCLASSES.values()})  # For pickle.
+
+
+def rebuild(shape: Any) -> Any:
+    if not isinstance(shape, dict):
+        return list(map(rebuild, shape)) if type(shape) is list else shape
+    value: Any = Other()
+    if (name := next(iter(shape))) in _TYPES:
+        content = shape[name].encode("latin-1") if name == "bytes" else rebuild(shape[name])
+        if "str" not in shape:
+            return _TYPES[name](content)
+        value = _SUBCLASSES[name](content)
+        value._at_first = value._content()
+    value._forms = shape
+    return value

@@ -1,0 +1,204 @@
+"""Local logging judges: generated loggers, filters and records give the same lines through a pool. docs/python-reference.md lists the rest."""
+
+import importlib
+import logging
+import pickle
+import random
+
+import pytest
+import zhit
+from support import PATIENCE, equal
+
+SEEDS = 300
+
+SOURCE = """
+import collections, contextvars, copy, dataclasses, decimal, enum, fractions, logging, random, types, uuid
+from collections.abc import Mapping
+
+SECRET, request = "hunter2", contextvars.ContextVar("request")
+Pair, Color = collections.namedtuple("Pair", "left right"), enum.IntEnum("Color", "RED")
+Box = dataclasses.make_dataclass("Box", ["size"])
+
+class Html(str):
+    def __repr__(self):
+        return f"Html({super().__repr__()})"
+
+NUMBERS = [0, -7, 2.5, True, 1 << 70, decimal.Decimal("12345678901234567890.5"), fractions.Fraction(7, 2), Color.RED]
+LEAVES = [*NUMBERS, None, "", "it's 100%s", "é\\n", b"\\xff", uuid.UUID(int=1), Box(1), {3}, KeyError("k"), float("nan"), 1 << 2000]
+
+def value(dice, depth):
+    if not depth or dice.random() < 0.3:
+        return dice.choice(LEAVES if dice.random() < 0.7 else [f"a {SECRET}", Html(SECRET), SECRET.encode()])
+    items = [value(dice, depth - 1) for _ in range(dice.randrange(4))]
+    pairs = {**dict(zip(["user", 7, (1, uuid.UUID(int=2))], items)), "password": SECRET}
+    return dice.choice([items, tuple(items), Pair(items, 1), pairs, pairs, collections.OrderedDict(pairs), collections.UserDict(pairs)])
+
+def message(dice):
+    forms = [dice.choice(["s", "r", "a", "-12s", ".9s", "d", "08.2f"]) for _ in range(dice.randint(1, 3))]
+    args = [dice.choice(NUMBERS) if form[-1] in "df" else value(dice, 3) for form in forms]
+    if dice.random() < 0.7:
+        return " ".join(f"%{form}" for form in forms), *args
+    named = {"password": SECRET, **{f"k{number}": arg for number, arg in enumerate(args)}}
+    return "%(password)s " + " ".join(f"%(k{number}){form}" for number, form in enumerate(forms)), named
+
+def masked(item):
+    if isinstance(item, Mapping):
+        return {key: "***" if key == "password" else masked(part) for key, part in item.items()}
+    if isinstance(item, (list, tuple)):
+        return (list if isinstance(item, list) else tuple)(map(masked, item))
+    if isinstance(item, bytes):
+        return item.replace(SECRET.encode(), b"***")
+    return item.replace(SECRET, "***") if isinstance(item, str) else item
+
+def rebuild(record):
+    record.args = masked(record.args)
+    return True
+
+def in_place(record):
+    def walk(item):
+        if type(item) is dict and "password" in item:
+            item["password"] = "---"
+        for part in item.values() if type(item) is dict else item if type(item) in (list, tuple) else ():
+            walk(part)
+    walk(record.args)
+    return True
+
+def deep_copy(record):
+    record.args = copy.deepcopy(record.args)
+    return True
+
+def drop(record):
+    return not (isinstance(record.args, Mapping) and "user" in record.args)
+
+def add_request(record):
+    record.request = request.get()
+    return True
+
+class Flatten(logging.Filter):
+    def filter(self, record):
+        record.msg, record.args = "> " + record.getMessage().replace(SECRET, "###"), ()
+        return True
+
+class Lines(logging.Handler):
+    def __init__(self, logger):
+        super().__init__()
+        self.lines = []
+        logger.addHandler(self)
+    def emit(self, record):
+        self.lines.append(f"{record.levelname} {self.format(record)}")
+
+class Audit(Lines):
+    pass
+
+FILTERS = {each.__name__: each for each in (rebuild, in_place, deep_copy, drop, add_request)} | {"flatten": Flatten()}
+
+def prepare(top, names):
+    logging.getLogger(top).propagate = False
+    logging.getLogger(top).setLevel("INFO")
+    logger = logging.getLogger(f"{top}.part")
+    logger.filters[:] = [FILTERS[name] for name in names]
+    return logger
+
+class Lib:
+    def log(self, top, names, seed):
+        logger, audit, dice = prepare(top, names), Audit(logging.getLogger(top)), random.Random(seed)
+        for _ in range(4):
+            logger.log(dice.choice([10, 20, 30]), *message(dice))
+        logging.getLogger(top).removeHandler(audit)
+        return audit.lines
+    def run(self, code):
+        exec(code, globals(), names := {})
+        return names.get("result")
+"""
+
+
+@pytest.fixture(scope="module")
+def lib(shared_here):
+    shared_here.write("filters.py", SOURCE)
+    return importlib.import_module("filters")
+
+
+@pytest.fixture(scope="module")
+def page(lib):
+    with zhit.Pool(lib.Lib, logging=True, timeout=PATIENCE) as pool, pool.open() as page:
+        yield page
+
+
+@pytest.fixture
+def logged(lib, page, request):
+    """Runs code in the server, where `log` has the same filters as here. Returns the page's lines, and the variable `result`."""
+
+    def run(code, *names):
+        lines = lib.Lines(lib.prepare(request.node.name, names)).lines
+        return lines, page.run(f"log = prepare({request.node.name!r}, {names})\n{code}")
+
+    return run
+
+
+def test_a_pool_logs_the_same_lines(lib, page):
+    lib.request.set("r1")
+    for seed in range(SEEDS):
+        dice = random.Random(seed)
+        places = {name: dice.choice(["server", "both", "both", "page"]) for name in dice.sample(list(lib.FILTERS), dice.randrange(4))}
+        if places.get("add_request") == "server":  # It needs the page's context.
+            places["add_request"] = "both"
+        names = sorted(places, key=lambda name: places[name] != "server")  # The filters that only the server has run first.
+        expected = lib.Lib().log(f"local{seed}", names, seed)
+        lib.prepare(top := f"pool{seed}", [name for name in names if places[name] != "server"])
+        handler = lib.Lines(logging.getLogger(top))
+        audit = page.log(top, [name for name in names if places[name] != "page"], seed)
+        equal((seed, places, handler.lines), (seed, places, expected))
+        if "page" not in places.values():
+            equal((seed, places, audit), (seed, places, expected))
+        logging.getLogger(top).handlers.clear()
+        logging.getLogger(f"{top}.part").filters.clear()
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "'%s', {'password': SECRET, 'file': 'x' * 100_000}",
+        "'%s', collections.OrderedDict(password=SECRET, rows=list(range(100_000)))",
+        "'%s %s', SECRET, 'x' * 100_000",
+        "'%(password)s', {**dict.fromkeys(range(100_000)), 'password': SECRET}",
+        "'%s', eval('[' * 90 + '{\"password\": SECRET}' + ']' * 90)",
+        "'%s', (form := {'password': SECRET}).setdefault('self', form)",
+        "'%s %s', {'password': SECRET}, type('Clock', (), {'__str__': lambda _: str(random.random())})()",
+        "'%s %f', {'password': SECRET}, type('Tensor', (), {'__float__': lambda _: 0.5})()",
+    ],
+    ids=["long", "wide", "scalars", "named", "deep", "cycle", "clock", "tensor"],
+)
+def test_odd_arguments_hide_their_secret(lib, logged, call):
+    [line], _ = logged(f"log.warning({call})", "in_place" if "self" in call else "rebuild")
+    assert lib.SECRET not in line and len(line) < 70_000, line[:200]
+
+
+def test_a_message_that_fits_is_whole(logged):
+    lines, texts = logged("cycle = [1]; cycle += [cycle]; result = [[7] * 21_000, cycle]\nfor each in result: log.warning('%s', each)")
+    equal(lines, [f"WARNING {each}" for each in texts])
+
+
+def test_a_subclass_shows_the_change_of_a_filter(lib, page):
+    records = []
+
+    def hide(record):
+        record.args["password"] = "***"
+        records.append(pickle.loads(pickle.dumps(record)))
+        return True
+
+    (logger := lib.prepare("subclass", [])).addFilter(hide)
+    page.run("logging.getLogger('subclass.part').warning('%s', collections.OrderedDict(password=SECRET, box=Box(1)))")
+    equal([record.getMessage() for record in records], ["{'password': '***', 'box': Box(size=1)}"])
+    logger.filters.clear()
+
+
+def test_a_filter_of_the_page_changes_no_value_of_the_class(lib, logged):
+    code = "audit = Audit(log); log.warning('%s', form := {'password': SECRET}); result = form, audit.lines"
+    lines, (form, audit) = logged(code, "in_place")
+    equal((lines, audit, form), (["WARNING {'password': '---'}"], lines, {"password": lib.SECRET}))
+
+
+def test_the_report_of_a_wrong_format_hides_the_secret(lib, logged):
+    code = "import contextlib, io\nwith contextlib.redirect_stderr(io.StringIO()) as text: log.warning('%d', {'password': SECRET})"
+    _, report = logged(code + "\nresult = text.getvalue()", "rebuild")
+    assert "Arguments: {'password': '***'}" in report and lib.SECRET not in report, report
