@@ -621,7 +621,9 @@ class _Hit:
 
 
 class _Connection:
-    """A socket with buffers, which notices C frames before they are read. If the client has disconnected, writing does nothing."""
+    """A socket with buffers, which notices C frames before they are read. If the client has disconnected, writing does nothing.
+
+    Another thread may read a long request while the thread of the Hit writes the reply."""
 
     def __init__(self, client: socket.socket) -> None:
         self.socket, self.owner = client, _process
@@ -636,6 +638,7 @@ class _Connection:
         self._cancelled = -1  # The number in the last C frame.
         self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
         self._flush_at = 0.0
+        self._reading, self._sending = threading.Lock(), threading.RLock()
 
     def begins_hit(self) -> bool:
         """Reads the options and returns true if the bytes that have arrived prove that this is a Hit. Otherwise reads nothing."""
@@ -685,6 +688,15 @@ class _Connection:
         self._add(received)
         return None
 
+    def in_turn(self, request: Iterator[bytes]) -> Iterator[bytes]:
+        """Yields the pieces of a long request. Several threads may each have such an iterator."""
+        while True:
+            with self._reading:
+                piece = next(request, None)
+            if piece is None:
+                return
+            yield piece
+
     def write(self, data: bytes | memoryview) -> None:
         if len(data) > PIECE:
             self.flush()
@@ -696,8 +708,9 @@ class _Connection:
 
     def flush(self) -> None:
         if self._output:
-            self._send(self._output)
-            self._output.clear()
+            with self._sending:
+                self._send(data := bytes(self._output))
+                del self._output[: len(data)]  # `write` may have added more.
 
     def _send(self, data: bytes | bytearray | memoryview) -> None:
         if self.owner != _process:
@@ -710,21 +723,29 @@ class _Connection:
     def should_stop(self) -> bool:
         """Call this after each piece of a reply. From time to time, it sends the pieces, and returns whether the request is cancelled."""
         if time.monotonic() < self._flush_at:
+            if self._reading.locked():  # The client may wait for this piece before it sends more.
+                self.flush()
             return self._has_left
         self.flush()
         self._flush_at = time.monotonic() + FLUSH_SECONDS
         return self.is_cancelled()
 
     def is_cancelled(self) -> bool:
-        if self.owner == _process:
-            poll = select.poll()
-            poll.register(self.socket, select.POLLIN)
-            while ready := poll.poll(0):
-                self._has_left |= bool(ready[0][1] & (select.POLLHUP | select.POLLERR))
-                if self._has_ended or len(self._input) >= 2 * PIECE:
-                    break
-                self._receive()
+        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reader notices it.
+            try:
+                self._receive_arrived()
+            finally:
+                self._reading.release()
         return self._has_left or self._cancelled == self.request
+
+    def _receive_arrived(self) -> None:
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        while ready := poll.poll(0):
+            self._has_left |= bool(ready[0][1] & (select.POLLHUP | select.POLLERR))
+            if self._has_ended or len(self._input) >= 2 * PIECE:
+                break
+            self._receive()
 
     def begin_request(self) -> None:
         self.request, self.is_answering, self._flush_at = self.request + 1, True, 0.0
@@ -1102,14 +1123,14 @@ def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]],
             begun += 1
             connection.begin_request()
             request = iter((payload,)) if kind == b"E" else read_request(kind, payload, frames)
-            for frame in reply_frames(answer, request):
+            for frame in reply_frames(answer, request if kind == b"E" else connection.in_turn(request)):
                 connection.write(frame)
             answered += 1
             connection.is_answering = False
             connection.flush()
             if connection.is_ending:
                 return
-            for _ in request:  # `call` may have left a part of it.
+            for _ in () if kind == b"E" else connection.in_turn(request):  # `call` may have left a part of it.
                 pass
     except _InvalidFrame as error:
         connection.write(_end_frame(INVALID, answered, begun, str(error)))

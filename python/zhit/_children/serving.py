@@ -35,10 +35,12 @@ class _Connection(server._Connection):
         own.set_inheritable(False)
         server._sockets.add(own)
 
-    def is_cancelled(self) -> bool:
-        if self.owner == os.getpid() and len(self._input) < 2 * server.PIECE and _Poller(self.socket).wait(_READ, 0):
+    def _receive_arrived(self) -> None:
+        if len(self._input) < 2 * server.PIECE and _Poller(self.socket).wait(_READ, 0):
             self._receive()
-        return self._has_ended or self._cancelled == self.request
+
+    def is_cancelled(self) -> bool:
+        return super().is_cancelled() or self._has_ended
 
     def _recv(self, flags: int = 0) -> bytes:
         return super()._recv()  # Not each socket of Windows supports MSG_WAITALL.
@@ -111,14 +113,15 @@ def _answer_broadcasts(connection: _Connection, library: server._Library) -> Non
     server._Hit(library, library.open).serve(connection)
 
 
-def _answer(connection: _Connection, hit: server._Hit, request: Iterator[bytes]) -> None:
+def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: bytes, frames: Frames) -> None:
+    request = server.read_request(kind, payload, itertools.takewhile(lambda frame: frame[0] != CUT, frames))
     try:
-        for frame in server.reply_frames(hit.answer, request):
+        for frame in server.reply_frames(hit.answer, iter((payload,)) if kind == b"E" else connection.in_turn(request)):
             connection.write(frame)
     except server.Disconnected:
         connection.send(b"F", server.CANCELLED.to_bytes(4, "big") + b"the stream was cut")
     with contextlib.suppress(server.Disconnected):
-        for _ in request:  # The rest of an invalid request, or of a stream.
+        for _ in connection.in_turn(request):  # The rest of an invalid request, or of a stream.
             pass
 
 
@@ -134,8 +137,7 @@ def _serve_pages(connection: _Connection, frames: Frames, hit: server._Hit) -> N
                 connection.send(RETIRED if connection.request and hosting.has_retired() else READY)  # `setup` may retire each server.
             elif kind in b"DE":
                 connection.begin_request()
-                uncut = itertools.takewhile(lambda frame: frame[0] != CUT, frames)
-                _answer(connection, hit, iter((payload,)) if kind == b"E" else server.read_request(kind, payload, uncut))
+                _answer(connection, hit, kind, payload, frames)
                 connection.is_answering = False
                 connection.flush()
     finally:

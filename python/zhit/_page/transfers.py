@@ -8,13 +8,13 @@ import io
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn, final
+from typing import TYPE_CHECKING, Any, NoReturn, cast, final
 
 from zhit._warning import warn_once
 from zhit._wire.keys import Request
 from zhit._wire.messages import Packed, Reader
 from zhit._wire.notes import NOTES_BYTES, START, Notes
-from zhit._wire.values import Upload
+from zhit._wire.values import Upload, imported
 from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing
 
 if TYPE_CHECKING:
@@ -24,7 +24,9 @@ if TYPE_CHECKING:
     from zhit._page.links import AsyncLink, Link
 
 PART_BYTES = 1 << 20  # A longer piece of a source is cut, so that no queue holds much.
+BUFFERED_BYTES = 8 << 20  # If asyncio's writer holds more, zhit warns.
 
+_NEEDS_ASYNCIO = "cannot stream with an asynchronous file in a blocking call: use async with, or call_async"
 _piece_line = re.compile(rb'\{ *"piece" *: *(\d{1,18}) *[,}]').match
 
 
@@ -59,12 +61,15 @@ class Stream(Argument):
 class Into(Argument):
     """Takes the pieces that a method sends or yields: `server.export("csv", zhit.Into(file))`. The method does not get this argument.
 
-    `file` needs only `write`, which may be asynchronous with asyncio. It stays open. If the call fails, its content is invalid."""
+    `file` needs only `write`, which may be asynchronous with asyncio. It stays open. If the call fails, its content is invalid.
+    `drain=True` awaits `file.drain()` after each piece, as asyncio's `StreamWriter` needs it. `False` silences the warning about it."""
 
-    def __init__(self, file: SupportsWrite[bytes]) -> None:
+    def __init__(self, file: SupportsWrite[bytes], *, drain: bool | None = None) -> None:
         if isinstance(file, io.TextIOBase) or not hasattr(file, "write"):
             raise TypeError(f"cannot stream into {type(file).__name__}: pass a binary file")
-        self._file = file
+        if drain and not hasattr(file, "drain"):
+            raise TypeError(f"cannot use drain=True: {type(file).__name__} has no method drain; leave it out")
+        self._file, self._drain = file, drain
 
 
 def streams(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
@@ -81,6 +86,7 @@ class Transfer:
     def __init__(self, message: Request, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self._source: Any = None
         self._sink: Any = None
+        self._drain: bool | None = None
         self.args = tuple(sent for value in args for sent in self._sent_for(value))
         self.kwargs = {name: sent for name, value in kwargs.items() for sent in self._sent_for(value)}
         read = getattr(self._source, "read", None)
@@ -94,7 +100,7 @@ class Transfer:
 
     def _sent_for(self, value: object) -> Iterator[object]:
         if type(value) is Into and self._sink is None:
-            self._sink = value._take()
+            self._sink, self._drain = value._take(), value._drain
         elif type(value) is Stream and self._source is None:
             self._source = value._take()
             yield Upload()
@@ -102,12 +108,16 @@ class Transfer:
             yield value
 
     def run(self, link: Link, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
-        if self._is_async or inspect.iscoroutinefunction(getattr(self._sink, "write", None)):
-            raise TypeError("cannot stream with an asynchronous file in a blocking call: use async with, or call_async")
+        if self._is_async or self._drain or inspect.iscoroutinefunction(getattr(self._sink, "write", None)):
+            raise TypeError(_NEEDS_ASYNCIO)
         with contextlib.closing(link.transfer(self._parts(_taken(request)), progress)) as reply:
             for data in reply:
                 for piece in self._pieces(data, notes):
-                    self._write(piece)
+                    while piece:
+                        if inspect.iscoroutine(written := self._sink.write(piece)):
+                            written.close()
+                            raise TypeError(_NEEDS_ASYNCIO)
+                        piece = self._rest(piece, written)
         return notes.reply(notes)
 
     async def run_async(self, link: AsyncLink, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
@@ -115,8 +125,11 @@ class Transfer:
         async with _closing(link.transfer(parts, progress)) as reply:
             async for data in reply:
                 for piece in self._pieces(data, notes):
-                    if inspect.isawaitable(written := self._write(piece)):
-                        await written
+                    while piece:
+                        written = self._sink.write(piece)
+                        piece = self._rest(piece, await written if inspect.isawaitable(written) else written)
+                    if self._drain:
+                        await self._sink.drain()
         return notes.reply(notes)
 
     def check_result(self, value: object) -> None:
@@ -161,13 +174,29 @@ class Transfer:
         if at < len(data):
             rest.feed(data[at:])
 
-    def _write(self, piece: bytes) -> object:
-        written = self._sink.write(piece)
-        while written != len(piece) and isinstance(self._sink, io.RawIOBase):
-            if not written:
-                raise BlockingIOError("cannot write a piece: the file has taken no bytes; pass a blocking file")
-            written = self._sink.write(piece := piece[written:])
-        return written
+    def _rest(self, piece: bytes, written: Any) -> bytes:
+        """Only the count of a raw file means that bytes are missing. Another one may be the compressed size."""
+        if written == len(piece):
+            return b""
+        if self._drain is None:
+            _warn_of_buffer(self._sink)
+        write = self._sink.write
+        file = getattr(write if written is None else inspect.unwrap(write), "__self__", None)  # A decorator may drop the count.
+        if isinstance(file, imported("tempfile", "SpooledTemporaryFile") or ()):
+            file = cast(Any, file)._file
+        if not isinstance(file, io.RawIOBase) and not isinstance(self._sink, io.RawIOBase):
+            return b""
+        if not written:
+            raise BlockingIOError("cannot write a piece: the file has taken no bytes; pass a blocking file")
+        return piece[written:]
+
+
+def _warn_of_buffer(sink: Any) -> None:
+    if isinstance(sink, imported("asyncio", "StreamWriter") or ()) and sink.transport.get_write_buffer_size() > BUFFERED_BYTES:
+        warn_once(
+            f"the StreamWriter of zhit.Into holds more than {BUFFERED_BYTES >> 20} MiB in memory; "
+            "pass zhit.Into(writer, drain=True) to wait for its reader, or drain=False to silence this warning"
+        )
 
 
 def _taken(request: Packed) -> list[bytes]:

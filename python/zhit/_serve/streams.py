@@ -20,7 +20,7 @@ _ENDED = (
 
 
 class Stream(io.RawIOBase):
-    """The rest of a request. It reports its end only after the frame E."""
+    """The rest of a request. It reports its end only after the frame E. A thread of the method may read it, and may outlive the call."""
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self.unread = memoryview(b"")  # The rest of the last piece.
@@ -32,23 +32,22 @@ class Stream(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        while not self.unread and not self._is_whole:
+        while not (unread := self.unread) and not self._is_whole:
             self._receive()
-        size = min(len(buffer), len(self.unread))
-        buffer[:size], self.unread = self.unread[:size], self.unread[size:]
+        size = min(len(buffer), len(unread))
+        buffer[:size], self.unread = unread[:size], unread[size:]
         return size
 
     def _receive(self) -> None:
         self.raise_if_cut()
-        if self._pieces is None:
-            raise ValueError(_ENDED)
         try:
-            self.unread = memoryview(next(self._pieces))
-        except StopIteration:
-            self._is_whole = True
+            piece = next(pieces, None) if (pieces := self._pieces) else None
         except BaseException as error:  # After any exception, the iterator would seem to be at its end.
             self._cut = error if isinstance(error, Disconnected) else Disconnected(f"cannot read the stream: {error!r}")
             raise
+        if self._pieces is None:  # A page that has its reply ends the request early.
+            raise ValueError(_ENDED)
+        self.unread, self._is_whole = memoryview(piece or b""), piece is None
 
     def raise_if_cut(self) -> None:
         """A method may have caught the first exception."""
