@@ -10,9 +10,9 @@ _printed: dict[str, object] = {}
 
 
 def warn(text: str, write: Callable[[str], object] | None = None) -> None:
-    """Writes one line to the stderr of this process, or passes it to `write`. Ignores a missing or closed stderr."""
+    """Writes one line to the stderr of this process, or passes it to `write`. A broken stderr must not fail the program."""
     line = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in f"zhit: warning: {text}") + "\n"
-    with contextlib.suppress(OSError, ValueError):
+    with contextlib.suppress(Exception):
         if write:
             write(line)
         elif sys.stderr:

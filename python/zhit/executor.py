@@ -122,8 +122,23 @@ class Executor(concurrent.futures.Executor):
         self._check_open()
         items = zip(itertools.repeat(fn), zip(*iterables))
         has_length = any(isinstance(each, Sized) for each in iterables)
+
+        def submit(chunk: list[Any]) -> Future[Any] | None:
+            if self._is_shut_down or jobs.Exit.has_begun:  # The rest of an unread map still runs.
+                return None
+            calls = [args for _, args in chunk]
+            return self.submit(fn, *calls[0]) if len(calls) == 1 else self.submit(functions.run_chunk, fn, calls)
+
         results = maps.Results(
-            self.__jobs, self.__options, "run", items, ahead=buffersize, has_length=has_length, chunksize=chunksize, timeout=timeout
+            self.__jobs,
+            self.__options,
+            "run",
+            items,
+            ahead=buffersize,
+            has_length=has_length,
+            chunksize=chunksize,
+            timeout=timeout,
+            submit=submit if maps.is_replaced(self.submit, _SUBMIT) else None,
         )
         return _keeping(self, results) if buffersize else results
 
@@ -161,12 +176,19 @@ class Executor(concurrent.futures.Executor):
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
 
 
+_SUBMIT = Executor.submit
+
+
 def _script_to_import(import_script: bool | None) -> script.Script | None:
     if import_script is not None and type(import_script) is not bool:
         raise TypeError(f"cannot use import_script={import_script!r:.100}: write True or False")
-    if import_script is None and not nesting.forbids(functions.NAME) and (main := script.current()):
-        main.warn_of_settings()
-    return script.current() if import_script else None
+    main = None if import_script is False else script.current()
+    if not nesting.forbids(functions.NAME):
+        if import_script:
+            script.warn_unless_imported(main)
+        elif main:
+            main.warn_of_settings()
+    return main if import_script else None
 
 
 def _after_shutdown() -> RuntimeError:

@@ -40,6 +40,8 @@ else:
 T = TypeVar("T")
 R = TypeVar("R")
 
+_ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int, float, bool)  # pickle asks nobody about these.
+
 
 class _Arguments(TypedDict, total=False):
     processes: int | None
@@ -93,12 +95,13 @@ class Pool(Generic[P, T]):
     - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
     - `handles` lists the types of results that stay in the server, in addition to `handles` of the class.
     - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are then those of `Hit`.
-    - `pickle` chooses between pickle and JSON. With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
+    - `pickle` chooses between pickle, with which a server can run code in its page, and JSON.
+      With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
     - `logging=True` hands the log records and warnings of each call to the page's `logging` and `warnings`.
     - `access_log` is a file that gets a line of JSON for each call.
     - `record_failed` is a directory that keeps each page with a crash or a timeout, for `python -m zhit.replay`.
       `record_raised=True` also keeps pages in which a method has raised an exception.
-    - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the other arguments."""
+    - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the arguments that describe servers."""
 
     @overload
     def __init__(self, target: Callable[P, T], **arguments: Unpack[_Arguments]) -> None: ...
@@ -143,6 +146,9 @@ class Pool(Generic[P, T]):
         self._served.wants_records = logging and not in_process
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
+        _warn_of_copies(
+            name, [*self._served.handles, *map(classes.name_of, getattr(target, "handles", ()) if isinstance(target, type) else ())]
+        )
         self._options = Options()  # A pool that runs by itself has its own defaults.
         self._place: Place
         start_seconds: float = START_SECONDS
@@ -155,6 +161,8 @@ class Pool(Generic[P, T]):
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
             if journals:
                 warn_once(f"the pool of {name} ignores {', '.join(journals)}, because it has an address; pass these flags to zhit serve")
+            if (certificate or ca) and "tls://" not in os.fsdecode(address):
+                warn_once(f"the pool of {name} ignores certificate and ca, and encrypts nothing, because its address lacks tls://")
             self._options = Options(pool=pool, wait=wait, timeout=timeout)
             at_a_time = slots or processes or jobs.JOBS_AT_ADDRESS
         elif certificate or ca:
@@ -163,6 +171,7 @@ class Pool(Generic[P, T]):
             if start_wait is not None:
                 start_seconds = serve_flags.seconds("start_wait", start_wait)
             origin, arguments = origins.Origin(target), setup_arguments.checked(setup_args)
+            origin.load = self._served.load
             times = {"wait": wait, "timeout": timeout, "idle": idle, "grace": grace}
             self._place, at_a_time = _servers.own(
                 origin,
@@ -182,6 +191,7 @@ class Pool(Generic[P, T]):
             self._served.sender = origin.sender
         self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None and not record_failed)
         self._jobs.has_logging = logging
+        self.__submit_of_original: object = None  # In the result of `options`. This replacement would lose the options.
         self.__target, self._class = target, target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
@@ -256,15 +266,22 @@ class Pool(Generic[P, T]):
         If nobody reads the results, `close` runs the remaining items, unless the input has no length."""
         if not iterables:
             raise TypeError("cannot map without items: write pool.map(method, items)")
+        name, chunksize = self._name_of(method), serve_flags.count("chunksize", chunksize)
+        submit: maps.Submit | None = None
+        if maps.is_replaced(self.submit, _SUBMIT) and self.submit is not self.__submit_of_original:
+            if chunksize > 1:
+                warn_once(f"map({name}) ignores chunksize, because the pool's submit has been replaced, and takes one item at a time")
+            chunksize, submit = 1, lambda items: self.submit(method, *items[0])
         return maps.Results(
             self._jobs,
             self._options,
-            self._name_of(method),
+            name,
             zip(*iterables),
             has_length=any(hasattr(each, "__len__") for each in iterables),  # The shortest input ends the map.
             ahead=maps.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize),
-            chunksize=serve_flags.count("chunksize", chunksize),
+            chunksize=chunksize,
             return_exceptions=return_exceptions,
+            submit=submit,
         )
 
     def _name_of(self, method: object) -> str:
@@ -281,6 +298,7 @@ class Pool(Generic[P, T]):
         `progress(done, total, text)` gets what the running method reports with `zhit.progress`."""
         changes = {name: value for name, value in (("label", label), ("wait", wait), ("timeout", timeout)) if value is not None}
         other = copy.copy(self)
+        other.__submit_of_original = vars(self).get("submit")
         other._options = Options(progress or self._options.progress, **{**self._options.named, **changes})
         return other
 
@@ -320,6 +338,14 @@ class Pool(Generic[P, T]):
             return served.checked(unpack(binascii.a2b_base64(reply), None, served.load, served.is_classless))["value"]
 
         return self._place.ask_all(request, result)
+
+
+_SUBMIT = Pool.submit
+
+
+def _warn_of_copies(pool: str, handles: list[str]) -> None:
+    if copied := [kind.__name__ for kind in _ALWAYS_COPIED if classes.name_of(kind) in handles]:
+        warn_once(f"the pool of {pool} copies each plain {' and '.join(copied)} despite handles; use a subclass, or change it in a method")
 
 
 def _checked_name(target: object, is_elsewhere: bool) -> str:

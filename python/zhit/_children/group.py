@@ -16,7 +16,8 @@ from zhit._children.leases import WAKE_SECONDS, Lease, Steps, Wake
 from zhit._children.processes import Process
 from zhit._page.forks import daemon
 from zhit._warning import warn_once
-from zhit._wire import failures, pickles
+from zhit._wire import failures
+from zhit._wire.markers import Load
 from zhit._wire.messages import unpack
 from zhit.client import Busy
 
@@ -39,8 +40,8 @@ class Limits(NamedTuple):
 
 
 class Group:
-    def __init__(self, name: str, plan: bytes, limits: Limits) -> None:
-        self._name, self._plan, self._limits = name, plan, limits
+    def __init__(self, name: str, plan: bytes, limits: Limits, load: Load | None) -> None:
+        self._name, self._plan, self._limits, self._load = name, plan, limits, load
         self._spawn = partial(Process, name, os.getcwd(), dict(os.environ))
         self._changed = threading.Condition()
         self._waiting: deque[Lease] = deque()
@@ -165,7 +166,7 @@ class Group:
             with self._changed:
                 self.threads[threading.current_thread()] = child
             if error := child.load(self._plan, self._is_over):
-                return lambda: failures.rebuild(unpack(error)["error"], lambda parts: pickles.load(parts, self._name))
+                return lambda: failures.rebuild(unpack(error)["error"], self._load)
             self._last_failure = None
             self._serve_pages(child)
             child.is_ready = False

@@ -74,7 +74,8 @@ class Children(PerProcess):
             self._warn()
             plan = {"recipe": self.origin.recipe(), "django": django, "setup_args": self._setup_args}
             process = {"path": modules.search_path(), "argv": list(map(str, sys.argv)), "lends_stdout": self.lends_stdout}
-            self._group, self._django = Group(self.origin.name, json.dumps({**plan, **process}).encode(), self._limits), django
+            self._group = Group(self.origin.name, json.dumps({**plan, **process}).encode(), self._limits, self.origin.load)
+            self._django = django
             weakref.finalize(self, _abandon, weakref.ref(self._group)).atexit = False
             self._group.start()
             _groups.difference_update([group for group in _groups.copy() if not group.threads])

@@ -9,6 +9,8 @@ import sys
 import threading
 from collections.abc import Callable
 
+from zhit._page import jobs
+
 _closers: set[Callable[[bool], None]] = set()  # One for each kind of pool.
 
 
@@ -24,22 +26,14 @@ def prepare(close_all: Callable[[bool], None]) -> None:
     _closers.add(close_all)
     if _Exit.pid != os.getpid():
         _Exit.pid = os.getpid()
-        if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
-            sys.modules["multiprocessing.util"].Finalize(None, _close_in_child, exitpriority=0)
+        jobs.at_exit_of_child(_close, 0)
 
 
 def _close() -> None:
     if _closers and _Exit.thread is None:
         _Exit.thread = threading.get_ident()
-        is_interactive = hasattr(sys, "ps1")  # Then the last exception has not ended the program.
         for close_all in _closers.copy():
-            close_all(not is_interactive and isinstance(getattr(sys, "last_value", None), KeyboardInterrupt))
-
-
-def _close_in_child() -> None:
-    """A forked child of multiprocessing runs no handlers of `atexit`. It waits for its threads only after this."""
-    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
-        _close()
+            close_all(jobs.Exit.is_by_ctrl_c())
 
 
 class _Last:

@@ -27,7 +27,8 @@ from zhit._launch import orphans, plan
 from zhit._load import greenlets, script
 from zhit._page.forks import daemon
 from zhit._warning import warn
-from zhit._wire import failures, pickles
+from zhit._wire import failures
+from zhit._wire.markers import Load
 from zhit._wire.messages import unpack
 from zhit.client import Busy
 
@@ -70,8 +71,8 @@ _warnings: set[str] = set()  # This process has printed these. A view may create
 class Seat:
     """`served` is done when one server works, and `ready` when all do, or when one of them has failed."""
 
-    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool = False) -> None:
-        self._lends_stdout = lends_stdout
+    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool, load: Load | None) -> None:
+        self._lends_stdout, self._load = lends_stdout, load
         self.family, self._plan, self._on_outdated = family, details, on_outdated
         self.name = details["recipe"]["name"]
         self.django = details["django"]
@@ -176,7 +177,7 @@ class Seat:
             if "is_late" in line:
                 return Busy(f"cannot start the pool of {self.name}: {line['output']}{note}")
             return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}{note}")
-        error = failures.rebuild(unpack(base64.b64decode(line["failure"]))["error"], lambda parts: pickles.load(parts, self.name))
+        error = failures.rebuild(unpack(base64.b64decode(line["failure"]))["error"], self._load)
         if note:
             _add_note(error, note.lstrip())
         return error

@@ -13,8 +13,9 @@ from collections.abc import Callable
 from zhit._keeper.protocol import Recipe
 from zhit._load import modules, script
 from zhit._serve import databases, functions, hosting
-from zhit._wire import classes, copies
+from zhit._wire import classes, copies, pickles
 from zhit._wire.factories import Target
+from zhit._wire.markers import Load
 from zhit._wire.senders import Sender
 
 
@@ -32,6 +33,7 @@ class Origin:
         self._files = modules.files_of(self._module)
         self._script = script.find(self._qualname, self._cls) if self._module == "__main__" else main
         self.sender = Sender()
+        self.load: Load | None = functools.partial(pickles.load, served=self.name)  # For the exception of a failed start.
         if self._script:
             self.sender.is_in_script = functools.partial(_is_in_script, main.defines if main else script.find, weakref.WeakKeyDictionary())
         if self._needs_copy():

@@ -28,6 +28,7 @@ from zhit._warning import warn, warn_once
 from zhit._wire.factories import Target
 
 _MISSING = object()
+_UNREADABLE = (SyntaxError, ValueError, RecursionError, MemoryError)  # The errors of `ast.parse`.
 
 _loader: int | None = None  # The thread that loads the script.
 _warned: dict[str, object] = {}  # By the paths of scripts.
@@ -46,7 +47,7 @@ class Script:
         self.source = _read(self.path)
 
     def check_guard(self) -> None:
-        with contextlib.suppress(SyntaxError, ValueError):  # The servers report it.
+        with contextlib.suppress(*_UNREADABLE):  # The servers report it.
             if not _analyse(self.source).has_guard:
                 _warn_once(self.path, f"{self.path} has no main guard, so each server repeats the statements before the use of the pool")
 
@@ -54,10 +55,10 @@ class Script:
         """For an executor whose servers do not run the script. The user cannot change the script of an installed tool."""
         if "-packages" in self.path or self.path.startswith(sysconfig.get_path("stdlib")):
             return
-        with contextlib.suppress(SyntaxError, ValueError):
+        with contextlib.suppress(*_UNREADABLE):
             if (analysis := _analyse(self.source)).has_guard and analysis.first_effect:
                 warn_once(
-                    f"the servers of an Executor do not run {self.path}, so jobs miss the effect of its line {analysis.first_effect}; "
+                    f"the servers of an Executor do not run {self.path}, so jobs may miss the effect of its line {analysis.first_effect}; "
                     "pass import_script=True to run the script's top level there, or import_script=False if jobs do not need it"
                 )
 
@@ -66,7 +67,7 @@ class Script:
             return False
         try:
             bindings, guarded, *_ = _analyse(self.source)
-        except (SyntaxError, ValueError):  # An edit is unfinished. The servers report it.
+        except _UNREADABLE:  # An edit is unfinished. The servers report it.
             return True
         name = qualname.partition(".")[0]
         lines = {line for bound, line in bindings if bound == name}
@@ -94,6 +95,16 @@ class Script:
                 line = frame.f_lineno
             frame = frame.f_back
         return line
+
+
+def warn_unless_imported(main: Script | None) -> None:
+    """For `import_script=True`. A profiler runs the user's script with other globals than those of `__main__`."""
+    frame = greenlets.main_frame()
+    while frame and not (frame.f_globals.get("__name__") == "__main__" and "__file__" in frame.f_globals):
+        frame = frame.f_back
+    if not main or (frame and frame.f_globals["__file__"] != main._file):
+        cause = f"it runs inside of {main.path}" if main else "this program has no source file"
+        warn_once(f"import_script=True cannot import your script, because {cause}; make the settings of jobs in an initializer")
 
 
 def warn_of_skip(path: str, line: int) -> None:

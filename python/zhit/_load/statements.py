@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 GUARD_NAME = "__mp_main__"  # The value of `__name__` in the condition of a main guard. multiprocessing uses the same.
 
-_HARMLESS = re.compile(r"(sys\.(path|argv|exit)|(os\.)?environ|os\.chdir|print)\b").match
+_HARMLESS = re.compile(r"(sys\.(path|argv|exit)|os|environ|print)\b").match
+_CONTAINER = re.compile(r"(collections\.)?(dict|list|set|defaultdict|OrderedDict|Counter|deque)").fullmatch
+_DISPLAYS = (ast.Dict, ast.List, ast.Set, ast.DictComp, ast.ListComp, ast.SetComp)
 _NAMED = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 _SCOPES = (*_NAMED, ast.Lambda, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
 
@@ -75,10 +77,11 @@ def is_idle(statement: ast.stmt) -> bool:
 
 
 def _outside_of_scopes(node: ast.AST) -> Iterator[ast.AST]:
-    yield node
-    if not isinstance(node, _SCOPES):
-        for child in ast.iter_child_nodes(node):
-            yield from _outside_of_scopes(child)
+    waiting = [node]  # A long sum is nested too deep for a recursion.
+    while waiting:
+        yield (node := waiting.pop())
+        if not isinstance(node, _SCOPES):
+            waiting += ast.iter_child_nodes(node)
 
 
 def bindings(statement: ast.AST) -> Iterator[tuple[str, int]]:
@@ -91,14 +94,30 @@ def bindings(statement: ast.AST) -> Iterator[tuple[str, int]]:
 
 
 def effects(tree: ast.Module) -> set[int]:
-    """Returns the lines of the calls and assignments that may change more than global names, and whose effect servers do not inherit."""
-    lines = set()
-    for node in _outside_of_scopes(tree):
-        is_call = isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant)
-        is_change = isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load)
-        if (is_call or is_change) and isinstance(node, (ast.stmt, ast.expr)) and not _HARMLESS(_first_names(node)):
+    """Returns the lines of the calls and assignments whose effect jobs may miss. They get the environment, and copies of the globals."""
+    nodes, lines = list(_outside_of_scopes(tree)), set()
+    containers = _names_with(nodes, lambda value: isinstance(value, _DISPLAYS) or _CONTAINER(_first_names(value)))
+    defined = {node.name for node in nodes if isinstance(node, _NAMED)}
+    classes = {node.name for node in nodes if isinstance(node, ast.ClassDef)}
+    own = containers | defined | _names_with(nodes, lambda value: isinstance(value, ast.Call) and _first_names(value) in classes)
+    for node in nodes:
+        if isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant):
+            copied = containers  # A method of another object may do anything.
+        elif isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load):
+            copied = own
+        else:
+            continue
+        if not _HARMLESS(names := _first_names(node)) and names.partition(".")[0] not in copied:
             lines.add(node.lineno)
     return lines
+
+
+def _names_with(nodes: list[ast.AST], is_wanted: Callable[[ast.expr], object]) -> set[str]:
+    """Returns the names that get only such values."""
+    assignments = [node for node in nodes if isinstance(node, (ast.Assign, ast.AnnAssign)) and node.value and is_wanted(node.value)]
+    targets = {target for node in assignments for target in (node.targets if isinstance(node, ast.Assign) else [node.target])}
+    stores = [node for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
+    return {node.id for node in stores} - {node.id for node in stores if node not in targets}
 
 
 def _first_names(node: ast.AST) -> str:

@@ -117,7 +117,9 @@ class Jobs(PerProcess):
                     if is_alone := not self._threads:
                         self._threads[threading.current_thread()] = None
                 _busy.add(self)
-                _prepare_exit()
+                if Exit.prepared_pid != self._pid:
+                    Exit.prepared_pid = self._pid
+                    at_exit_of_child(finish, CHILD_EXIT_PRIORITY)
             self.waiting.append(job)
         if is_alone:
             self._work(0)
@@ -414,21 +416,25 @@ if hasattr(os, "register_at_fork"):  # Windows has no fork.
 
 
 class Exit:
-    has_begun = False
+    has_begun = is_interrupted = False
     prepared_pid = 0
 
+    @classmethod
+    def is_by_ctrl_c(cls) -> bool:
+        """At a prompt, the last exception has not ended the program. A child of multiprocessing exits while it handles its exception."""
+        current = sys.exc_info()[1]
+        return cls.is_interrupted or isinstance(current if hasattr(sys, "ps1") else getattr(sys, "last_value", current), KeyboardInterrupt)
 
-def _prepare_exit() -> None:
-    if Exit.prepared_pid != os.getpid():
-        Exit.prepared_pid = os.getpid()
-        if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
-            sys.modules["multiprocessing.util"].Finalize(None, _finish_in_child, exitpriority=CHILD_EXIT_PRIORITY)
 
-
-def _finish_in_child() -> None:
+def at_exit_of_child(function: Callable[[], None], priority: int) -> None:
     """A forked child of multiprocessing runs no handlers of `atexit`. While it has other threads, its pools stay open."""
-    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
-        finish()
+
+    def run_if_alone() -> None:
+        if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
+            function()
+
+    if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+        sys.modules["multiprocessing.util"].Finalize(None, run_if_alone, exitpriority=priority)
 
 
 @atexit.register
@@ -436,10 +442,10 @@ def finish(which: Iterable[Jobs] = _busy) -> None:
     """As with concurrent.futures, the program waits for its jobs. After Ctrl-C it does not."""
     Exit.has_begun = True
     for jobs in list(which):
-        if isinstance(getattr(sys, "last_value", sys.exc_info()[1]), KeyboardInterrupt):
+        if Exit.is_by_ctrl_c():
             jobs.cancel()
         else:
             try:
                 jobs.wait()
-            except KeyboardInterrupt as interrupt:
-                sys.last_value = interrupt  # As if it had come before the exit. The pools end accordingly.
+            except KeyboardInterrupt:
+                Exit.is_interrupted = True  # As if it had come before the exit. The pools end accordingly.

@@ -11,20 +11,27 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future
-from typing import Any
+from typing import Any, Optional
 
-from zhit._page.callers import NO_KEYWORDS
+from zhit._page.callers import NO_KEYWORDS, Chunk
 from zhit._page.jobs import Jobs
 from zhit._page.places import Options
+from zhit._serve.functions import EARLIER
 from zhit._warning import warn
 
 AHEAD_PER_SLOT = 8  # `map` submits so many jobs ahead for each slot. The other slots go on with them beside a slow job.
+
+Submit = Callable[[list[tuple[Any, ...]]], Optional["Future[Any]"]]  # Gets the items of one job. With None, `map` submits them itself.
+
+
+def is_replaced(submit: object, original: object) -> bool:
+    return getattr(submit, "__func__", None) is not original
 
 
 class _Feed:
     """The input of a map, and the futures of its jobs with their numbers of items."""
 
-    def __init__(self, submit: Callable[..., Future[Any]], items: Iterator[tuple[Any, ...]], chunksize: int) -> None:
+    def __init__(self, submit: Callable[[list[Any]], Future[Any]], items: Iterator[tuple[Any, ...]], chunksize: int) -> None:
         self.futures: deque[tuple[Future[Any], int]] = deque()
         self.problem: Exception | None = None  # Of the input, or of `submit`. The results before it come first.
         self.items: Iterator[tuple[Any, ...]] | None = items
@@ -45,8 +52,7 @@ class _Feed:
             if not items:
                 return None
             try:
-                future = self._submit(items[0], NO_KEYWORDS) if len(items) == 1 else self._submit(tuple(items))
-                self.futures.append((future, len(items)))
+                self.futures.append((future := self._submit(items), len(items)))
             except RuntimeError as error:  # An executor has shut down.
                 self.problem, self.items = error, None
                 return None
@@ -77,10 +83,17 @@ class Results(Iterator[Any]):
         chunksize: int,
         timeout: float | None = None,
         return_exceptions: bool = False,
+        submit: Submit | None = None,
     ) -> None:
         """`ahead` counts jobs, and None submits all. `timeout` limits the wait for all results."""
+
+        def submit_job(items: list[Any]) -> Future[Any]:
+            if submit and (future := submit(items)) is not None:
+                return future
+            return jobs.submit(options, name, items[0], NO_KEYWORDS) if len(items) == 1 else jobs.submit(options, name, tuple(items))
+
         ends_at = None if timeout is None else time.monotonic() + timeout
-        self._jobs, self._feed = jobs, _Feed(functools.partial(jobs.submit, options, name), iter(items), chunksize)
+        self._jobs, self._feed = jobs, _Feed(submit_job, iter(items), chunksize)
         self._feed.fill(ahead)
         if ahead is None and self._feed.problem:
             raise self._feed.problem
@@ -120,10 +133,13 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
         while feed.futures:
             future, count = feed.futures[0]
             error = future.exception(None if ends_at is None else ends_at - time.monotonic())
-            if error is None:
-                values, errors = ([future.result()], {}) if count == 1 else future.result()
+            if error is not None:
+                values = vars(error).pop(EARLIER, [])
+                values, errors = values + [None] * (count - len(values)), dict.fromkeys(range(len(values), count), error)
+            elif count == 1:
+                values, errors = [future.result()], {}
             else:
-                values, errors = [None] * count, dict.fromkeys(range(count), error)
+                values, errors = future.result() if type(future.result()) is Chunk else (list(future.result()), {})
             del future
             if not errors or return_exceptions:  # An error that ends the map must not begin another job.
                 feed.futures.popleft()

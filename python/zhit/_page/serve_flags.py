@@ -12,7 +12,20 @@ from zhit.client import Duration, _milliseconds
 
 NO_LIMIT = "365days"  # For math.inf. This is the longest time that zhit takes.
 
-_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "mil": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
+# As in the program. tests/python/test_arguments.py compares both.
+_SIZES = {
+    "ns nsec nanos": 1e-9,
+    "us µs usec": 1e-6,
+    "ms msec millis millisecond milliseconds": 1e-3,
+    "s sec secs second seconds": 1,
+    "m min mins minute minutes": 60,
+    "h hr hrs hour hours": 3600,
+    "d day days": 86_400,
+    "w wk wks week weeks": 604_800,
+    "month months": 2_630_016,
+    "y yr yrs year years": 31_557_600,
+}
+_UNITS = {unit: size for units, size in _SIZES.items() for unit in units.split()}
 
 
 def limit(duration: Duration | None) -> Duration | None:
@@ -23,10 +36,11 @@ def limit(duration: Duration | None) -> Duration | None:
 def seconds(name: str, duration: Duration) -> float:
     if not isinstance(duration, str):
         return math.inf if duration == math.inf else _milliseconds(name, duration) / 1000
-    if not re.fullmatch(r"0|(\d+\.?\d* ?[a-zA-Zµ]+ ?)+", duration):
-        raise ValueError(f"cannot use {name}={duration!r}: write a number of seconds, a timedelta, or text like '250ms'")
     parts = re.findall(r"([\d.]+) ?([^\d ]+)", duration)
-    return sum(float(number) * next((size for start, size in _UNITS.items() if unit.startswith(start)), math.inf) for number, unit in parts)
+    is_known = all(unit.lower() in _UNITS and unit != "M" for _, unit in parts)  # M could mean minutes or months.
+    if not is_known or not re.fullmatch(r"0|(\d+\.?\d* ?[a-zA-Zµ]+ ?)+", duration):
+        raise ValueError(f"cannot use {name}={duration!r}: write a number of seconds, a timedelta, or text like '250ms', '5s' or '2m'")
+    return sum(float(number) * _UNITS[unit.lower()] for number, unit in parts)
 
 
 def flags(

@@ -1,0 +1,217 @@
+"""An argument has its effect, or says that it has none, unless the reference lists it as ignored. A warning never fails a program."""
+
+import ast
+import concurrent.futures
+import contextlib
+import inspect
+import re
+import subprocess
+import sys
+
+import pytest
+import zhit
+from support import ROOT, equal, raises
+from zhit import _warning
+from zhit._load import statements
+from zhit._page import serve_flags
+
+both = pytest.mark.modes("program", "children")
+
+VALUES = {
+    **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits"], 60),
+    **dict.fromkeys(["stop_first", "pickle", "logging", "record_raised"], True),
+    **dict.fromkeys(["certificate", "ca"], "probe.py"),
+    "processes": 1,
+    "slots": 2,
+    "setup_args": (),
+    "max_memory": "1GiB",
+    "handles": ["probe:Probe"],
+    "watch": ["probe.py"],
+    "isolated": False,
+    "pool": "name",
+    "access_log": "log",
+    "record_failed": "records",
+    "address": "page.sock",
+    "in_process": True,
+}
+LEFT_OUT = {"`address`": ["in_process"], "`in_process`": [], "[without the program]": ["in_process", "address", "certificate", "ca"]}
+
+# Only a pool without the program takes the unit "milliseconds".
+UNITS = [unit for unit in serve_flags._UNITS if not unit.startswith("millisecond")]
+DURATIONS = [
+    *(f"3000000{unit}" if unit[0] in "nuµ" else f"0.5{unit}" if unit[0] == "y" else f"3{unit}" for unit in UNITS),
+    "1S",
+    "2 Hours",
+    "1m 30s",
+    "1.5H2MS",
+]
+INVALID = ["5", "5M", "1h 5M", "5 parsecs", "5 microseconds", "5sx", "-5s", "s", ""]
+
+FAILS = """
+class Detail:
+    pass
+
+class Lib:
+    @classmethod
+    def setup(cls):
+        raise ValueError("no licence", Detail())
+"""
+
+UNPICKLES = """
+import sys, lib, zhit
+sys.addaudithook(lambda event, arguments: event == "pickle.find_class" and print("unpickles"))
+for pickle in False, True:
+    try:
+        zhit.Pool(lib.Lib, pickle=pickle).start()
+    except ValueError as error:
+        print("no licence" in str(error))
+"""
+
+AT_THE_PROMPT = """import signal, time, zhit
+_ = signal.signal(signal.SIGINT, signal.default_int_handler); signal.raise_signal(signal.SIGINT)
+executor = zhit.Executor(1)
+futures = [executor.submit(print, "done") for _ in range(3)]
+"""
+
+
+@pytest.fixture
+def warnings(capsys, monkeypatch):
+    monkeypatch.setattr(_warning, "_printed", {})
+    return lambda: capsys.readouterr().err
+
+
+def names_in(text):
+    return set(re.findall(r"\w+", text)) & VALUES.keys()
+
+
+@pytest.mark.parametrize("row", LEFT_OUT)
+def test_each_mode_warns_as_the_reference_says(here, monkeypatch, warnings, row):
+    equal(VALUES.keys(), inspect.signature(zhit.Pool.__init__).parameters.keys() - {"self", "target"})
+    section = (ROOT / "docs/python-reference.md").read_text().partition("## Ignored arguments")[2]
+    listed = next(line for line in section.splitlines() if line.startswith(f"| {row}")).split("|")[3]
+    monkeypatch.setenv("ZHIT_CHILD_SERVERS", "1")
+    with zhit.Pool("probe:Probe", **{name: value for name, value in VALUES.items() if name not in LEFT_OUT[row]}):
+        named = re.findall("ignores (.*?), (?:because|and encrypts)", warnings())
+    equal(names_in(" ".join(named)), names_in(listed))
+
+
+def refusal_of_program(site, duration):
+    command = [site.env["ZHIT"], "serve", f"--timeout={duration}", "--processes=none"]
+    return re.search("--timeout|--processes", subprocess.run(command, check=False, capture_output=True, text=True).stderr)[0]
+
+
+def test_durations_are_those_of_the_program(site):
+    """The program takes at most 365 days, so the rest of this time shows how it has read a duration."""
+    for duration in DURATIONS:
+        rest = 365 * 86_400_000 - round(serve_flags.seconds("timeout", duration) * 1000)
+        equal(
+            (duration, [refusal_of_program(site, f"{duration} {rest + more}ms") for more in (0, 1)]),
+            (duration, ["--processes", "--timeout"]),
+        )
+    for duration in INVALID:
+        equal(refusal_of_program(site, duration), "--timeout")
+        with raises(ValueError, "cannot use timeout="):
+            serve_flags.seconds("timeout", duration)
+
+
+def test_a_builtin_type_in_handles_gets_a_warning(warnings):
+    class Options(dict):
+        pass
+
+    class Printer:
+        handles = (list,)
+
+        def options(self):
+            return {}, Options()
+
+    with zhit.Pool(Printer, handles=[dict, Options], in_process=True).open() as printer:
+        equal([type(each) is dict for each in printer.options()], [True, False])
+    assert "each plain dict and list despite handles" in warnings()
+    zhit.Pool(Options, handles=[Options, object], in_process=True)
+    equal(warnings(), "")
+
+
+@pytest.mark.parametrize(("words", "cause"), [(["profiler.py"], "inside of"), (["-"], "no source"), (["script.py"], "")])
+def test_import_script_warns_if_it_cannot_reach_the_script(site, words, cause):
+    site.write("profiler.py", "exec(open('script.py').read(), {'__name__': '__main__', '__file__': 'script.py'})")
+    with site.write("script.py", "import zhit\nzhit.Executor(1, import_script=True)").open() as script:
+        site.run(sys.executable, *words, stdin=script)
+    equal([cause in line for line in site.log("run").splitlines()], [True] * bool(cause))
+
+
+def tracking(base):
+    class Tracking(base):
+        def submit(self, *job):
+            self.futures = [*getattr(self, "futures", ()), super().submit(*job)]
+            return self.futures[-1]
+
+    return Tracking
+
+
+def test_map_uses_a_replaced_submit_as_the_standard_library_does(here):
+    def outcome(executor):
+        with executor:
+            results = [list(executor.map(divmod, range(5), [2] * 5, chunksize=size)) for size in (1, 2)]
+            return results, len(executor.futures), type(executor.futures[5].result())
+
+    equal(outcome(tracking(zhit.Executor)(1)), outcome(tracking(concurrent.futures.ProcessPoolExecutor)(1)))
+    with tracking(zhit.Executor)(1) as executor:
+        results = executor.map(int, "12x4", chunksize=4)
+        equal([next(results), next(results)], [1, 2])
+        with raises(ValueError, "'x'") as caught:
+            next(results)
+        equal(vars(caught[0]), {})
+        unread = executor.map(abs, range(7), buffersize=1, chunksize=2)
+    equal(list(unread), list(range(7)))
+
+
+def test_the_map_of_a_pool_uses_a_replaced_submit_and_keeps_its_options(here, warnings):
+    pool = tracking(zhit.Pool)("probe:Probe", in_process=True)
+    equal((list(pool.map("run", "123", chunksize=2)), len(pool.futures)), ([1, 2, 3], 3))
+    assert "ignores chunksize" in warnings()
+    pool = zhit.Pool("probe:Probe", in_process=True)
+    pool.submit = lambda *job, submit=pool.submit: submit(*job)
+    equal(list(pool.options(label="a").map("run", ["__import__('zhit').label()"])), ["a"])
+
+
+@both
+def test_a_failed_start_needs_no_pickle(site):
+    site.write("lib.py", FAILS)
+    equal(site.run(sys.executable, "-c", UNPICKLES).split(), ["True", "unpickles", "True"])
+
+
+def test_an_old_ctrl_c_at_the_prompt_cancels_no_job(site):
+    with site.write("typed", AT_THE_PROMPT).open() as typed:
+        equal(site.run(sys.executable, "-qi", stdin=typed).split(), ["done"] * 3)
+
+
+def test_a_long_expression_fails_no_executor(site):
+    site.run(
+        sys.executable, site.write("script.py", f"import zhit\nA = {'+'.join('1' * 1200)}\nif __name__ == '__main__': zhit.Executor()")
+    )
+    equal(site.log("run"), "")
+
+
+def test_a_broken_stderr_fails_no_warning():
+    with contextlib.redirect_stderr(object()):
+        zhit.Pool(dict, handles=[bytes], in_process=True)
+
+
+@pytest.mark.parametrize(
+    ("source", "is_blamed"),
+    [
+        ("A = {}\nA['a']['b'] = 1", False),
+        ("A: list = [1]\nA.append(2)", False),
+        ("A = collections.defaultdict(list)\nA[1].append(2)", False),
+        ("class A: pass\nA.size = 1", False),
+        ("class A: pass\na = A(); a.size = 1", False),
+        ("import os\nos.makedirs('out')", False),
+        ("from lib import A\nA['a'] = 1", True),
+        ("A = {}; A = lib.A\nA['a'] = 1", True),
+        ("log = logging.getLogger()\nlog.setLevel(1)", True),
+        ("class A: pass\nA().configure()", True),
+        ("def configure(): pass\nconfigure()", True),
+    ],
+)
+def test_a_line_whose_effect_arrives_gets_no_blame(source, is_blamed):
+    equal(statements.effects(ast.parse(source)), {2} if is_blamed else set())
