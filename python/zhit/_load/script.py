@@ -99,7 +99,7 @@ class Script:
 
 def warn_unless_imported(main: Script | None) -> None:
     """For `import_script=True`. A profiler runs the user's script with other globals than those of `__main__`."""
-    frame = greenlets.main_frame()
+    frame: FrameType | None = sys._getframe()
     while frame and not (frame.f_globals.get("__name__") == "__main__" and "__file__" in frame.f_globals):
         frame = frame.f_back
     if not main or (frame and frame.f_globals["__file__"] != main._file):
