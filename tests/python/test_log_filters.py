@@ -135,6 +135,7 @@ def logged(lib, page, request):
     return run
 
 
+@pytest.mark.modes("program", "children", "python39", "python314")
 def test_a_pool_logs_the_same_lines(lib, page):
     lib.request.set("r1")
     for seed in range(SEEDS):
