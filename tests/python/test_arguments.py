@@ -192,6 +192,14 @@ def test_a_long_expression_fails_no_executor(site):
     equal(site.log("run"), "")
 
 
+@pytest.mark.modes("program", "python39", "python314")
+def test_a_server_imports_a_script_with_a_long_expression(site):
+    terms = "+".join("1" * 2500)
+    source = f"import sys, zhit\nA = {terms}\ndef job(): return A + {terms}, sys.getrecursionlimit()\n"
+    source += "if __name__ == '__main__': print(*zhit.Executor(1, import_script=True).submit(job).result())"
+    equal(site.run(sys.executable, site.write("script.py", source)).split(), ["5000", "1000"])
+
+
 def test_a_broken_stderr_fails_no_warning():
     with contextlib.redirect_stderr(object()):
         zhit.Pool(dict, handles=[bytes], in_process=True)

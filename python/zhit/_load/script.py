@@ -16,7 +16,7 @@ import sys
 import sysconfig
 import threading
 import zipimport
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from types import FrameType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
@@ -26,6 +26,8 @@ from zhit._load.outputs import Outputs
 from zhit._load.statements import GUARD_NAME
 from zhit._warning import warn, warn_once
 from zhit._wire.factories import Target
+
+TREE_FRAMES = 7000  # Python runs a sum of 3,000 terms. To walk or compile its tree takes up to two frames for each.
 
 _MISSING = object()
 _UNREADABLE = (SyntaxError, ValueError, RecursionError, MemoryError)  # The errors of `ast.parse`.
@@ -186,12 +188,13 @@ def load(name: str | None, path: str, module: str | None, line: int, text: str, 
         main.__spec__, main.__package__ = importlib.util.find_spec(module), module.rpartition(".")[0]
     elif not os.path.isfile(path):
         vars(main)["__loader__"] = zipimport.zipimporter(os.path.dirname(path))
-    tree = ast.parse(source := _read(path), path)
-    idle = set(filter(statements.is_idle, tree.body))
-    statements.disarm_guards(tree)
+    with _deep_recursion():
+        tree = ast.parse(source := _read(path), path)
+        idle = set(filter(statements.is_idle, tree.body))
+        statements.disarm_guards(tree)
+        run = _Run(tree, vars(main), path)
     same = [number for number, other in enumerate(_lines_of(source), 1) if line and other == text]  # An edit may have moved the line.
     line = min(same, key=lambda number: abs(number - line), default=0)
-    run = _Run(tree, vars(main), path)
     _loader = threading.get_ident()
     try:
         run.until(line, is_hosted)
@@ -203,6 +206,16 @@ def load(name: str | None, path: str, module: str | None, line: int, text: str, 
         raise ImportError(
             f"cannot find {name} in {path}: define the class at the top level, before the script uses a pool, or move it into a module"
         )
+
+
+@contextlib.contextmanager
+def _deep_recursion() -> Iterator[None]:
+    limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(max(limit, TREE_FRAMES))
+    try:
+        yield
+    finally:
+        sys.setrecursionlimit(limit)
 
 
 class _Run:
@@ -277,4 +290,6 @@ class _Run:
         body = [*self._futures, statement]
         if statements.is_text(statement):
             body = [statement] if statement is self._body[0] else []
-        exec(compile(ast.Module(body, []), self._path, "exec", dont_inherit=True), self._names)  # noqa: S102
+        with _deep_recursion():
+            code = compile(ast.Module(body, []), self._path, "exec", dont_inherit=True)
+        exec(code, self._names)  # noqa: S102
