@@ -8,6 +8,7 @@ import random
 import pytest
 import zhit
 from support import PATIENCE, equal
+from zhit._page import observers
 
 SEEDS = 300
 
@@ -203,3 +204,41 @@ def test_the_report_of_a_wrong_format_hides_the_secret(lib, logged):
     code = "import contextlib, io\nwith contextlib.redirect_stderr(io.StringIO()) as text: log.warning('%d', {'password': SECRET})"
     _, report = logged(code + "\nresult = text.getvalue()", "rebuild")
     assert "Arguments: {'password': '***'}" in report and lib.SECRET not in report, report
+
+
+@pytest.mark.parametrize(
+    ("call", "count"), [("'%s', ['x' * 60_000]", 200), ("'%.9r', b'\\xff' * 60_000", 60), ("'%.9s', 'x' * 70_000", 300)]
+)
+def test_shapes_take_no_room_from_messages(logged, call, count):
+    lines, _ = logged(f"for _ in range({count}): log.warning({call})")
+    equal((len(lines), len(set(lines))), (count, 1))
+
+
+def test_shapes_have_a_limit(logged, caplog):
+    logged("import zhit._wire.notes as notes; notes.SHAPED_BYTES >>= 16")
+    lines, _ = logged("import zhit._wire.notes as notes; notes.SHAPED_BYTES <<= 16\nfor _ in range(3): log.warning('%s', ['x' * 1000])")
+    equal((len(lines), "(SHAPED_BYTES)" in caplog.text), (1, True))
+
+
+def test_an_older_page_gets_the_text(logged, monkeypatch):
+    def ask_as_before(self, observer, message, link, ask=observers.Observed.__init__):
+        ask(self, observer, message, link)
+        del message["shapes"]
+
+    monkeypatch.setattr(observers.Observed, "__init__", ask_as_before)
+    lines, _ = logged("log.warning('%s', [SECRET]); log.warning('%s', SECRET)", "rebuild")
+    equal(lines, ["WARNING ['hunter2']", "WARNING ***"])
+
+
+def test_a_large_subclass_keeps_a_text_that_hides_its_items(logged):
+    lines, _ = logged("log.warning('%s', type('Config', (dict,), {'__repr__': lambda _: '<Config>'})(key=SECRET, file='x' * 70_000))")
+    equal(lines, ["WARNING <Config>"])
+
+
+def test_a_filter_that_needs_an_object_fails_no_call(lib, page, capsys):
+    lines = lib.Lines(logger := lib.prepare("objects", [])).lines
+    logger.addFilter(lambda record: not record.args or record.args[0].size)
+    page.run("logging.getLogger('objects.part').warning('got %s', Box(SECRET))")
+    equal(lines, ["WARNING got %s"])
+    assert "lacks its arguments" in capsys.readouterr().err
+    logger.filters.clear()

@@ -188,3 +188,20 @@ def test_drain_needs_its_method_and_asyncio(pool):
         zhit.Into(io.BytesIO(), drain=True)
     with raises(TypeError, "call_async"):
         pool.call("zeros", 1, zhit.Into(types.SimpleNamespace(write=len, drain=None), drain=True))
+
+
+@pytest.mark.modes("program")
+def test_a_transport_without_a_size_fails_no_call(pool):
+    class Transport(asyncio.WriteTransport):
+        def write(self, data):
+            file.write(data)
+
+        def is_closing(self):
+            return True
+
+    async def main():
+        await pool.call_async("zeros", 2, zhit.Into(asyncio.StreamWriter(Transport(), None, None, asyncio.get_running_loop())))
+
+    file = io.BytesIO()
+    asyncio.run(main())
+    assert file.getvalue() == bytes(2 * 65_536)

@@ -8,8 +8,9 @@ import sys
 import warnings
 from typing import Any
 
+from zhit._warning import warn_once
 from zhit._wire import records
-from zhit._wire.keys import WarningNote
+from zhit._wire.keys import RecordNote, WarningNote
 from zhit._wire.notes import Notes
 
 REMEMBERED_WARNINGS = 10_000  # For each module. Beyond this, a warning that Python shows only once may appear again.
@@ -53,7 +54,7 @@ def hand_over(notes: Notes, has_failed: bool) -> None:
     for note in notes.parsed():
         if note["note"] == "record":
             if (logger := logging.getLogger(note["name"])).isEnabledFor(note["levelno"]):
-                logger.handle(records.rebuild(note))
+                _handle(logger, note)
         elif note["note"] == "warning":
             filename, lineno, module = _place_of(note)
             warning, registry = records.rebuild_warning(note), _registries.setdefault(module, {})
@@ -65,6 +66,20 @@ def hand_over(notes: Notes, has_failed: bool) -> None:
                 raised.append(error)
     if raised and not has_failed:
         raise raised[0]
+
+
+def _handle(logger: logging.Logger, note: RecordNote) -> None:
+    """A filter that needs the server's objects must not fail the call. It may have wanted to hide them, so they are left out."""
+    try:
+        logger.handle(records.rebuild(note))
+    except (AttributeError, TypeError) as error:
+        if not note.pop("shaped", None):
+            raise
+        logger.handle(records.rebuild(note))
+        warn_once(
+            f"a record of the logger {logger.name} lacks its arguments, because a filter or handler has raised {type(error).__name__} "
+            "for them; here, a server's objects have only their text, so add a filter that needs them only in setup"
+        )
 
 
 def _place_of(warning: WarningNote) -> tuple[str, int, str]:

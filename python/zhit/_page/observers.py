@@ -30,7 +30,7 @@ class Observed:
     def __init__(self, observer: Observer, message: Request, link: object) -> None:
         self._notes, self._spans, self._link = Notes(), observer.spans, link
         if observer.wants_records:
-            message["levels"], message["attached"] = logs.levels(), logs.attached()
+            message["levels"], message["attached"], message["shapes"] = logs.levels(), logs.attached(), True
         if self._spans:
             self._sent_at, self._span = time.time_ns(), self._spans.begin_call(message)
 

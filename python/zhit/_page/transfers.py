@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast, final
 from zhit._warning import warn_once
 from zhit._wire.keys import Request
 from zhit._wire.messages import Packed, Reader
-from zhit._wire.notes import NOTES_BYTES, START, Notes
+from zhit._wire.notes import SHAPED_BYTES, START, Notes
 from zhit._wire.values import Upload, imported
 from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing
 
@@ -164,7 +164,7 @@ class Transfer:
             end = data.find(b"\n", at) + 1 or len(data)
             line += data[at:end]
             at = end
-            if line.endswith(b"\n") or len(line) > NOTES_BYTES:
+            if line.endswith(b"\n") or len(line) > SHAPED_BYTES:
                 if found := _piece_line(line):
                     self._missing, self._has_pieces = int(found[1]), True
                 else:
@@ -179,7 +179,8 @@ class Transfer:
         if written == len(piece):
             return b""
         if self._drain is None:
-            _warn_of_buffer(self._sink)
+            with contextlib.suppress(Exception):  # Not each transport tells its size.
+                _warn_of_buffer(self._sink)
         write = self._sink.write
         file = getattr(write if written is None else inspect.unwrap(write), "__self__", None)  # A decorator may drop the count.
         if isinstance(file, imported("tempfile", "SpooledTemporaryFile") or ()):

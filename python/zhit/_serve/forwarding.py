@@ -17,8 +17,8 @@ from zhit.server import _Connection, frame
 
 _FIRST_DEFAULT_FILTER = ("default", None, DeprecationWarning, "__main__", 0)
 _FULL = (
-    f"cannot pass more than {notes.NOTES} log records and warnings (NOTES), or {notes.NOTES_BYTES} bytes (NOTES_BYTES), from one call; "
-    "the rest stays in the server"
+    f"cannot pass more than {notes.NOTES} log records and warnings (NOTES), or {notes.NOTES_BYTES} bytes (NOTES_BYTES), from one call, "
+    f"and {notes.SHAPED_BYTES} bytes of records with other arguments than scalars (SHAPED_BYTES); the rest stays in the server"
 )
 
 
@@ -34,14 +34,14 @@ _is_installed = False
 class Forwarder:
     """The block of one call. `levels` has the name and the level of each logger for which the page has set one."""
 
-    def __init__(self, connection: _Connection, levels: Any, attached: Any) -> None:
-        self.page = PageLoggers(attached)
+    def __init__(self, connection: _Connection, levels: Any, attached: Any, takes_shapes: bool) -> None:
+        self.page, self._takes_shapes = PageLoggers(attached), takes_shapes
         try:
             self._levels: dict[str, int] = {name: int(level) for name, level in levels}
         except (TypeError, ValueError):
             raise ValueError("cannot read the request: levels must be an array of pairs, each with a name and a number") from None
         self._connection, self._pid = connection, os.getpid()
-        self._count = self._size = 0
+        self._count, self._room = 0, {False: notes.NOTES_BYTES, True: notes.SHAPED_BYTES}
         self._is_open = True
         self._warned: set[tuple[object, ...]] = set()
 
@@ -85,7 +85,7 @@ class Forwarder:
 
     def _send_record(self, record: logging.LogRecord) -> bool:
         """Returns false if the server must handle the record."""
-        return self._is_open and self._send(notes.pack(records.describe(record)))
+        return self._is_open and self._send(notes.pack(note := records.describe(record, self._takes_shapes)), "shaped" in note)
 
     def send_warning(self, warning: Warning, filename: str, lineno: int) -> bool:
         """A loop may repeat a warning very often, so the page gets it once for each call."""
@@ -95,11 +95,11 @@ class Forwarder:
             self._warned.add(key)
         return self._is_open and self._send(notes.pack(records.describe_warning(warning, filename, lineno)))
 
-    def _send(self, line: bytes) -> bool:
+    def _send(self, line: bytes, is_shaped: bool = False) -> bool:
         if self._pid != os.getpid() or self._connection.is_cancelled():  # After a deadline, no page reads it.
             return False
-        self._count, self._size = self._count + 1, self._size + len(line)
-        if self._count > notes.NOTES or self._size > notes.NOTES_BYTES:
+        self._count, self._room[is_shaped] = self._count + 1, self._room[is_shaped] - len(line)
+        if self._count > notes.NOTES or self._room[is_shaped] < 0:
             self._is_open = False
             line = notes.pack(records.describe(logging.LogRecord("zhit", logging.WARNING, __file__, 0, _FULL, (), None)))
         self._connection.write(frame(b"D", line))

@@ -47,6 +47,7 @@ class Request(TypedDict, total=False):
     raised: Description
     levels: list[tuple[str, int]]
     attached: str
+    shapes: bool
     probe: bool
     traceparent: str
     tracestate: str

@@ -9,6 +9,7 @@ from zhit._wire.messages import JOIN_BYTES, Reader
 
 NOTES = 10_000  # The log records and warnings of one call.
 NOTES_BYTES = 16 << 20  # Their size together.
+SHAPED_BYTES = 128 << 20  # Records with shapes count apart, because a shape can be much longer than its message.
 RESERVE_BYTES = 1 << 12  # For the note about these limits.
 
 START = b'{"note":'
@@ -29,7 +30,7 @@ class Notes:
         self.is_ordinary = False  # Whether the exception of the reply is an answer, such as the end of a loop.
         self._pending = bytearray()
         self._reader: Reader | None = None  # Of a long reply.
-        self._room = NOTES_BYTES + RESERVE_BYTES
+        self._room = NOTES_BYTES + SHAPED_BYTES + RESERVE_BYTES
 
     def feed(self, piece: bytes | memoryview) -> None:
         if self._reader:

@@ -48,7 +48,7 @@ def kind_of(item: Any) -> str:
     return f"{getattr(named, '__module__', '')}:{named.__qualname__}:{detail}".replace("__mp_main__", "__main__")
 
 
-def describe(record: logging.LogRecord) -> RecordNote:
+def describe(record: logging.LogRecord, takes_shapes: bool = False) -> RecordNote:
     """Raises what `record.getMessage` raises."""
     note = cast(RecordNote, {"note": "record"} | {name: getattr(record, name) for name in _COPIED})
     plain, args = _Plain(), record.args
@@ -57,7 +57,7 @@ def describe(record: logging.LogRecord) -> RecordNote:
         if (error := _error_of(record.msg.get("exc_info"))) is not None:
             note["msg_error"] = _describe_error(error)
     else:
-        note.update(_describe_message(record))
+        note.update(_describe_message(record, takes_shapes))
     extra = {name: value for name, value in vars(record).items() if name not in _STANDARD}
     note["loggers"] = {name: extra.pop(name).name for name, value in list(extra.items()) if isinstance(value, logging.Logger)}
     note["extra"] = _Plain()(extra)
@@ -68,23 +68,25 @@ def describe(record: logging.LogRecord) -> RecordNote:
     return note
 
 
-def _describe_message(record: logging.LogRecord) -> RecordNote:
-    """Pages of 0.6.0 ignore `shaped`, and take the whole text."""
+def _describe_message(record: logging.LogRecord, takes_shapes: bool) -> RecordNote:
     if (args := record.args) and type(record).getMessage is logging.LogRecord.getMessage:
-        template = _Plain().text(record.msg)
-        shape = [Shaper()(each) for each in args] if isinstance(args, tuple) else Shaper()(args, _named_keys(template))
+        plain = _Plain()
+        template = plain.text(record.msg)
         with contextlib.suppress(Exception):  # If the format is wrong, `getMessage` raises the error about the real values.
-            text = template % (tuple(map(shapes.rebuild, shape)) if isinstance(args, tuple) else shapes.rebuild(shape))
-            if isinstance(args, tuple) and _JSON_SCALARS.issuperset(map(type, shape)):
-                return {"msg": template, "args": shape}
-            return {"msg": _Plain()(text), "args": (), "shaped": [template, *(shape if isinstance(args, tuple) else [shape])]}
+            if type(args) is tuple and _JSON_SCALARS.issuperset(map(type, args)) and plain(args) == list(args) and plain.room > 0:
+                _ = template % args
+                return {"msg": template, "args": args}  # Sentry groups events by the template.
+            if takes_shapes:
+                shaped = [Shaper()(each) for each in args] if isinstance(args, tuple) else [Shaper()(args, _named_keys(template))]
+                _ = template % (tuple(map(shapes.rebuild, shaped)) if isinstance(args, tuple) else shapes.rebuild(shaped[0]))
+                return {"msg": template, "shaped": shaped}
     return {"msg": _Plain()(record.getMessage()), "args": ()}
 
 
 def rebuild(note: RecordNote) -> logging.LogRecord:
     """The page's factory of records runs, and its fields replace the server's fields."""
     error = failures.rebuild(note["error"]) if "error" in note else None
-    message, *args = map(shapes.rebuild, note["shaped"]) if "shaped" in note else (note["msg"], *note.get("args", ()))
+    message, args = note["msg"], map(shapes.rebuild, note["shaped"]) if "shaped" in note else note.get("args", ())
     if "msg_error" in note:
         message["exc_info"] = failures.rebuild(note["msg_error"])
     place = (note["name"], note["levelno"], note["pathname"], note["lineno"])

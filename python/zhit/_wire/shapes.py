@@ -61,13 +61,16 @@ class Shaper(Printer):
         if id(value) in outer or len(outer) == SHAPE_DEPTH:
             text = CUT.strip() if id(value) not in outer else "[...]" if isinstance(value, list) else "{...}"
             return {"str": text, "repr": text}
-        forms = _Forms()
+        forms, room = _Forms(), self.room
         with contextlib.suppress(Exception):  # Such a container has only its text.
             forms.update(self._content(value, named, (*outer, id(value))))
-        if forms and (type(value) in _TYPES.values() or self.room <= 0):  # Its own text could show what was cut.
+        if forms and type(value) in _TYPES.values():
             return forms.get("list", forms)
         printer, forms.value = Printer() if forms else self, value
-        forms["str"] = printer.text(value)
+        text = printer.text(value)
+        if forms and self.room <= 0 and len(text) >= min(room - self.room, RECORD_CHARACTERS):  # It could show what was cut.
+            return forms.get("list", forms)
+        forms["str"] = text
         if outer:
             forms["repr"] = Printer().text(value, repr)
             printer.room -= len(forms["repr"]) - len(forms["str"])
