@@ -33,7 +33,8 @@ fn matching(pattern: &str) -> Vec<String> {
 #[test]
 fn completions_and_man_pages_are_current() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let files = texts::files();
+    let mut files = texts::files();
+    files.push(texts::layout_page());
     if std::env::var_os(WRITE).is_some() {
         for (path, text) in &files {
             fs::write(root.join(path), text).expect("cannot write a generated file");

@@ -95,8 +95,7 @@ fn has_target(page: &Path, link: &str) -> bool {
 fn each_link_has_its_target() {
     let mut broken = Vec::new();
     for (page, text) in texts(root()) {
-        // rustdoc includes the pages in the sources, and checks their links.
-        if !is_markdown(&page) || page.starts_with(root().join("core/src")) {
+        if !is_markdown(&page) {
             continue;
         }
         for link in links(&text) {

@@ -38,6 +38,16 @@ pub(crate) fn files() -> Vec<Generated> {
     files
 }
 
+/// zhit-layout(5) with today's version. All but its first line is written by hand.
+pub(crate) fn layout_page() -> Generated {
+    let (_, rest) = include_str!("../../man/zhit-layout.5")
+        .split_once('\n')
+        .expect("a first line");
+    let version = env!("CARGO_PKG_VERSION");
+    let page = format!(".TH zhit-layout 5 \"\" \"zhit {version}\" \"zhit manual\"\n{rest}");
+    ("man/zhit-layout.5".to_owned(), page.into_bytes())
+}
+
 /// The comment that begins each generated file in this folder.
 fn notice(comment: &str, folder: &str) -> String {
     format!(
