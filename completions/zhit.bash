@@ -214,7 +214,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broker)
-            opts="-h -V --cluster --host --key --layout --takeover --force --elected --grace --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --takeover --force --stop --elected --grace --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -736,7 +736,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__ping)
-            opts="-h -V --cluster --host --key --layout --count --interval --wait --wait-ready --hits --vote --hops --request --pool --format --help --version"
+            opts="-h -V --cluster --host --key --layout --count --interval --wait --wait-ready --workers --hits --vote --hops --request --pool --format --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -771,6 +771,10 @@ _zhit() {
                     return 0
                     ;;
                 --wait-ready)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --workers)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

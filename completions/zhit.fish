@@ -165,6 +165,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l count -d 'Number of p
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l interval -d 'Time between two pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l workers -d 'With --wait-ready: wait for N workers, on all hosts together or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
@@ -183,6 +184,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l count -d 'Number of
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l interval -d 'Time between two pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l workers -d 'With --wait-ready: wait for N workers, on all hosts together or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
@@ -286,6 +288,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l force -d 'With --takeover: kill the running broker instead of asking it to exit'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l stop -d 'Ask the running broker to exit, and wait for it'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l elected -d 'Workers start their broker with this flag'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Print version'
@@ -324,26 +327,38 @@ function __fish_zhit_names
     timeout -s KILL 0.3 $words[1] ping --complete $words[2..] (string split -m 1 = -- (commandline -ct)) 2>/dev/null
 end
 
+complete -c zhit -n "__fish_zhit_needs_command" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_needs_command" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand ping status" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand ping status" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand ping status" -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand ping status" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand top" -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -r -f -a "(__fish_zhit_names)"

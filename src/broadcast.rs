@@ -1,9 +1,10 @@
 //! `zhit broadcast`: sends a request to every worker of a pool, and ends when all living workers have answered.
 //!
 //! `run` has the loop and the I/O. The pure modules are [`coordinator`](zhit_core::broadcast::coordinator), which decides whom to ask and when the
-//! broadcast is over, [`member`](zhit_core::broadcast::member) with the result of one worker, and `report` with the output.
+//! broadcast is over, [`member`](zhit_core::broadcast::member) with the result of one worker, `report` with the output, and `omitted` with the
+//! notes about what was not asked.
 
-mod fold;
+mod omitted;
 mod options;
 mod report;
 mod run;

@@ -12,6 +12,7 @@ mod convert;
 mod find;
 mod flags;
 mod hosts;
+mod ignored;
 mod keygen;
 mod listen;
 mod local;
@@ -44,7 +45,7 @@ pub use texts::{Entry, examples, pairs};
 use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
 use crate::client::ClientOptions;
-use crate::layout::{Kind as _, Name};
+use crate::layout::{Kind as _, Name, Place};
 use crate::listener::ListenOptions;
 use crate::ping::{HopsOptions, PingOptions};
 use crate::serve::ServeOptions;
@@ -57,6 +58,8 @@ pub enum Command {
     Serve(Box<ServeOptions>),
     /// `zhit broker`.
     Broker(BrokerOptions),
+    /// `zhit broker --stop`.
+    StopBroker(Place),
     /// `zhit worker`.
     Worker(WorkerOptions),
     /// `zhit client`.
@@ -173,7 +176,7 @@ enum CommandArgs {
     /// with a warning unless the request is stats. The end of each command's stderr appears on stderr.
     ///
     /// zhit waits until each worker has answered, has exited, hangs or is unreachable. It prints the reason for each
-    /// worker that did not answer. The last line counts all workers.
+    /// worker that did not answer. The last line counts all workers. Notes before it name hosts and workers that were not asked.
     Broadcast(broadcast::BroadcastArgs),
     /// Show the broker, workers and slots
     ///

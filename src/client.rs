@@ -1,6 +1,7 @@
 //! `zhit client`: gets a slot for a Hit, sends the requests, and prints the replies. Also the listener of plain
 //! sockets, and `zhit ping --hops`.
 
+mod comparison;
 mod input;
 mod options;
 mod output;
@@ -9,5 +10,5 @@ mod replay;
 mod report;
 mod run;
 
-pub use options::{ClientOptions, HitToClose, HitUse, Input};
+pub use options::{ClientOptions, Expected, HitToClose, HitUse, Input};
 pub use run::run;

@@ -3,6 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `series` | runs the pings of one command, and chooses the exit code |
+//! | `ready` | waits until workers can serve (`--wait-ready`) |
 //! | `prober`, `cluster` | send questions to brokers and slots, and wait for the answers |
 //! | `inquiry` | records which question has which answer |
 //! | `failure` | explains why no broker has answered |
@@ -41,6 +42,7 @@ mod metrics;
 mod names;
 mod options;
 mod prober;
+mod ready;
 mod report;
 mod series;
 mod serve;

@@ -8,6 +8,7 @@
 //!     broker.state        the broker's state file (`state/broker.rs`)
 //!     broker.sock         the broker's socket for this host
 //!     broker.log          the log of brokers that workers have started; broker.log.1 is the older part
+//!     layout              a link to the broker's layout (`layout_link.rs`)
 //!     members/w3.…        the state file of worker w3 (`state/worker.rs`), also for a while after its death
 //!     members/w3.2        the socket of its slot 2
 //!     scratch/w3.…/       directories for its handlers ($ZHIT_DIR)
@@ -18,6 +19,7 @@
 mod dir;
 mod files;
 mod identity;
+mod layout_link;
 mod lock;
 mod log;
 mod presence;
@@ -30,10 +32,11 @@ use dir::DIR_BYTES_MAX;
 pub use dir::{RuntimeDir, RuntimePath};
 pub use files::PlacedFile;
 pub use identity::Identity;
+pub use layout_link::{layout_of_broker, link_layout};
 pub use lock::{HeldRole, HostLock, Role, broker_of, expects_broker, has_workers};
 pub use log::HostLog;
 pub use presence::{Presence, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file};
-pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals};
+pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals, running_clusters};
 pub use services::announce_start;
 pub use temporary::TemporaryBase;
 

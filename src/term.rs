@@ -3,6 +3,7 @@
 //! Replies of handlers go to stdout unchanged, without this module.
 
 pub mod exit;
+mod fold;
 pub mod json;
 pub mod log;
 pub mod progress;
@@ -14,6 +15,7 @@ pub mod table;
 pub mod wrap;
 
 pub use exit::{Ended, Failure, print};
+pub use fold::fold;
 pub use json::Format;
 pub use progress::{Bar, Progress};
 pub use statistics::Statistics;

@@ -52,8 +52,8 @@ use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::frame::Head;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{
-    BUSY_LISTED_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX, UNUSED_BROKER_LIFETIME,
-    WAITING_LISTED_MAX,
+    BUSY_LISTED_MAX, PONG_HOSTS_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX,
+    UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
@@ -200,6 +200,7 @@ impl Machine {
             Message::Recall(Recall { pool }) => self.leasing.on_recalled(shared, from, &pool),
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
             Message::Declined(declined) => self.leasing.on_declined(shared, from, &declined),
+            Message::Ping(Ping::HOSTS) => self.list_hosts(from),
             Message::Ping(Ping { nonce }) => self.on_ping(from, nonce),
             Message::Probe(Probe { nonce, slot, .. }) if slot == SlotId::default() => self.on_probe(from, nonce),
             Message::Probe(probe) => shared.forward_probe(from, &probe),
@@ -285,6 +286,17 @@ impl Machine {
             workers,
             pools: pools.cloned().collect(),
             queues: self.queues(from, POOLS_COUNTED_MAX),
+            hosts: Vec::new(),
+        };
+        self.shared.send(from, Message::Pong(pong));
+    }
+
+    fn list_hosts(&mut self, from: Peer) {
+        let pong = Pong {
+            nonce: Ping::HOSTS.nonce,
+            host: self.shared.config.host.clone(),
+            hosts: self.mesh.hosts().take(PONG_HOSTS_MAX).cloned().collect(),
+            ..Pong::default()
         };
         self.shared.send(from, Message::Pong(pong));
     }

@@ -32,6 +32,7 @@ impl Choice for ReportFormat {
 
 /// The options of `zhit broadcast`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct BroadcastOptions {
     /// Host, cluster and layout of this command.
     pub place: Place,
@@ -43,6 +44,8 @@ pub struct BroadcastOptions {
     pub request: Option<Vec<u8>>,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,
+    /// Whether the layout has hosts, and this machine is none of them.
+    pub is_outside: bool,
     /// Succeed even if no worker matches.
     pub allow_none: bool,
     /// If the layout does not list the pool: the error for the case that no worker serves it.

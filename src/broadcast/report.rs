@@ -12,8 +12,7 @@ use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::{Escaper, one_line};
 
 use super::ReportFormat;
-use super::fold::fold;
-use crate::term::{Paint, Screen, json};
+use crate::term::{Paint, Screen, fold, json};
 
 /// Text that is ready to be printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,22 +9,20 @@ use bytes::Bytes;
 use zhit_core::Exit;
 use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
 use zhit_core::broadcast::member::Member;
-use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::{
-    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CHUNK_BYTES_MAX, CONNECT_TIMEOUT, MEMBERS_LISTED_MAX,
-    MESSAGES_PER_TURN_MAX,
+    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CHUNK_BYTES_MAX, CONNECT_TIMEOUT, MESSAGES_PER_TURN_MAX,
 };
+use zhit_core::protocol::{Message, Moment};
 
-use super::BroadcastOptions;
-use super::fold::fold;
 use super::report::{self, Report, ReportText};
+use super::{BroadcastOptions, omitted};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
 use crate::runtime::{RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Output, Screen, Stdin, error, note, print, shell};
+use crate::term::{Bar, Output, Screen, Stdin, error, fold, note, print, shell};
 
 /// Most outstanding workers that the progress bar names. Its line is too short for more.
 const NAMES_FOLDED_MAX: usize = 256;
@@ -232,6 +230,10 @@ impl<'a> Runner<'a> {
     }
 
     fn perform(&mut self) -> Result<(), Failure> {
+        let is_roll = |action: &Action| matches!(action, Action::Send(_, Message::Roll(_)));
+        if self.actions.iter().any(is_roll) {
+            self.brokers.ask_for_hosts()?;
+        }
         for action in std::mem::take(&mut self.actions) {
             match action {
                 Action::Send(place, message) => {
@@ -298,6 +300,11 @@ impl<'a> Runner<'a> {
     /// Prints the summary, and returns the exit code.
     fn close(&mut self) -> Result<Exit, Failure> {
         self.bar.finish();
+        if !self.is_pointless() {
+            let notes = omitted::notes(&self.coordinator).into_iter();
+            let notes = notes.chain(self.unknown_hosts()).chain(self.own_host_outside());
+            notes.for_each(|text| note(&format_args!("broadcast: {text}")));
+        }
         self.report.closed(clock::now(), &self.coordinator, &mut self.pending);
         self.print_pending();
         match self.stdout_failure.take() {
@@ -310,21 +317,34 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Reports workers that were not asked, and returns the exit code.
+    /// The note about hosts that only the broker knows.
+    fn unknown_hosts(&self) -> Option<String> {
+        let (broker, hosts) = self.brokers.hosts_of_broker()?;
+        let targets = &self.options.config.targets;
+        let is_missing = |host: &&String| targets.may_match_host(host) && !self.places.contains_key(host.as_str());
+        let missing: Vec<String> = hosts.iter().filter(is_missing).cloned().collect();
+        let place = &self.options.place;
+        (!missing.is_empty() && !self.coordinator.is_pool_private())
+            .then(|| place.explain_unknown_hosts(&fold(&missing), broker, self.home))
+    }
+
+    /// The note about a machine outside of a cluster without keys. It may have workers, so it counts even if it has no broker.
+    fn own_host_outside(&self) -> Option<String> {
+        let here = &self.options.place.host;
+        let is_silent = self.options.is_outside && self.coordinator.silent_hosts().any(|host| host == here);
+        let hosts = self.options.config.hosts.iter().filter(|host| *host != here);
+        let hosts: Vec<String> = hosts.cloned().collect();
+        (is_silent && !hosts.is_empty()).then(|| {
+            let hosts = shell::quote(fold(&hosts));
+            format!(
+                "{here} is this machine, and the layout has no such host; to ask only the cluster, use --to {hosts}"
+            )
+        })
+    }
+
+    /// Returns the exit code, and explains it if no worker was asked.
     fn conclude(&self) -> Exit {
         let all = &self.coordinator;
-        let late = all.late().map(|(host, member)| format!("{host}/{}", member.worker));
-        let late: Vec<String> = late.collect();
-        if !late.is_empty() {
-            let names = fold(&late);
-            note(&format_args!("joined too late to be asked: {names}"));
-        }
-        let unlisted = all.unlisted();
-        if unlisted > 0 {
-            note(&format_args!(
-                "{unlisted} workers were not asked, because a host lists at most {MEMBERS_LISTED_MAX}; ask one pool at a time (--pool)"
-            ));
-        }
         if self.stop.stage() > 0 {
             return Exit::of_signal(self.stop.signal());
         }
@@ -339,12 +359,13 @@ impl<'a> Runner<'a> {
                 format!(" in pool {pool}; to ask all pools, use --all")
             });
             error(&format_args!(
-                "broadcast: no worker matches{pool}; to see all workers, run zhit ping; to allow this, use --allow-none"
+                "broadcast: no worker matches{pool}; to see all workers, run {} ping; to allow this, use --allow-none",
+                shell::zhit()
             ));
             return Exit::Incomplete;
         }
         match report::exit(all, self.options.largest_code) {
-            Exit::Success if unlisted > 0 => Exit::Incomplete,
+            Exit::Success if all.unlisted() > 0 => Exit::Incomplete,
             exit => exit,
         }
     }

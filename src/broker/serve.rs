@@ -14,7 +14,7 @@ use crate::os::fault::Point;
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, fault, notify, raise_descriptor_limit};
 use crate::runtime::state::BrokerFile;
-use crate::runtime::{HostLock, RuntimeDir};
+use crate::runtime::{HostLock, RuntimeDir, link_layout};
 use crate::term::exit::Failure;
 
 /// Serves until `stop` gets a signal. A broker that a worker has started also exits if it is unused. `read_options`
@@ -56,6 +56,7 @@ pub fn serve(
     let mut broker = Loop::new(config, context, dir.clone(), file)?;
     broker.set_layout(&options.place.host, options.layout.clone())?;
     broker.recover()?;
+    link_layout(dir, options.place.layout_file());
     broker.file().serve(options.layout.digest());
     let (host, pid) = (&options.place.host, std::process::id());
     info!("broker of {host} serves (pid {pid}, term {term})");
@@ -81,6 +82,7 @@ pub fn serve(
     notify::stopping();
     running.broker.disconnect_workers()?;
     running.broker.file().leave();
+    link_layout(dir, None);
     // Remove the broker's files and sockets before the lock is released: the next broker creates its own.
     drop(running);
     fault::at(Point::Unlinked);
@@ -185,6 +187,7 @@ impl RunningBroker<'_> {
                     info!("this machine is host {} now", new.place.host);
                 }
                 new.place.record(self.dir.place());
+                link_layout(self.dir, new.place.layout_file());
                 self.broker.file().serve(new.layout.digest());
                 let count = new.layout.remotes().len();
                 self.broker.set_layout(&new.place.host, new.layout)?;

@@ -11,7 +11,7 @@ use zhit_core::broadcast::{Batch, coordinator};
 use zhit_core::protocol::Timing;
 
 use super::flags::TimingArgs;
-use super::hosts::{is_guest, other_hosts, unknown_host};
+use super::hosts::{is_guest, is_outside, other_hosts, unknown_host};
 use super::settings::default_pool;
 use super::texts;
 use super::values::{batch, choice};
@@ -106,6 +106,7 @@ pub(super) fn options(
         .chain(others);
     Ok(BroadcastOptions {
         others: other_hosts(&place, layout),
+        is_outside: is_outside(&place, layout),
         timing,
         config: coordinator::Config {
             hosts: hosts.filter(|host| targets.may_match_host(host)).cloned().collect(),

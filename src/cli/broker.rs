@@ -11,6 +11,7 @@ use crate::broker::{BrokerOptions, Origin, Takeover};
 use crate::layout::{Kind as _, Layout, Place, SpanOrZero};
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 #[command(after_help = texts::after_help("broker"), after_long_help = texts::after_long_help("broker"))]
 pub(super) struct BrokerArgs {
     /// Replace the running broker even if it was started by hand
@@ -19,6 +20,11 @@ pub(super) struct BrokerArgs {
     /// With --takeover: kill the running broker instead of asking it to exit
     #[arg(long, requires = "takeover")]
     force: bool,
+    /// Ask the running broker to exit, and wait for it
+    ///
+    /// End the workers first, because they would start the next broker. If no broker runs, the exit code is 0, too.
+    #[arg(long, conflicts_with_all = ["takeover", "force", "elected", "grace", "interval", "liveness", "patience"])]
+    pub(super) stop: bool,
     /// Workers start their broker with this flag
     #[arg(long, hide = true, conflicts_with = "takeover")]
     pub(super) elected: bool,

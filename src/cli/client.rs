@@ -17,7 +17,7 @@ use super::flags::{HitArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, texts};
-use crate::client::{ClientOptions, HitToClose, HitUse, Input};
+use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
 use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place};
 use crate::net::{Others, Remote};
 use crate::ping::{PingOptions, Target, Task};
@@ -53,6 +53,8 @@ pub(super) struct ClientArgs {
     #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
+    ///
+    /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code is 2.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     #[command(flatten)]
@@ -163,6 +165,13 @@ pub(super) fn options(
     if hit_use == HitUse::Open {
         hit.ttl = args.hits.ttl.unwrap_or(OPEN_TTL);
     }
+    let expected = match hit_use {
+        HitUse::Use(_) | HitUse::Close(_) => Expected {
+            pool: args.pool,
+            ttl: args.hits.ttl,
+        },
+        _ => Expected::default(),
+    };
     let input = if !matches!(hit_use, HitUse::Own | HitUse::Use(_)) {
         Input::Arguments(Vec::new())
     } else if let Some(record) = record {
@@ -192,6 +201,7 @@ pub(super) fn options(
         format: args.format,
         progress: args.progress,
         hit_use,
+        expected,
         place,
     }))
 }

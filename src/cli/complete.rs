@@ -4,17 +4,19 @@
 //! complete. Older releases refuse this command, and run nothing.
 
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser as _};
 
 use super::find::Site;
 use super::settings::configured_timing;
 use super::{Cli, Command, ping};
-use crate::layout::Layout;
+use crate::layout::{self, Layout};
 use crate::ping::{NameKind, Names, Target, Task};
 
 /// Flags whose values are names.
-const FLAGS: [(&str, NameKind); 4] = [
+const FLAGS: [(&str, NameKind); 5] = [
+    ("cluster", NameKind::Cluster),
     ("pool", NameKind::Pool),
     ("to", NameKind::Worker),
     ("close", NameKind::Hit),
@@ -72,7 +74,11 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
         .flatten();
     let line = [OsStr::new("zhit"), OsStr::new(PING)].into_iter().chain(place.copied());
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
-    let site = Site::find(&cli.place, false)?;
+    let site = match kind {
+        // The file may have several clusters, and the user has not chosen one yet.
+        NameKind::Cluster => Site::without_layout(&cli.place, false),
+        _ => Site::find(&cli.place, false)?,
+    };
     let timing = configured_timing(&site.layout);
     let mut options = ping::defaults(site.place, timing, &site.layout);
     if matches!(kind, NameKind::Host | NameKind::Worker) {
@@ -88,7 +94,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     options.task = Task::Names(Names {
         kind,
         word: word.to_owned(),
-        of_layout: of_layout(kind, &site.layout),
+        of_layout: of_layout(kind, &site.layout, cli.place.layout),
     });
     Ok(Command::Ping(options))
 }
@@ -111,14 +117,23 @@ fn wanted<'a>(words: &[&'a OsStr]) -> Option<(NameKind, &'a str)> {
     Some((kind_of(command.get_name(), argument)?, last))
 }
 
-/// The names that the layout has. They are useful even if nothing runs.
-fn of_layout(kind: NameKind, layout: &Layout) -> Vec<String> {
+/// The names that the layout has; `file` is the value of `--layout`. They are useful even if nothing runs.
+fn of_layout(kind: NameKind, layout: &Layout, file: Option<PathBuf>) -> Vec<String> {
     let hosts = layout.hosts.keys().cloned();
     match kind {
         NameKind::Pool => layout.pools.keys().cloned().collect(),
         NameKind::Host | NameKind::Worker => hosts.collect(),
         NameKind::Hit => Vec::new(),
+        NameKind::Cluster => clusters_in(file).unwrap_or_default(),
     }
+}
+
+/// The clusters of this file, or else of the configured layout.
+fn clusters_in(file: Option<PathBuf>) -> Option<Vec<String>> {
+    let file = file.filter(|file| !file.as_os_str().is_empty());
+    let file = file.or_else(|| layout::find().file).filter(|file| file.is_file())?;
+    let (layouts, _) = layout::parse_stored("", &layout::read_file(&file, "").ok()?).ok()?;
+    Some(layouts.into_keys().collect())
 }
 
 #[cfg(test)]
@@ -136,6 +151,7 @@ mod tests {
         assert_eq!(wanted("--cluster test worker --pool pa"), some(NameKind::Pool, "pa"));
         assert_eq!(wanted("broadcast --to al"), some(NameKind::Worker, "al"));
         assert_eq!(wanted("client --close "), some(NameKind::Hit, ""));
+        assert_eq!(wanted("--layout a --cluster "), some(NameKind::Cluster, ""));
         assert_eq!(wanted("--host "), some(NameKind::Host, ""));
         assert_eq!(wanted("ping "), some(NameKind::Worker, ""));
         assert_eq!(wanted("status "), some(NameKind::Worker, ""));

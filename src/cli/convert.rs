@@ -6,13 +6,14 @@ use std::path::Path;
 use clap::FromArgMatches as _;
 
 use super::find::Site;
+use super::ignored::{self, Typed};
 use super::mistakes::{long_dash, usage_error, with_short_values, with_tip, without_keys};
 use super::{
     Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, keygen, listen, metrics, ping,
     serve, settings, spellings, top, worker,
 };
 use crate::client::Input;
-use crate::layout;
+use crate::layout::{self, Layout};
 use crate::runtime::announce_start;
 use crate::term::shell::join;
 
@@ -23,6 +24,19 @@ pub(super) fn parse(
     stdin_is_terminal: bool,
     is_reload: bool,
 ) -> Result<Command, clap::Error> {
+    let (command, warnings) = parse_quietly(words, stdin_is_terminal, is_reload)?;
+    for warning in warnings.iter().filter(|_| !is_reload) {
+        crate::term::note(warning);
+    }
+    Ok(command)
+}
+
+/// The same, but returns the warnings about flags that have no effect.
+pub(super) fn parse_quietly(
+    words: impl IntoIterator<Item = OsString>,
+    stdin_is_terminal: bool,
+    is_reload: bool,
+) -> Result<(Command, Vec<String>), clap::Error> {
     let words: Vec<OsString> = words.into_iter().collect();
     let command = match long_dash(&words) {
         Some(cause) => Err(usage_error(&cause)),
@@ -31,14 +45,22 @@ pub(super) fn parse(
     command.map_err(without_keys)
 }
 
-fn parse_words(words: Vec<OsString>, stdin_is_terminal: bool, is_reload: bool) -> Result<Command, clap::Error> {
+fn parse_words(
+    words: Vec<OsString>,
+    stdin_is_terminal: bool,
+    is_reload: bool,
+) -> Result<(Command, Vec<String>), clap::Error> {
     if let Some(line) = complete::line(&words) {
-        return complete::parse(line).map_err(|text| usage_error(&text));
+        let command = complete::parse(line).map_err(|text| usage_error(&text))?;
+        return Ok((command, Vec::new()));
     }
     let words = spellings::current(words).map_err(|text| usage_error(&text))?;
     let ends_in_dashes = words.last().is_some_and(|last| last == "--");
-    let matches = super::command().try_get_matches_from(&words);
-    let cli = Cli::from_arg_matches_mut(&mut matches.map_err(|error| with_tip(with_short_values(error), &words))?)?;
+    let mut zhit = super::command();
+    let matches = zhit.try_get_matches_from_mut(&words);
+    let mut matches = matches.map_err(|error| with_tip(with_short_values(error), &words))?;
+    let typed = Typed::new(&zhit, &matches);
+    let cli = Cli::from_arg_matches_mut(&mut matches)?;
     let lacks_program = match &cli.role {
         CommandArgs::Serve(args) => args.cmd.is_empty(),
         CommandArgs::Worker(args) => args.cmd.is_empty(),
@@ -54,17 +76,19 @@ fn parse_words(words: Vec<OsString>, stdin_is_terminal: bool, is_reload: bool) -
             "client: the words after -- are requests for the builtin hello; to run them as a program, use --handler {command}"
         ));
     }
-    convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))
+    let (command, layout) = convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))?;
+    let warnings = ignored::warnings(&typed, &command, &layout);
+    Ok((command, warnings))
 }
 
-fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command, String> {
+fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Command, Layout), String> {
     let Cli { mut place, role } = cli;
     place.host.take_if(|host| host.is_empty());
     for file in [&mut place.layout, &mut place.key] {
         file.take_if(|file| file.as_os_str().is_empty());
     }
     if let CommandArgs::Keygen(args) = role {
-        return Ok(Command::Keygen(keygen::options(args, place.key)));
+        return Ok((Command::Keygen(keygen::options(args, place.key)), Layout::default()));
     }
     let site = site(&place, &role, is_reload)?;
     let cluster = place.cluster;
@@ -84,8 +108,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
         CommandArgs::Metrics(args) => Ok(Command::Ping(metrics::options(place, args, timing, &layout))),
         CommandArgs::Worker(args) => worker::options(place, *args, timing, &layout).map(Command::Worker),
         CommandArgs::Listen(args) => listen::options(place, *args, timing, &layout).map(Command::Listen),
+        CommandArgs::Broker(args) if args.stop => Ok(Command::StopBroker(place)),
         CommandArgs::Broker(args) => Ok(Command::Broker(broker::options(place, &args, timing, &layout))),
-        CommandArgs::Check(args) => check::options(place, &args, layout, cluster).map(Command::Check),
+        CommandArgs::Check(args) => check::options(place, &args, layout.clone(), cluster).map(Command::Check),
         CommandArgs::Keygen(_) => Err("keygen does not use a layout".to_owned()),
     }?;
     let reads_stdin = match &command {
@@ -98,15 +123,15 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<Command
             "cannot read both the layout and the request from stdin: write the REQUEST as an argument".to_owned(),
         );
     }
-    Ok(command)
+    Ok((command, layout))
 }
 
 /// Finds the layout of this command, and prints the remarks about it.
 fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, String> {
-    let serves = matches!(
-        role,
-        CommandArgs::Serve(_) | CommandArgs::Broker(_) | CommandArgs::Worker(_)
-    );
+    let serves = match role {
+        CommandArgs::Broker(args) => !args.stop,
+        role => matches!(role, CommandArgs::Serve(_) | CommandArgs::Worker(_)),
+    };
     let is_elected = matches!(role, CommandArgs::Broker(args) if args.elected);
     let is_check = matches!(role, CommandArgs::Check(_));
     if serves && !is_reload {

@@ -18,7 +18,7 @@ pub(super) const DEFAULT: &str = "default";
 
 /// The cluster of the pools that Python's `zhit.Pool` starts on a host of a real cluster. It has no layout, so it needs neither the host's
 /// key nor its port.
-const APART: &str = "zhit-py";
+pub(super) const APART: &str = "zhit-py";
 
 /// How long a command waits for the name server that lists hosts.
 const LISTED_WITHIN: Duration = Duration::from_secs(3);

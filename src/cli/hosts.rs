@@ -30,6 +30,12 @@ pub(super) fn is_guest(place: &Place, layout: &Layout) -> bool {
     layout.is_closed() && !layout.hosts.contains_key(&place.host)
 }
 
+/// Whether this machine is outside the cluster, with or without keys. Without keys, a name server may still list it later.
+pub(super) fn is_outside(place: &Place, layout: &Layout) -> bool {
+    let is_fixed = layout.listings.is_empty() && !layout.remotes().is_empty();
+    is_guest(place, layout) || (is_fixed && !layout.hosts.contains_key(&place.host))
+}
+
 /// Addresses of the brokers of other hosts. Without a key for them, a client uses only its own host.
 pub(super) fn other_hosts(place: &Place, layout: &Layout) -> Others {
     if place.lacks_key {

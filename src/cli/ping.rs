@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args};
 use zhit_core::protocol::{Timing, limits};
 
 use super::find::DEFAULT;
-use super::hosts::{is_guest, known_target, other_hosts};
+use super::hosts::{is_guest, is_outside, known_target, other_hosts};
 use super::settings::default_pool;
 use super::values::{self, choice};
 use super::{Command, texts};
@@ -37,8 +37,14 @@ pub(super) struct PingArgs {
     #[arg(long, value_name = "TIME", default_value = "5s", hide_default_value = true, value_parser = Span::read)]
     wait: Duration,
     /// Before the first ping, wait up to this long until a worker is ready
+    ///
+    /// The worker must be on the host of TARGET, or else on this host. On a machine outside the cluster that has no broker, a worker of
+    /// any host counts.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     pub(super) wait_ready: Option<Duration>,
+    /// With --wait-ready: wait for N workers, on all hosts together or on TARGET
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read, requires = "wait_ready", conflicts_with_all = ["hits", "vote", "hops"])]
+    workers: Option<u32>,
     /// List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom
     ///
     /// Hits that hang come first, and then those whose request runs, or whose client is idle, longest.
@@ -94,8 +100,10 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
             format,
         }));
     }
+    let waits_outside = args.wait_ready.is_some() && is_outside(&place, layout);
     let defaults = defaults(place, timing, layout);
     Ok(Command::Ping(PingOptions {
+        is_guest: defaults.is_guest || waits_outside,
         target,
         count: args.count.unwrap_or(defaults.count),
         interval: args.interval.unwrap_or(defaults.interval),
@@ -106,6 +114,7 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
             task => task,
         },
         wait_ready: args.wait_ready,
+        workers: args.workers,
         pool: args.pool,
         format,
         ..defaults
@@ -126,6 +135,7 @@ pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOpt
         worker_command: worker_command(layout),
         task: Task::Ping,
         wait_ready: None,
+        workers: None,
         pool: None,
         format: Format::Text,
     }

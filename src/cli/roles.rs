@@ -13,6 +13,7 @@ use crate::broadcast::{self, BroadcastOptions};
 use crate::broker::{self, BrokerOptions, Origin};
 use crate::client::ClientOptions;
 use crate::layout::{self, Layout, Place};
+use crate::leadership::takeover;
 use crate::listener::ListenOptions;
 use crate::net::keys::file as keys;
 use crate::net::{self, Context, Dealer, KeyPair};
@@ -60,6 +61,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
     let (role, hangup) = match &command {
         Command::Serve(_) => ("serve", Hangup::of_server()),
         Command::Broker(_) => ("broker", Hangup::of_server()),
+        Command::StopBroker(_) => ("broker", Hangup::End),
         Command::Worker(_) => ("worker", Hangup::of_server()),
         Command::Client(_) => ("client", Hangup::End),
         Command::Ping(options) if matches!(options.task, Task::End(_)) => ("client", Hangup::End),
@@ -81,6 +83,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         let result = match command {
             Command::Serve(options) => serve(*options, &stop),
             Command::Broker(options) => broker(&options, &stop),
+            Command::StopBroker(place) => stop_broker(&place, &stop),
             Command::Worker(options) => worker(&options, &stop),
             Command::Client(options) => client(options, &stop),
             Command::Listen(options) => listen(&options, &stop),
@@ -123,6 +126,18 @@ fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
     let context = Context::new()?.with_key(key_of(&options.place));
     broker::serve(options, reread, &dir, &context, stop)?;
     Ok(exit_of(stop))
+}
+
+fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
+    // Like `zhit broker`, this never turns to the services of the machine by itself.
+    let home = runtime::RuntimePath::from_env(&place.cluster, &place.dir)?;
+    if let Some(dir) = RuntimeDir::open_existing(&home)? {
+        takeover::stop_broker(&dir, stop)?;
+    }
+    Ok(match stop.stage() {
+        0 => Exit::Success,
+        _ => Exit::of_signal(stop.signal()),
+    })
 }
 
 fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {

@@ -1,5 +1,6 @@
 //! Tests of the flags, their help, and the options that they become.
 
+mod flags;
 mod services;
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use zhit_core::protocol::{Timing, ids, limits};
 
 use super::*;
 use crate::client::Input;
-use crate::layout::{Builtin, Handler, Place};
+use crate::layout::{Builtin, Handler};
 
 fn read(line: &str) -> Result<Command, clap::Error> {
     convert::parse(line.split_whitespace().map(OsString::from), false, false)

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::str::FromStr;
+use std::time::Duration;
 
 use zhit_core::protocol::ids::is_name;
 use zhit_core::protocol::{HitId, Timing};
@@ -67,6 +68,15 @@ pub enum HitUse {
     Close(HitName),
 }
 
+/// The flags that cannot change an existing Hit. The client compares them with the Hit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Expected {
+    /// The value of `--pool`.
+    pub pool: Option<String>,
+    /// The value of `--ttl`.
+    pub ttl: Option<Duration>,
+}
+
 /// The options of `zhit client`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
@@ -80,6 +90,8 @@ pub struct ClientOptions {
     pub input: Input,
     /// Which Hit the client uses.
     pub hit_use: HitUse,
+    /// Empty if the client opens its own Hit.
+    pub expected: Expected,
     /// Runs a broker and a worker with this handler inside the client's process (`--local`).
     pub local: Option<Handler>,
     /// Addresses of the brokers of other hosts, by host.

@@ -16,8 +16,8 @@ use crate::driver::WAIT_MIN;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{NetError, Remote, Sent, dial};
 use crate::os::clock;
-use crate::runtime::{START_WORKER, other_brokers};
-use crate::term::style;
+use crate::runtime::{START_WORKER, expects_broker, other_brokers};
+use crate::term::{shell, style};
 
 /// Most hosts that are checked if no broker was reached.
 const HOSTS_CHECKED_MAX: usize = 3;
@@ -27,7 +27,7 @@ const POOLS_NAMED_MAX: usize = 20;
 
 /// If the Hit has ended before the client has finished, explains why and returns the exit code.
 pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Option<Exit> {
-    let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER)?;
+    let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER, shell::zhit())?;
     let mut refusals: Vec<String> = broker.refusals().iter().cloned().collect();
     let mut causes = Vec::new();
     if exit == Exit::NoBroker && !refusals.is_empty() {
@@ -50,8 +50,10 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
         }
         // This is additional help. If the brokers cannot be asked, leave it out.
         let hosts = &session.config.hosts;
-        let hosts = once(&hosts.here).chain(&hosts.others);
-        let pools = pools(broker, hosts, &mut refusals).unwrap_or_default();
+        // A machine without a broker has no pools, and need not be a host of the cluster.
+        let here = once(&hosts.here).filter(|_| expects_broker(broker.home()).unwrap_or(true));
+        let hosts: Vec<&String> = here.chain(&hosts.others).collect();
+        let pools = pools(broker, hosts.into_iter(), &mut refusals).unwrap_or_default();
         if pools.contains(&session.config.pool) && !causes.is_empty() {
             // Another host serves the pool, but the request did not arrive there.
             text = format!("no slot of pool {} could be reached", session.config.pool);
@@ -90,7 +92,7 @@ fn other_pools(asked: &str, known: &[&str]) -> String {
     let more = if known.len() > POOLS_NAMED_MAX { ", …" } else { "" };
     match nearest(asked, known) {
         _ if known.is_empty() => String::new(),
-        _ if known.contains(&asked) => "; another host serves it; to see which, run zhit ping".to_owned(),
+        _ if known.contains(&asked) => format!("; another host serves it; to see which, run {} ping", shell::zhit()),
         Some(nearest) => format!("; there are: {named}{more}; did you mean {nearest}?"),
         None => format!("; there are: {named}{more}"),
     }

@@ -12,6 +12,7 @@ use zhit_core::protocol::message::{EndHit, Message, WorkState};
 use zhit_core::protocol::route::Routing;
 use zhit_core::session::{Leave, Outcome, Session};
 
+use super::comparison::{Comparison, Verdict};
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
@@ -39,6 +40,9 @@ struct Client {
     driver: Driver,
     broker: BrokerClient,
     source: Source,
+    comparison: Option<Comparison>,
+    /// Why this client leaves the Hit without a request.
+    refusal: Option<String>,
     printer: Printer,
     /// Compares the replies with recorded ones.
     replay: Option<Replay>,
@@ -132,6 +136,8 @@ impl Client {
             driver: Driver::new(session),
             broker: broker.with_refusal(place.no_key()),
             source,
+            comparison: Comparison::new(options.expected, timing),
+            refusal: None,
             replay,
             printer: Printer::new(options.format, is_exact, Screen::stderr().is_terminal()),
             sink: Sink::new(waker.clone(), Bar::new(options.progress, "client", clock::now())),
@@ -155,7 +161,12 @@ impl Client {
     }
 
     fn turn(&mut self) -> Result<(), Failure> {
-        self.driver.receive(&mut self.broker, |_| {})?;
+        self.driver.receive(&mut self.broker, |message| {
+            if let Some(comparison) = &mut self.comparison {
+                comparison.on_message(message);
+            }
+        })?;
+        self.compare_flags()?;
         if let Err(error) = self.print_replies() {
             self.driver.abandon(&mut self.broker)?;
             return Err(Ended::unwritten(&error));
@@ -169,6 +180,22 @@ impl Client {
         if let Some(what) = left.and_then(|(left, first)| report::describe_earlier_requests(left, first)) {
             self.say(&what);
         }
+        Ok(())
+    }
+
+    fn compare_flags(&mut self) -> Result<(), Failure> {
+        let Some(comparison) = &mut self.comparison else {
+            return Ok(());
+        };
+        match comparison.turn(clock::now(), &self.driver.session, &mut self.broker)? {
+            None => return Ok(()),
+            Some(Verdict::Send) => {}
+            // The client leaves in order, so that the next one can use the Hit.
+            Some(Verdict::Refuse(why)) => {
+                (self.source, self.replay, self.refusal) = (Source::new(Input::Arguments(Vec::new())), None, Some(why));
+            }
+        }
+        self.comparison = None;
         Ok(())
     }
 
@@ -198,6 +225,9 @@ impl Client {
             self.driver.abandon(&mut self.broker)?;
             report::explain_interruption(&self.driver.session);
             return Ok(Some(Exit::of_signal(stop.signal())));
+        }
+        if let Some(why) = self.refusal.take() {
+            return Err(Ended::with(Exit::Usage, why));
         }
         let name = session.name().map_or_else(String::new, |name| name.to_string());
         if session.is_held() {
@@ -272,6 +302,9 @@ impl Client {
     }
 
     fn pump(&mut self) {
+        if self.comparison.is_some() {
+            return;
+        }
         if let Some((request, is_last)) = self.replay.as_mut().and_then(Replay::next_request) {
             self.source.push(request, is_last);
         }
@@ -322,7 +355,7 @@ impl Client {
 
     fn wait(&mut self, waker: &Waker) -> Result<(), Failure> {
         let input = stdin();
-        let reads_stdin = self.source.should_read_stdin(&self.driver.session);
+        let reads_stdin = self.comparison.is_none() && self.source.should_read_stdin(&self.driver.session);
         let mut poll = Poll::new();
         let woken = poll.fd(waker, Interest::READ);
         let readable = poll.fd(&input, Interest::READ.when(reads_stdin));

@@ -12,6 +12,7 @@ use crate::net::{self, Address, KeyPair, is_own};
 use crate::os::clock;
 use crate::runtime;
 use crate::runtime::Identity;
+use crate::term::shell;
 
 /// Shortest duration that a flag takes, zero apart: below it a busy machine cannot tell late from lost.
 pub const DURATION_MIN: Duration = Duration::from_millis(1);
@@ -59,6 +60,29 @@ impl Place {
             .as_deref()
             .and_then(files::directory_of)
             .unwrap_or(Path::new(""))
+    }
+
+    /// The file of the layout. `None`: there is no layout, or it came from a pipe or from stdin.
+    pub fn layout_file(&self) -> Option<&Path> {
+        self.layout
+            .as_deref()
+            .filter(|path| files::directory_of(path).is_some())
+    }
+
+    /// Explains that a command has not asked these `hosts`, which the broker of the host `broker` knows. `home`: the runtime directory of
+    /// this host.
+    pub fn explain_unknown_hosts(&self, hosts: &str, broker: &str, home: &runtime::RuntimePath) -> String {
+        let theirs =
+            runtime::layout_of_broker(home).filter(|file| broker == self.host && self.layout.as_ref() != Some(file));
+        let advice = match (theirs, &self.layout) {
+            (Some(file), _) => format!("use --layout {}", shell::quote(file)),
+            (None, None) => "name this layout with --layout".to_owned(),
+            (None, Some(ours)) => format!(
+                "add the hosts to {}, or send SIGHUP to this broker if its layout is outdated",
+                files::name_of(ours)
+            ),
+        };
+        format!("not asked: {hosts}, which only the layout of the broker on {broker} has; {advice}")
     }
 
     /// Why other hosts are not asked, if it is for want of a key, and what to do.

@@ -1,19 +1,21 @@
 //! Makes this process the broker of its host. A broker that is started by hand ends the current one first (rules L2,
-//! L6).
+//! L6). `zhit broker --stop` only ends it.
 
 use std::io;
 use std::time::Duration;
 
 use rustix::process::Signal;
 use tracing::{info, warn};
+use zhit_core::Exit;
 use zhit_core::protocol::Term;
+use zhit_core::protocol::limits::GRACE;
 
 use crate::net::{Interest, Poll};
 use crate::os::signals::Stop;
 use crate::os::{HeldProcess, Waker, clock};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HeldRole, HostLock, Role, RuntimeDir, RuntimeError};
-use crate::term::exit::Failure;
+use crate::term::exit::{Ended, Failure};
 
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,6 +25,9 @@ const ENDED_MAX: usize = 3;
 
 /// Pause between two attempts to lock a byte of the lock file.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
+
+/// Pause between two checks for a signal, while this process waits for the exit of a broker.
+const SIGNAL_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// How a broker was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,10 +117,7 @@ fn end_broker(
     dir: &RuntimeDir,
     lock: HostLock,
 ) -> Result<bool, Failure> {
-    let process = match pid {
-        0 => Err(io::Error::other("it runs in another container")),
-        pid => HeldProcess::open(pid),
-    };
+    let process = open_broker(pid);
     // The process number may have passed to another process between the two calls. Check that the open one is the
     // broker.
     if lock.process_with(Role::BROKER)? != Some(pid) {
@@ -137,8 +139,48 @@ fn end_broker(
     };
     warn!("ending the current broker: {who}");
     let sent = process.and_then(|process| process.signal(signal));
-    sent.map_err(|error| format!("cannot end the broker ({who}): {error}; end it as its user, or in its container"))?;
+    sent.map_err(|error| cannot_end(&who, &error))?;
     Ok(true)
+}
+
+/// Asks the broker of this host to exit, and waits until it has. Without a broker, this does nothing.
+pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
+    let Some(lock) = HostLock::find(dir)? else {
+        return Ok(());
+    };
+    let Some(pid) = lock.process_with(Role::BROKER)? else {
+        return Ok(());
+    };
+    let process = open_broker(pid);
+    if lock.process_with(Role::BROKER)? != Some(pid) {
+        return Ok(());
+    }
+    let who = describe(dir)?.0;
+    let process = process.and_then(|process| process.signal(Signal::TERM).map(|()| process));
+    let process = process.map_err(|error| cannot_end(&who, &error))?;
+    // Without a worker that starts the next broker, running Hits may finish first.
+    let ends_at = clock::now() + GRACE + EXIT_TIMEOUT;
+    while !process.ends_within(SIGNAL_CHECK_PAUSE) && stop.stage() == 0 {
+        if clock::now() >= ends_at {
+            let why = format!(
+                "the broker has not exited yet ({who}): it hangs, or waits for Hits; to kill it, run kill -KILL {pid}"
+            );
+            return Err(Ended::with(Exit::Incomplete, why));
+        }
+    }
+    Ok(())
+}
+
+/// Opens the process that has the broker's role.
+fn open_broker(pid: u32) -> io::Result<HeldProcess> {
+    match pid {
+        0 => Err(io::Error::other("it runs in another container")),
+        pid => HeldProcess::open(pid),
+    }
+}
+
+fn cannot_end(who: &str, error: &io::Error) -> String {
+    format!("cannot end the broker ({who}): {error}; end it as its user, or in its container")
 }
 
 /// Describes the current broker for people. The flag says whether a worker has started it.

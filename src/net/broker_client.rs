@@ -43,6 +43,8 @@ pub struct BrokerClient {
     refusals: BTreeSet<String>,
     /// When to check next whether this host has another name; `None`: the user has chosen the name.
     check_name_at: Option<Moment>,
+    /// The first answer to [`Ping::HOSTS`]: a broker's host, and the other hosts of its layout.
+    hosts_of_broker: Option<(String, Vec<String>)>,
 }
 
 /// The other hosts, sorted by name, beginning behind this one. So not all hosts turn to the same one.
@@ -77,6 +79,7 @@ impl BrokerClient {
             unreachable_since: None,
             refusals: BTreeSet::new(),
             check_name_at: None,
+            hosts_of_broker: None,
         };
         client.connect_to_host(None)?;
         Ok(client)
@@ -291,6 +294,27 @@ impl BrokerClient {
         self.say(&Message::Relay(Relay::to(host, message)))
     }
 
+    /// Sends a question to the connected broker without waiting. The broker of another host wraps its answer in RELAY.
+    pub fn ask(&mut self, question: &Message) -> Result<Sent, NetError> {
+        let host = self.other_host.as_ref().unwrap_or(&self.own_host).clone();
+        self.send(&host, question)
+    }
+
+    /// Asks the connected broker for the hosts of its layout, unless a broker has told them. Call this before other questions: a
+    /// broker answers in order, so [`hear`](Self::hear) gets the hosts first.
+    pub fn ask_for_hosts(&mut self) -> Result<(), NetError> {
+        if self.hosts_of_broker.is_none() {
+            let (Sent::Done | Sent::NoRoute) = self.ask(&Message::Ping(Ping::HOSTS))?;
+        }
+        Ok(())
+    }
+
+    /// The host of the broker that has told its hosts, and these other hosts.
+    pub fn hosts_of_broker(&self) -> Option<(&str, &[String])> {
+        let (broker, hosts) = self.hosts_of_broker.as_ref()?;
+        Some((broker, hosts))
+    }
+
     /// Returns the next message of the connected broker; `None`: there is none.
     pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
         let message = self.link.recv()?;
@@ -309,19 +333,26 @@ impl BrokerClient {
         self.note_refusal();
         while let Some(message) = self.recv()? {
             let host = self.other_host.as_ref().unwrap_or(&self.own_host);
-            match message {
+            let (host, message) = match message {
                 Message::Disconnect(Disconnect::Forbidden) => {
                     let text = format!(
                         "{host} does not allow your key to do that; set operator: true in its entry under access, in the layout on {host}"
                     );
                     self.refusals.insert(text);
+                    continue;
                 }
                 Message::Relay(relayed) => match relayed.message() {
-                    Some(Ok(message)) => return Ok(Some((relayed.host, Ok(message)))),
-                    Some(Err(_)) => {}
+                    Some(Ok(message)) => (relayed.host, message),
+                    Some(Err(_)) => continue,
                     None => return Ok(Some((relayed.host, Err(relayed.note)))),
                 },
-                message => return Ok(Some((host.clone(), Ok(message)))),
+                message => (host.clone(), message),
+            };
+            match message {
+                Message::Pong(pong) if pong.nonce == Ping::HOSTS.nonce => {
+                    self.hosts_of_broker.get_or_insert((host, pong.hosts));
+                }
+                message => return Ok(Some((host, Ok(message)))),
             }
         }
         Ok(None)

@@ -10,6 +10,7 @@ use super::prober::Prober;
 use super::{PingOptions, Target};
 use crate::runtime::expects_broker;
 use crate::term::exit::Failure;
+use crate::term::{fold, note};
 
 impl Prober<'_> {
     /// Asks the brokers of the target's host or of all hosts these questions and PING, and waits up to `wait` for the
@@ -31,6 +32,29 @@ impl Prober<'_> {
         };
         let hosts = Inquiry::of_hosts(&hosts, questions).by(by);
         Ok(self.ask_hosts(&hosts, wait, !is_without_broker)?)
+    }
+
+    /// Whether the command asks only the hosts of the cluster, because this machine is none of them, and has no broker.
+    pub(super) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
+        let is_outside = options.is_guest && options.target.is_none() && !options.others.is_empty();
+        Ok(is_outside && !expects_broker(self.home())?)
+    }
+
+    /// Prints a note if the broker knows hosts that this command has not asked.
+    pub(super) fn note_unasked_hosts(&self, options: &PingOptions) {
+        let Some((broker, hosts)) = self.brokers.hosts_of_broker() else {
+            return;
+        };
+        let is_unasked = |host: &&String| **host != options.place.host && !self.brokers.others().contains_key(*host);
+        let unasked: Vec<String> = hosts.iter().filter(is_unasked).cloned().collect();
+        if !unasked.is_empty() {
+            let hosts = fold(&unasked);
+            let text = match options.place.no_key() {
+                Some(why) => format!("not asked: {hosts}, because {why}"),
+                None => options.place.explain_unknown_hosts(&hosts, broker, self.home()),
+            };
+            note(&format_args!("ping: {text}"));
+        }
     }
 
     /// Why a host does not tell this command's key who uses its slots; `None`: all hosts that have answered do.

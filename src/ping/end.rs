@@ -12,6 +12,7 @@ use super::inquiry::{Answer, Inquiry, Question};
 use super::prober::Prober;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
+use crate::term::shell;
 
 /// Pause between two questions whether the Hit has ended.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
@@ -50,8 +51,9 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
             let why = silence.map_or_else(
                 || {
                     format!(
-                        "the Hit has ended for its client, but its program on {host} still runs, and keeps the slot; to see it: zhit \
-                         ping --hits"
+                        "the Hit has ended for its client, but its program on {host} still runs, and keeps the slot; to see it: {} \
+                         ping --hits",
+                        shell::zhit()
                     )
                 },
                 |reason| format!("{host} was told to end the Hit, but it is unknown whether its program still runs: {reason}"),

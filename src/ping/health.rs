@@ -8,7 +8,7 @@ use zhit_core::protocol::message::Pong;
 use super::hosts::problem;
 use super::inquiry::Answer;
 use super::prober::Prober;
-use super::series::has_slot;
+use super::ready::has_slot;
 use super::{PingOptions, failed_starts, metrics};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};

@@ -38,6 +38,7 @@ pub(super) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit
     if let Some(why) = refusal {
         return Err(Ended::with(Exit::Refused, why));
     }
+    prober.note_unasked_hosts(options);
     print(
         &mut Output::Stdout,
         report(&hosts, &slots, options.format, Screen::stdout()),
@@ -58,7 +59,8 @@ pub(super) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit
         && !workers.any(|worker| worker.pool == *pool)
     {
         error(&format_args!(
-            "ping: no worker serves pool {pool}; zhit ping lists the workers with their pools"
+            "ping: no worker serves pool {pool}; {} ping lists the workers with their pools",
+            shell::zhit()
         ));
         exit = Exit::Incomplete;
     }

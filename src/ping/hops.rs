@@ -27,7 +27,7 @@ use crate::os::{Waker, clock, random_key, this_process};
 use crate::runtime;
 use crate::runtime::START_WORKER;
 use crate::term::exit::Failure;
-use crate::term::{Cell, Format, Output, Paint, Screen, Statistics, Table, error, json, print};
+use crate::term::{Cell, Format, Output, Paint, Screen, Statistics, Table, error, json, print, shell};
 
 /// After this many rounds in a row with a missing answer, the measurement ends.
 const LOST_IN_A_ROW_MAX: u32 = 3;
@@ -223,7 +223,7 @@ impl Hops<'_> {
             return Some((Exit::of_signal(self.stop.signal()), "stopped by a signal".to_owned()));
         }
         let home = self.broker.home();
-        let (exit, why) = describe::ending(&self.driver.session, &home.broker_socket(), START_WORKER)?;
+        let (exit, why) = describe::ending(&self.driver.session, &home.broker_socket(), START_WORKER, shell::zhit())?;
         let hint = Some(())
             .filter(|()| exit == Exit::NoBroker)
             .and_then(|()| runtime::other_brokers(home));

@@ -1,4 +1,4 @@
-//! Prints the names of pools, hosts, workers and Hits for the completions of shells: in each line a name, a tab, and what it is.
+//! Prints the names of clusters, pools, hosts, workers and Hits for the completions of shells: in each line a name, a tab, and what it is.
 //!
 //! A shell waits only for a moment. So this prints first what it knows without asking.
 
@@ -13,6 +13,7 @@ use super::cluster::busy_slots;
 use super::inquiry::{Inquiry, Question};
 use super::prober::Prober;
 use super::slots::{client, seen};
+use crate::runtime::running_clusters;
 use crate::term::exit::Failure;
 use crate::term::{Output, print};
 
@@ -22,6 +23,8 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(100);
 /// The kinds of names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
+    /// Clusters.
+    Cluster,
     /// Pools.
     Pool,
     /// Hosts.
@@ -57,6 +60,12 @@ pub(super) fn run(names: &Names, options: &PingOptions, prober: &mut Prober<'_>)
     for name in &names.of_layout {
         show(name.clone(), "in the layout")?;
     }
+    if names.kind == NameKind::Cluster {
+        for cluster in running_clusters(prober.home()) {
+            show(cluster, "runs here")?;
+        }
+        return Ok(Exit::Success);
+    }
     let questions: &[Question] = match names.kind {
         NameKind::Hit => &[Question::Usage],
         _ => &[],
@@ -82,7 +91,7 @@ pub(super) fn run(names: &Names, options: &PingOptions, prober: &mut Prober<'_>)
                     let name = format!("{}/{}", pong.host, worker.worker);
                     show(name, &format!("pool {}", worker.pool))?;
                 }
-                NameKind::Host | NameKind::Hit => {}
+                NameKind::Cluster | NameKind::Host | NameKind::Hit => {}
             }
         }
     }

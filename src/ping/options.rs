@@ -107,7 +107,7 @@ pub struct PingOptions {
     pub timing: Timing,
     /// The host, worker or slot to ping; `None`: this host in detail, and the others in a table.
     pub target: Option<Target>,
-    /// Whether this machine is outside the cluster. Then it needs no broker.
+    /// Whether this machine needs no broker, because it is outside the cluster.
     pub is_guest: bool,
     /// The brokers of the cluster's other hosts.
     pub others: Others,
@@ -117,9 +117,11 @@ pub struct PingOptions {
     pub interval: Duration,
     /// How long each ping waits for its answer.
     pub wait: Duration,
-    /// Before the first ping, wait up to this long until the broker has a slot.
+    /// Before the first ping, wait up to this long until a worker is ready.
     pub wait_ready: Option<Duration>,
-    /// The pool of that slot, or of the Hits to list or watch; `None`: any pool.
+    /// Wait for this number of workers instead, on all hosts together or on the target's host.
+    pub workers: Option<u32>,
+    /// The pool of these workers, or of the Hits to list or watch; `None`: any pool.
     pub pool: Option<String>,
     /// The command that starts a worker here.
     pub worker_command: String,

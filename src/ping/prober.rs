@@ -10,7 +10,7 @@ use zhit_core::protocol::message::State;
 use zhit_core::protocol::{Message, Moment};
 
 use super::inquiry::{Answer, Inquiry};
-use super::{PingOptions, failed_starts};
+use super::{PingOptions, Task, failed_starts};
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
@@ -40,6 +40,8 @@ pub(super) struct Prober<'a> {
     own_host: String,
     /// The host to ping.
     target_host: String,
+    /// Whether the command shows all hosts, so that it must know of hosts that its layout lacks.
+    shows_all_hosts: bool,
 }
 
 impl<'a> Prober<'a> {
@@ -65,6 +67,7 @@ impl<'a> Prober<'a> {
             nonce: 0,
             target_host: target_host.clone(),
             own_host,
+            shows_all_hosts: options.target.is_none() && matches!(options.task, Task::Ping | Task::Hits),
         })
     }
 
@@ -188,6 +191,9 @@ impl<'a> Prober<'a> {
 
     /// Sends the questions. Returns `false` if not all of them could be sent.
     fn send(&mut self, questions: &[(&str, Message)]) -> Result<bool, NetError> {
+        if self.shows_all_hosts {
+            self.brokers.ask_for_hosts()?;
+        }
         for (host, message) in questions {
             if self.brokers.send(host, message)? != Sent::Done {
                 return Ok(false);

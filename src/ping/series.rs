@@ -1,28 +1,17 @@
 //! The pings of one command: to this host and the others, or to one host, worker or slot.
 
-use std::time::Duration;
-
 use zhit_core::Exit;
-use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
-use zhit_core::text::human::{count, span};
+use zhit_core::protocol::message::{Pong, ServerState};
 
 use super::inquiry::{Answer, Inquiry};
 use super::prober::{Obstacle, Prober};
 use super::report::Report;
-use super::{PingOptions, hosts, slots};
+use super::{PingOptions, hosts, ready, slots};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
-use crate::runtime::{RuntimeDir, expects_broker};
-use crate::term::exit::{Ended, Failure};
-use crate::term::{Output, Screen, error, note, print, shell};
-
-/// Pause between two checks of `--wait-ready`. It is short enough to notice a new slot soon, and long enough not to
-/// load the broker.
-const READY_CHECK_PAUSE: Duration = Duration::from_millis(50);
-
-/// How long each check of `--wait-ready` waits for its answer. If the broker dies in the meantime, the next check asks
-/// the next broker.
-const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::runtime::RuntimeDir;
+use crate::term::exit::Failure;
+use crate::term::{Output, Screen, error, note, print};
 
 /// The state of a series of pings.
 #[expect(clippy::struct_excessive_bools, reason = "independent results")]
@@ -46,12 +35,14 @@ struct Series<'a> {
 }
 
 /// Sends the pings, prints the answers, and returns the exit code.
-pub(super) fn run(options: &PingOptions, prober: Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit, Failure> {
+    if let Some(patience) = options.wait_ready {
+        ready::wait(options, patience, &mut prober)?;
+    }
     let screen = Screen::stdout();
     let host = prober.remote_target().unwrap_or(&options.place.host);
-    let is_without_broker = options.is_guest && options.target.is_none() && !expects_broker(prober.home())?;
     let mut series = Series {
-        is_without_broker: is_without_broker && !options.others.is_empty(),
+        is_without_broker: prober.needs_no_broker(options)?,
         report: Report::new(options.format, screen, host, &options.worker_command),
         options,
         prober,
@@ -62,9 +53,6 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>) -> Result<Exit, Fai
         unreachable_reason: None,
         announced_host: None,
     };
-    if let Some(patience) = options.wait_ready {
-        series.wait_until_ready(patience)?;
-    }
     series.run()
 }
 
@@ -100,6 +88,7 @@ impl Series<'_> {
                 break;
             }
         }
+        self.prober.note_unasked_hosts(self.options);
         print(&mut Output::Stdout, self.report.summary(clock::now().since(started_at)))?;
         Ok(match signal {
             Some(number) => Exit::of_signal(number),
@@ -200,82 +189,6 @@ impl Series<'_> {
                 "this host's broker does not answer; using the broker of {host} instead"
             ));
             self.announced_host = Some(host.to_owned());
-        }
-    }
-
-    /// Waits until the broker has a slot that can serve a Hit, now or after its current one.
-    fn wait_until_ready(&mut self, patience: Duration) -> Result<(), Failure> {
-        let (ends_at, mut is_answered, mut unstarted) = (clock::now() + patience, false, 0);
-        while clock::now() < ends_at {
-            let wait = ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT);
-            if let Some(Answer::Pong(mut pong, _)) = self.prober.ping(wait, false)? {
-                let pool = self.options.pool.as_ref();
-                pong.workers
-                    .retain(|worker| pool.is_none_or(|pool| worker.pool == *pool));
-                unstarted = pong.workers.iter().map(|worker| worker.processes.unstarted).sum();
-                // A worker is ready when all its processes are.
-                pong.workers.retain(|worker| worker.processes.unstarted == 0);
-                if has_slot(&pong, self.options.pool.as_deref()) {
-                    return Ok(());
-                }
-                is_answered = true;
-            }
-            if let Some(number) = self.prober.pause_until(ends_at.min(clock::now() + READY_CHECK_PAUSE))? {
-                return Err(Ended::with(Exit::of_signal(number), ""));
-            }
-        }
-        let patience = span(patience);
-        if !is_answered {
-            return Err(self
-                .prober
-                .no_broker(&format!("no answer within {patience}"), self.has_answer_from_others));
-        }
-        let pool = self.options.pool.as_deref();
-        let (of_pool, option) = pool.map_or_else(Default::default, |pool| {
-            (format!(" of pool {pool}"), format!(" --pool {pool}"))
-        });
-        let zhit = shell::zhit();
-        let advice = match unstarted {
-            0 => format!("start a worker on this host: {zhit} worker{option}"),
-            _ => format!("{} did not start; see {zhit} ping", count(unstarted.into(), "server")),
-        };
-        let why = format!(
-            "no slot{of_pool} was ready within {patience}, according to the broker at {}; {advice}",
-            self.prober.home().broker_socket().display()
-        );
-        Err(Ended::with(Exit::NoSlot, why))
-    }
-}
-
-/// Whether a slot of this pool can serve a Hit, now or after its current one. `None`: any pool.
-pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
-    let is_in_pool = |worker: &PongWorker| pool.is_none_or(|pool| worker.pool == pool);
-    let is_ready = |worker: &PongWorker| {
-        let is_missing = worker.draining || worker.silent || worker.expected || worker.processes.is_exiting;
-        worker.slots > 0 && !is_missing && worker.server == ServerState::Working
-    };
-    pong.workers.iter().any(|worker| is_in_pool(worker) && is_ready(worker))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A new broker lists workers that it knows only from their state files.
-    #[test]
-    fn a_worker_is_not_ready_before_its_slots_have_registered() {
-        let mut worker = PongWorker {
-            slots: 1,
-            ..PongWorker::default()
-        };
-        for expected in [false, true] {
-            worker.expected = expected;
-            let workers = vec![worker.clone()];
-            let pong = Pong {
-                workers,
-                ..Pong::default()
-            };
-            assert_eq!(has_slot(&pong, None), !expected);
         }
     }
 }

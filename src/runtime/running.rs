@@ -11,10 +11,10 @@ use nix::unistd::{Uid, User};
 use rustix::process::geteuid;
 use zhit_core::protocol::ids::is_name;
 
-use super::TemporaryBase;
 use super::dir::{BROKER_SOCKET, RuntimePath};
 use super::lock::expects_broker;
 use super::services::how_to_join;
+use super::{TemporaryBase, layout_of_broker};
 use crate::term::shell;
 
 /// The list. Each line ends with the path, and no other column has a slash.
@@ -106,8 +106,8 @@ impl Running {
     }
 
     /// The beginning of a command that uses this host instead of `place`, for a process of the user `us`. `owner`: the
-    /// user of the host's processes, if that is known.
-    fn command(&self, place: &RuntimePath, owner: Option<(u32, String)>, us: u32) -> String {
+    /// user of the host's processes, if that is known. Without the broker's `layout`, the command would not reach other hosts.
+    fn command(&self, place: &RuntimePath, layout: Option<&Path>, owner: Option<(u32, String)>, us: u32) -> String {
         let mut words = Vec::new();
         if let Some((uid, name)) = owner
             && uid != us
@@ -119,7 +119,9 @@ impl Running {
             words.push(format!("ZHIT_RUNTIME_DIR={}", shell::quote(&self.base)));
         }
         words.push("zhit".to_owned());
-        if self.cluster != place.cluster() {
+        words.extend(layout.map(|file| format!("--layout {}", shell::quote(file))));
+        // The file may have several clusters.
+        if self.cluster != place.cluster() || layout.is_some() {
             words.push(format!("--cluster {}", self.cluster));
         }
         if self.host != place.host() {
@@ -171,10 +173,11 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     usable.sort_by_key(|(other, _)| other.cluster != place.cluster());
     let us = geteuid().as_raw();
     let command = |(other, _): &(Running, Sight)| {
-        let is_member = RuntimePath::new(Some(&other.base), &other.cluster, &other.host)
-            .is_ok_and(|other| other.socket_for_member().is_some());
+        let there = RuntimePath::new(Some(&other.base), &other.cluster, &other.host).ok();
+        let is_member = there.as_ref().is_some_and(|there| there.socket_for_member().is_some());
+        let layout = there.as_ref().and_then(layout_of_broker);
         let owner = owner(&other.base).filter(|_| !is_member);
-        how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, owner, us)))
+        how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, layout.as_deref(), owner, us)))
     };
     let commands: Vec<String> = usable.iter().take(SHOWN_MAX).map(command).collect();
     let advice = "set ZHIT_RUNTIME_DIR to a RuntimeDirectory= of this service, there and here";
@@ -197,6 +200,13 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     } else {
         text
     })
+}
+
+/// The clusters that have a broker or a worker in the same base directory as `place`.
+pub fn running_clusters(place: &RuntimePath) -> Vec<String> {
+    let all = Running::all().unwrap_or_default().into_keys();
+    let here = all.filter(|running| running.base == place.base());
+    here.map(|running| running.cluster).collect()
 }
 
 /// For a host with an address: a warning if processes with another runtime directory serve it, too.
@@ -255,7 +265,7 @@ ffff9a13: 00000002 00000000 00000000 0002 01 27007
         let place = RuntimePath::new(Some(Path::new("/run/zhit")), "shop", "alpha").unwrap();
         let other = |base, cluster, host, owner: Option<(u32, &str)>, us| {
             let owner = owner.map(|(uid, name)| (uid, name.to_owned()));
-            running(base, cluster, host).command(&place, owner, us)
+            running(base, cluster, host).command(&place, None, owner, us)
         };
         assert_eq!(other("/run/zhit", "farm", "alpha", None, 7), "zhit --cluster farm");
         assert_eq!(

@@ -56,7 +56,7 @@ pub struct Caller {
 
 /// Describes the end of a session to its client; `None`: it has finished. `broker` is the path of this host's broker.
 pub fn ending(session: &Session, broker: &Path) -> Option<Over> {
-    let (exit, text) = describe::ending(session, broker, START_WORKER)?;
+    let (exit, text) = describe::ending(session, broker, START_WORKER, "zhit")?;
     Some(Over {
         busy: describe::busy(session),
         ..over(session, exit, text)
@@ -218,7 +218,7 @@ impl Caller {
         match session.outcome()? {
             Outcome::Done | Outcome::Abandoned => None,
             _ if self.has_whole_reply(session) => None,
-            _ => describe::ending(session, Path::new(""), START_WORKER).map(|(_, text)| text),
+            _ => describe::ending(session, Path::new(""), START_WORKER, "zhit").map(|(_, text)| text),
         }
     }
 

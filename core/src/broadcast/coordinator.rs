@@ -104,6 +104,7 @@ pub struct Coordinator {
     timed_out: bool,
     /// How many workers did not fit into the lists of their hosts.
     unlisted: usize,
+    is_pool_private: bool,
 }
 
 impl Coordinator {

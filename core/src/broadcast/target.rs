@@ -50,6 +50,7 @@ impl Targets {
 /// for a number, as `--fold` prints it. A pattern without a slash matches all workers of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Glob {
+    text: String,
     host: Vec<Part>,
     worker: Vec<Part>,
 }
@@ -84,7 +85,11 @@ impl Glob {
         let (host, worker) = text.split_once('/').unwrap_or((text, "*"));
         let glob = || {
             let (host, worker) = (parts(host)?, parts(worker)?);
-            (!host.is_empty()).then_some(Self { host, worker })
+            (!host.is_empty()).then(|| Self {
+                text: text.to_owned(),
+                host,
+                worker,
+            })
         };
         glob().ok_or_else(|| format!("invalid pattern {text:?}; write it like alpha/*, */w1 or alpha/w[1-8,12]"))
     }
@@ -95,8 +100,43 @@ impl Glob {
         self.matches_host(host) && matches(&self.worker, worker)
     }
 
+    /// The pattern as the user has written it.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The pattern once for each number in it: `a[1-2]/*` has the parts `a1/*` and `a2/*`. If there are more than `max`, the only part is
+    /// the whole pattern.
+    pub fn split(&self, max: usize) -> Vec<Self> {
+        let texts = || {
+            let mut texts = vec![String::new()];
+            for part in parts(&self.text)? {
+                let ends: Vec<String> = match part {
+                    Part::AnyText => vec!["*".to_owned()],
+                    Part::AnyChar => vec!["?".to_owned()],
+                    Part::Char(c) => vec![c.to_string()],
+                    Part::Number(ranges) => ranges
+                        .into_iter()
+                        .flatten()
+                        .take(max + 1)
+                        .map(|n| n.to_string())
+                        .collect(),
+                };
+                if texts.len() * ends.len() > max {
+                    return None;
+                }
+                texts = texts
+                    .iter()
+                    .flat_map(|text| ends.iter().map(move |end| format!("{text}{end}")))
+                    .collect();
+            }
+            texts.iter().map(|text| Self::new(text).ok()).collect()
+        };
+        texts().unwrap_or_else(|| vec![self.clone()])
+    }
+
     /// Whether the pattern may match workers of this host.
-    fn matches_host(&self, host: &str) -> bool {
+    pub fn matches_host(&self, host: &str) -> bool {
         matches(&self.host, host)
     }
 

@@ -211,6 +211,10 @@ impl Mesh {
         })
     }
 
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &String> {
+        self.links.keys()
+    }
+
     pub(super) fn is_unreachable(&self, shared: &Shared, host: &str) -> bool {
         let link = self.links.get(host);
         link.is_none_or(|link| link.is_unreachable(shared.now, &shared.config))

@@ -97,6 +97,13 @@ pub(super) fn optional_list<'b, const MAX: usize, C, T: Decode<'b, C>>(
     }
 }
 
+/// At most `MAX` names of hosts or pools.
+pub(super) fn names<const MAX: usize, C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<String>, Error> {
+    let names: Vec<&str> = list::<MAX, _, _>(d, ctx)?;
+    check(names.iter().all(|name| is_name(name)), "invalid name")?;
+    Ok(names.into_iter().map(str::to_owned).collect())
+}
+
 /// Endpoints of a slot's sockets.
 pub(super) fn endpoints<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<String>, Error> {
     let endpoints: Vec<&str> = list::<ENDPOINTS_MAX, _, _>(d, ctx)?;

@@ -172,6 +172,9 @@ pub const KILL_AFTER: Duration = Duration::from_millis(500);
 /// Most workers listed in one PONG. PONG has their total number, too.
 pub const PONG_WORKERS_MAX: usize = 4096;
 
+/// Most hosts listed in one PONG: more than a layout can have.
+pub const PONG_HOSTS_MAX: usize = 4096;
+
 /// Most busy slots in one USAGE: all that a broker registers.
 pub const BUSY_LISTED_MAX: usize = REGISTERED_MAX;
 

@@ -8,8 +8,8 @@ use super::fields::{self, wire_enum};
 use super::hit::{Progress, WorkState};
 use super::ids::{HitId, ReturnPath, SlotId, Term, TraceId, WorkerId};
 use super::limits::{
-    BUSY_LISTED_MAX, LABEL_BYTES_MAX, METHOD_BYTES_MAX, METHODS_COUNTED_MAX, NAME_BYTES_MAX, PONG_WORKERS_MAX,
-    POOLS_COUNTED_MAX, POOLS_LISTED_MAX, REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
+    BUSY_LISTED_MAX, LABEL_BYTES_MAX, METHOD_BYTES_MAX, METHODS_COUNTED_MAX, NAME_BYTES_MAX, PONG_HOSTS_MAX,
+    PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX, REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
 };
 use super::methods::MethodWork;
 use super::registration::{Processes, ServerState};
@@ -27,6 +27,11 @@ impl Ping {
     /// to release 0.5.0 would log a new kind of message as unknown; they answer this one with PONG.
     pub const WATCH: Self = Self {
         nonce: u64::from_be_bytes(*b"watching"),
+    };
+
+    /// Asks for a PONG with only the [hosts](Pong::hosts) of the broker's layout. Brokers up to release 0.6.0 send their usual PONG.
+    pub const HOSTS: Self = Self {
+        nonce: u64::from_be_bytes(*b"allhosts"),
     };
 }
 
@@ -77,6 +82,13 @@ pub struct Pong {
         decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
     )]
     pub queues: Vec<PoolQueue>,
+    /// Only in the answer to [`Ping::HOSTS`]: the other hosts whose address the broker knows.
+    #[cbor(
+        n(12),
+        skip_if = "fields::is_default",
+        decode_with = "fields::names::<PONG_HOSTS_MAX, _>"
+    )]
+    pub hosts: Vec<String>,
 }
 
 /// Totals of a pool since the broker's start.

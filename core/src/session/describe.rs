@@ -12,16 +12,16 @@ use crate::text::human::count;
 use crate::text::one_line;
 
 /// The exit code and the error message of an ended Hit; `None` if it succeeded or has not ended. `socket` is the path
-/// of this host's broker, and `advice` says how to start it.
-pub fn ending(session: &Session, socket: &Path, advice: &dyn Display) -> Option<(Exit, String)> {
+/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`.
+pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> Option<(Exit, String)> {
     Some(match session.outcome()? {
         Outcome::Done => return None,
         Outcome::Abandoned => (Exit::Lost, "the client gave up the Hit".to_owned()),
-        Outcome::NoBroker => (Exit::NoBroker, no_broker(session, socket, advice)),
+        Outcome::NoBroker => (Exit::NoBroker, no_broker(session, socket, advice, zhit)),
         Outcome::NoSlot(why @ NoSlot::Refused(RefusalReason::Forbidden)) => {
-            (Exit::Refused, no_slot(why, session, advice))
+            (Exit::Refused, no_slot(why, session, advice, zhit))
         }
-        Outcome::NoSlot(why) => (Exit::NoSlot, no_slot(why, session, advice)),
+        Outcome::NoSlot(why) => (Exit::NoSlot, no_slot(why, session, advice, zhit)),
         Outcome::Deadline => (Exit::Deadline, format!("the deadline passed; {}", ledger(session))),
         Outcome::Lost(Lost::Closed(ClosedReason::Unknown | ClosedReason::Done, _))
             if !session.is_opener() && session.slot().is_none() =>
@@ -30,7 +30,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display) -> Option<
             (Exit::Lost, text.to_owned())
         }
         Outcome::Lost(why) => {
-            let text = format!("the Hit was lost: {}; {}", lost(why), ledger(session));
+            let text = format!("the Hit was lost: {}; {}", lost(why, zhit), ledger(session));
             (Exit::Lost, text)
         }
     })
@@ -38,7 +38,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display) -> Option<
 
 /// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer relays it.
 pub fn loss(end: &Closed) -> String {
-    let why = lost(&Lost::Closed(end.reason, end.note.clone()));
+    let why = lost(&Lost::Closed(end.reason, end.note.clone()), "zhit");
     if end.started == u64::MAX {
         return format!("the Hit was lost: {why}; its requests may have run");
     }
@@ -94,19 +94,19 @@ fn within(session: &Session) -> String {
     }
 }
 
-fn no_broker(session: &Session, socket: &Path, advice: &dyn Display) -> String {
+fn no_broker(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> String {
     let (socket, within) = (socket.display(), within(session));
     match session.host() {
         _ if session.selector.has_others() => format!(
             "no broker reached {within}, neither on this host at {socket}, nor on another host of the layout; wait longer (--wait 1m), \
              or {advice}"
         ),
-        Some(host) => format!("no broker reached on {host} {within}; to see the reason, run zhit ping {host}"),
+        Some(host) => format!("no broker reached on {host} {within}; to see the reason, run {zhit} ping {host}"),
         None => format!("no broker reached at {socket} {within}; {advice}"),
     }
 }
 
-fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
+fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) -> String {
     let pool = &session.config.pool;
     let place = match session.host() {
         _ if session.selector.has_others() => "any host that was reached",
@@ -122,12 +122,12 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
         }
         _ if why.is_without_worker() => {
             let others = if session.selector.has_others() {
-                " (zhit ping shows the others)"
+                format!(" ({zhit} ping shows the others)")
             } else {
-                ""
+                String::new()
             };
             format!(
-                "no worker serves pool {pool} on {place}{others}; start one (zhit worker --pool {pool} -- CMD), or choose another pool \
+                "no worker serves pool {pool} on {place}{others}; start one ({zhit} worker --pool {pool} -- CMD), or choose another pool \
                  with --pool"
             )
         }
@@ -135,7 +135,7 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
             let free = slots - busy;
             format!(
                 "no slot of pool {pool} could serve within --wait: {busy} of {slots} are leased, and {free} cannot serve yet, for \
-                 example because their server is starting; zhit ping or the worker's log has the reason"
+                 example because their server is starting; {zhit} ping or the worker's log has the reason"
             )
         }
         NoSlot::Queued { ahead, slots, busy } => {
@@ -143,12 +143,12 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
             let ahead = count((*ahead).into(), "client");
             format!(
                 "no slot of pool {pool} became free within --wait: {busy} of {slots}{at} are leased, with {ahead} ahead in \
-                 the queue; wait longer (--wait 1m), add slots, or run zhit ping to find hung ones"
+                 the queue; wait longer (--wait 1m), add slots, or run {zhit} ping to find hung ones"
             )
         }
         NoSlot::Refused(RefusalReason::Leaving) if session.host().is_some() => {
             format!(
-                "no slot was found {}, and the broker of a host does not answer; run zhit ping",
+                "no slot was found {}, and the broker of a host does not answer; run {zhit} ping",
                 within(session)
             )
         }
@@ -169,7 +169,7 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display) -> String {
         ),
         NoSlot::Occupied => "another client uses this Hit, and did not leave it within --wait; wait longer".to_owned(),
         NoSlot::Refused(_) => "no slot became free within --wait".to_owned(),
-        NoSlot::Unknown => "no slot answered within --wait; zhit ping shows workers that hang".to_owned(),
+        NoSlot::Unknown => format!("no slot answered within --wait; {zhit} ping shows workers that hang"),
     }
 }
 
@@ -191,7 +191,7 @@ pub fn busy(session: &Session) -> Option<Busy> {
     })
 }
 
-fn lost(why: &Lost) -> String {
+fn lost(why: &Lost, zhit: &str) -> String {
     match why {
         Lost::Closed(reason, note) if note.is_empty() => closed(*reason).to_owned(),
         // The note names who has ended it.
@@ -199,7 +199,7 @@ fn lost(why: &Lost) -> String {
         Lost::Closed(reason, note) => format!("{} ({})", closed(*reason), one_line(note)),
         Lost::Silence(ttl) => format!("no broker answered for {} s", ttl.as_secs_f32()),
         Lost::Unconfirmed => {
-            "no broker has confirmed whether a slot serves it; run zhit ping to see the brokers".to_owned()
+            format!("no broker has confirmed whether a slot serves it; run {zhit} ping to see the brokers")
         }
         Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
         Lost::OldHost(host) => format!(

@@ -26,6 +26,8 @@ pub(super) struct Host {
     pub(super) resumed_at: Moment,
     /// Indexes of its workers in the coordinator's list; empty if the host is given up.
     places: Range<usize>,
+    /// Whether it has answered that it has no worker of the pool.
+    is_empty: bool,
 }
 
 impl Host {
@@ -35,6 +37,7 @@ impl Host {
             last_message_at: now,
             resumed_at: Moment::ZERO,
             places: 0..0,
+            is_empty: false,
         }
     }
 
@@ -52,6 +55,23 @@ impl Host {
 }
 
 impl Coordinator {
+    /// The hosts whose brokers have answered that they have no worker of the pool.
+    pub fn empty_hosts(&self) -> impl Iterator<Item = &String> {
+        let hosts = self.config.hosts.iter().zip(&self.hosts);
+        hosts.filter_map(|(name, host)| host.is_empty.then_some(name))
+    }
+
+    /// The hosts whose workers are unknown, because their brokers have not answered.
+    pub fn silent_hosts(&self) -> impl Iterator<Item = &String> {
+        let hosts = self.config.hosts.iter().zip(&self.hosts);
+        hosts.filter_map(|(name, host)| (!matches!(host.list, Some(Ok(_)))).then_some(name))
+    }
+
+    /// Whether the pool exists only on the issuer's host.
+    pub const fn is_pool_private(&self) -> bool {
+        self.is_pool_private
+    }
+
     /// A broker reports that it could not reach this host within the patience, with the reason (rule B3).
     pub fn on_host_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
         self.check_own_pause(now);
@@ -78,10 +98,12 @@ impl Coordinator {
         }
         if self.config.targets.pool.is_some() && members.iter().any(|listed| listed.is_private) {
             // No other host has this pool, so one that does not answer must not delay the broadcast, or fail it.
-            self.hosts
-                .iter_mut()
-                .for_each(|other| other.list = Some(Ok(Vec::new())));
+            for other in &mut self.hosts {
+                (other.list, other.is_empty) = (Some(Ok(Vec::new())), false);
+            }
+            self.is_pool_private = true;
         }
+        self.hosts[host].is_empty = roster.total == 0;
         self.hosts[host].list = Some(Ok(members));
         self.pin_if_complete(now, out);
     }

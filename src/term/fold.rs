@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Combines names that differ only in their last number, and sorts the result.
-pub(super) fn fold(names: &[String]) -> String {
+pub fn fold(names: &[String]) -> String {
     let mut stems: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
     let mut all = Vec::new();
     for name in names {

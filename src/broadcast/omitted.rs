@@ -1,0 +1,72 @@
+//! The notes about hosts and workers that a broadcast has not asked. The last line does not count them. Pure.
+
+use std::collections::BTreeMap;
+
+use zhit_core::broadcast::coordinator::Coordinator;
+use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::target::Glob;
+use zhit_core::protocol::limits::MEMBERS_LISTED_MAX;
+use zhit_core::text::one_line;
+
+use crate::term::fold;
+
+/// Most names that the numbers in one pattern stand for, if each is checked. A larger pattern must match only one worker.
+const NAMES_CHECKED_MAX: usize = 1000;
+
+/// The notes about a broadcast that has ended.
+pub(super) fn notes(all: &Coordinator) -> Vec<String> {
+    let mut notes = Vec::new();
+    let targets = &all.config().targets;
+    let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
+    let of_pool = of_pool.unwrap_or_default();
+    // If no worker matches at all, the error and the last line say so.
+    let empty = all.empty_hosts().filter(|_| all.books().expected > 0);
+    let empty: Vec<String> = empty.cloned().collect();
+    if !empty.is_empty() {
+        notes.push(format!("not asked: {}, where no worker{of_pool} runs", fold(&empty)));
+    }
+    let late = all.late().map(|(host, member)| format!("{host}/{}", member.worker));
+    let late: Vec<String> = late.collect();
+    let missing = missing(all, &empty, &late);
+    if !missing.is_empty() {
+        let tagged = if targets.tagged.is_some() { " with this tag" } else { "" };
+        let names = fold(&missing);
+        notes.push(format!(
+            "not asked: {}, which --to names, because there is no such worker{of_pool}{tagged}",
+            one_line(&names)
+        ));
+    }
+    if !late.is_empty() {
+        notes.push(format!("joined too late to be asked: {}", fold(&late)));
+    }
+    if let unlisted @ 1.. = all.unlisted() {
+        notes.push(format!(
+            "{unlisted} workers were not asked, because a host lists at most {MEMBERS_LISTED_MAX}; ask one pool at a time (--pool)"
+        ));
+    }
+    notes
+}
+
+/// The names and patterns of `--to` that match no worker. Other notes name the `empty` hosts and the `late` workers.
+fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> {
+    let globs = &all.config().targets.globs;
+    // The list of workers is not fixed while a host is pending, and then it has no entry for this host.
+    let silent: Vec<&String> = all.silent_hosts().collect();
+    if globs.is_empty() || all.unlisted() > 0 || (all.members().is_empty() && !silent.is_empty()) {
+        return Vec::new();
+    }
+    let mut by_host: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for name in all.members().iter().map(Member::name).chain(late.iter().cloned()) {
+        let host = name.split('/').next().unwrap_or_default();
+        by_host.entry(host.to_owned()).or_default().push(name);
+    }
+    let is_explained = |glob: &Glob| {
+        let mut hosts = by_host.iter().filter(|(host, _)| glob.matches_host(host));
+        hosts.any(|(_, names)| names.iter().any(|name| glob.matches(name)))
+            || silent.iter().any(|host| glob.matches_host(host))
+            || (!glob.text().contains('/') && empty.iter().any(|host| glob.matches_host(host)))
+    };
+    let parts = globs.iter().flat_map(|glob| glob.split(NAMES_CHECKED_MAX));
+    let missing = parts.filter(|part| !is_explained(part));
+    missing.map(|part| part.text().to_owned()).collect()
+}

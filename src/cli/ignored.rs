@@ -1,0 +1,231 @@
+//! Warns of typed flags that have no effect on their command. They are no errors, because released scripts have them.
+//!
+//! `cli/tests/flags.txt` says for each flag where it has an effect, and its test compares this with the rules here. Only a running client
+//! can compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+
+use super::Command;
+use super::find::{APART, DEFAULT};
+use super::roles::KeygenOptions;
+use super::settings::{configured_timing, default_pool};
+use crate::broadcast::BroadcastOptions;
+use crate::client::{ClientOptions, HitUse};
+use crate::layout::{self, Handler, Layout, Place};
+use crate::ping::{PingOptions, Task};
+use crate::runtime::{RuntimePath, expects_broker};
+use crate::term::Screen;
+use crate::worker::WorkerOptions;
+
+/// The flags on a command line, without those that repeat their default or their variable.
+#[derive(Debug, Default)]
+pub(super) struct Typed {
+    command: String,
+    /// The value of each flag, by its long name.
+    flags: BTreeMap<String, OsString>,
+}
+
+impl Typed {
+    pub(super) fn new(zhit: &clap::Command, matches: &ArgMatches) -> Self {
+        let found = matches.subcommand();
+        let Some((command, matches)) = found.and_then(|(name, matches)| Some((zhit.find_subcommand(name)?, matches)))
+        else {
+            return Self::default();
+        };
+        let flags = command.get_arguments().filter_map(|flag| {
+            let (name, id) = (flag.get_long()?, flag.get_id().as_str());
+            let is_typed =
+                matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine);
+            let value = is_typed.then(|| matches.get_raw(id)?.next_back())??;
+            let repeats = value.is_empty()
+                || flag.get_default_values().iter().any(|default| *default == value)
+                || flag
+                    .get_env()
+                    .and_then(std::env::var_os)
+                    .is_some_and(|variable| variable == value);
+            (!repeats).then(|| (name.to_owned(), value.to_owned()))
+        });
+        Self {
+            command: command.get_name().to_owned(),
+            flags: flags.collect(),
+        }
+    }
+}
+
+/// The warnings about a command. Each begins with the command and the flag.
+pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec<String> {
+    let mut rules = Rules {
+        typed,
+        layout,
+        warnings: BTreeMap::new(),
+    };
+    match command {
+        // The user has not typed the flags of a `zhit.Pool`.
+        Command::Serve(options) if options.is_kept => {}
+        Command::Serve(options) => rules.worker(&options.worker),
+        Command::Worker(options) => rules.worker(options),
+        Command::Broker(options) => rules.place(&options.place),
+        Command::StopBroker(place) => rules.place(place),
+        Command::Client(options) => rules.client(options),
+        Command::Listen(options) => {
+            rules.place(&options.place);
+            if options.timing.patience != configured_timing(layout).patience {
+                rules.ignore(
+                    &["patience"],
+                    "on a listener; give it to the workers, which report hangs",
+                );
+            }
+        }
+        Command::Broadcast(options) => rules.broadcast(options),
+        Command::Ping(options) => rules.ping(options),
+        Command::Hops(options) => {
+            rules.place(&options.place);
+            rules.rounds(options.count);
+        }
+        Command::Check(options) => rules.place(&options.place),
+        Command::Keygen(options) => {
+            rules.ignore(
+                &["cluster", "host", "layout"],
+                "here, because a key fits any host and cluster",
+            );
+            if matches!(options, KeygenOptions::Make(file) if typed.flags.get("key").is_some_and(|key| file != Path::new(key)))
+            {
+                rules.ignore(&["key"], "with --out, which names the new file");
+            }
+        }
+    }
+    let all = rules.warnings.into_iter();
+    all.map(|(flag, text)| format!("{}: --{flag} {text}", typed.command))
+        .collect()
+}
+
+struct Rules<'a> {
+    typed: &'a Typed,
+    layout: &'a Layout,
+    /// The first warning about each flag.
+    warnings: BTreeMap<&'static str, String>,
+}
+
+impl Rules<'_> {
+    fn warn(&mut self, flag: &'static str, text: impl FnOnce() -> String) {
+        if self.typed.flags.contains_key(flag) {
+            self.warnings.entry(flag).or_insert_with(text);
+        }
+    }
+
+    /// These flags have no effect. `why` completes the sentence.
+    fn ignore(&mut self, flags: &[&'static str], why: &str) {
+        for flag in flags {
+            self.warn(flag, || format!("has no effect {why}"));
+        }
+    }
+
+    fn place(&mut self, place: &Place) {
+        if place.cluster == APART && place.layout.is_none() && self.typed.flags.contains_key("cluster") {
+            self.ignore(&["layout"], "on the pools of Python, which have no layout");
+        }
+        match (&place.key, &place.layout) {
+            (Some(_), _) => {}
+            (None, Some(_)) => self.ignore(&["key"], "here, because the hosts in the layout have no keys"),
+            (None, None) => self.ignore(&["key"], "without a layout; name one with --layout"),
+        }
+    }
+
+    fn worker(&mut self, options: &WorkerOptions) {
+        self.place(&options.place);
+        if !matches!(options.handler, Handler::Server(_)) {
+            self.ignore(&["crashes", "record-raised"], "without a server; add --server");
+        }
+    }
+
+    fn client(&mut self, options: &ClientOptions) {
+        if let Some(handler) = &options.local {
+            self.ignore(&["key", "label", "ttl"], "with --local, which uses no other process");
+            if options.place.layout.is_none() && options.place.cluster != DEFAULT {
+                self.ignore(&["cluster"], "with --local, which uses no other process");
+            }
+            if matches!(handler, Handler::Builtin(_)) && options.hit.pool != default_pool(self.layout) {
+                let why = "with --local: a builtin serves the requests; omit --local, or name a program with --handler";
+                self.ignore(&["pool"], why);
+            }
+        }
+        self.place(&options.place);
+        let why = match options.hit_use {
+            HitUse::Own | HitUse::Use(_) => return,
+            HitUse::Hold(_) => "with --hold, which sends no requests; give it to each zhit client of the command",
+            HitUse::Open => "with --open, which sends no requests; give it to each zhit client --hit",
+            HitUse::Close(_) => {
+                self.ignore(&["label"], "with --close");
+                "with --close, which sends no requests"
+            }
+        };
+        self.ignore(&["format", "route"], why);
+        if options.hit.timeout != self.layout.client.timeout {
+            self.ignore(&["timeout"], why);
+        }
+        if options.timing.patience != configured_timing(self.layout).patience {
+            self.ignore(&["patience"], why);
+        }
+    }
+
+    fn broadcast(&mut self, options: &BroadcastOptions) {
+        let (place, config) = (&options.place, &options.config);
+        self.place(place);
+        if config.batch.is_none() {
+            let text = "cannot skip workers that are asked at the same time; add --batch, such as --batch 1";
+            self.warn("stop-after", || text.to_owned());
+        }
+        let asks_others = config.hosts.iter().any(|host| *host != place.host);
+        let has_target = self.typed.flags.contains_key("to");
+        if self.typed.flags.contains_key("host") && asks_others && !has_target && !self.is_own_host(place) {
+            let host = &place.host;
+            self.warn("host", || {
+                format!(
+                    "names the host that sends the broadcast, and all hosts get it; to ask only {host}, use --to {host}"
+                )
+            });
+        }
+    }
+
+    /// Whether `--host` names this machine: it would be this host without the flag, or it needs the flag to find its broker.
+    fn is_own_host(&self, place: &Place) -> bool {
+        let variable = std::env::var("ZHIT_HOST").ok().filter(|host| !host.is_empty());
+        let usual = layout::identify(&place.cluster, variable, self.layout, false);
+        let runs = |dir: &str| {
+            RuntimePath::for_client(&place.cluster, dir).is_ok_and(|home| expects_broker(&home).unwrap_or(true))
+        };
+        usual.host == place.host || (runs(&place.dir) && !runs(&usual.dir))
+    }
+
+    fn ping(&mut self, options: &PingOptions) {
+        self.place(&options.place);
+        // Clap does not check that --hops is there, if another flag excludes it.
+        self.ignore(&["request"], "without --hops");
+        match options.task {
+            Task::Ping => self.rounds(options.count),
+            Task::Votes => self.ignore(
+                &["wait", "pool"],
+                "with --vote, which reads the votes of all workers from files",
+            ),
+            Task::Watch if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
+            Task::End(_) => {
+                let flags = [
+                    "pool", "timeout", "ttl", "label", "route", "format", "progress", "patience",
+                ];
+                self.ignore(&flags, "with --close ID, which ends this Hit in any case");
+            }
+            _ => {}
+        }
+    }
+
+    fn rounds(&mut self, count: u32) {
+        if count == 1 {
+            self.ignore(&["interval"], "on a single ping; add --count, such as --count 10");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Compares `--pool` and `--ttl` with a Hit that another client has opened. The slot tells its ttl, and its broker tells its pool.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+use zhit_core::protocol::message::{Message, Ping, Pong};
+use zhit_core::protocol::{Moment, Timing};
+use zhit_core::session::{Leave, Session};
+
+use super::Expected;
+use crate::net::broker_client::BrokerClient;
+use crate::net::{NetError, Sent};
+use crate::term::note;
+
+/// The result of a comparison.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The requests may run.
+    Send,
+    /// The requests must not run, for this reason.
+    Refuse(String),
+}
+
+/// A comparison without a result. Until it has one, the client sends no request.
+pub(super) struct Comparison {
+    expected: Expected,
+    timing: Timing,
+    /// When the client has asked the broker first and last.
+    asked_at: Option<(Moment, Moment)>,
+    pong: Option<Pong>,
+}
+
+impl Comparison {
+    /// `None`: there is nothing to compare.
+    pub(super) fn new(expected: Expected, timing: Timing) -> Option<Self> {
+        (expected != Expected::default()).then_some(Self {
+            expected,
+            timing,
+            asked_at: None,
+            pong: None,
+        })
+    }
+
+    /// The connected broker has sent a message.
+    pub(super) fn on_message(&mut self, message: &Message) {
+        match message {
+            Message::Pong(pong) => self.pong = Some(pong.clone()),
+            Message::Relay(relay) => {
+                if let Some(Ok(Message::Pong(pong))) = relay.message() {
+                    self.pong = Some(pong);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Asks the broker once the Hit is open, and prints warnings. `None`: there is no result yet.
+    pub(super) fn turn(
+        &mut self,
+        now: Moment,
+        session: &Session,
+        broker: &mut BrokerClient,
+    ) -> Result<Option<Verdict>, NetError> {
+        let Some(opened) = session.last_opened() else {
+            return Ok(None);
+        };
+        let ttl = Duration::from_millis(opened.ttl_ms.into());
+        if self
+            .expected
+            .ttl
+            .take()
+            .is_some_and(|typed| typed.as_millis() != ttl.as_millis())
+        {
+            let ttl = format_duration(ttl);
+            note(&format_args!(
+                "client: --ttl has no effect on a Hit that is already open; this one keeps its ttl of {ttl}"
+            ));
+        }
+        let Some(typed) = &self.expected.pool else {
+            return Ok(Some(Verdict::Send));
+        };
+        let mut workers = self.pong.iter().flat_map(|pong| &pong.workers);
+        let worker = workers.find(|worker| worker.worker == opened.slot.worker);
+        let (first, last) = self.asked_at.unzip();
+        match worker.map(|worker| &worker.pool) {
+            Some(pool) if pool == typed => {}
+            Some(pool) if session.config.leave == Leave::Close => {
+                note(&format_args!(
+                    "client: --pool has no effect with --close; the Hit belongs to pool {pool}"
+                ));
+            }
+            Some(pool) => {
+                return Ok(Some(Verdict::Refuse(format!(
+                    "cannot send requests to pool {typed}: --hit or $ZHIT_HIT names a Hit of pool {pool}; to use this Hit, omit --pool; to \
+                     open a new one, omit --hit, and write ZHIT_HIT= before the command"
+                ))));
+            }
+            None if self.pong.is_some() || first.is_some_and(|first| now.since(first) >= self.timing.patience) => {
+                let slot = session.slot_name();
+                note(&format_args!(
+                    "client: cannot check --pool {typed}: the broker does not tell the pool of {slot}, which serves this Hit in any case"
+                ));
+            }
+            None => {
+                // A broker that dies loses the question.
+                if last.is_none_or(|last| now.since(last) >= self.timing.interval) {
+                    let (Sent::Done | Sent::NoRoute) = broker.ask(&Message::Ping(Ping { nonce: 0 }))?;
+                    self.asked_at = Some((first.unwrap_or(now), now));
+                }
+                return Ok(None);
+            }
+        }
+        Ok(Some(Verdict::Send))
+    }
+}

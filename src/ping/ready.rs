@@ -1,0 +1,167 @@
+//! `zhit ping --wait-ready`: waits until workers can serve.
+
+use std::iter::once;
+use std::time::Duration;
+
+use zhit_core::Exit;
+use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
+use zhit_core::text::human::{count, span};
+
+use super::PingOptions;
+use super::inquiry::{Answer, Inquiry};
+use super::prober::Prober;
+use crate::os::clock;
+use crate::term::exit::{Ended, Failure};
+use crate::term::shell;
+
+/// Pause between two checks of `--wait-ready`. It is short enough to notice a new slot soon, and long enough not to
+/// load the broker.
+const READY_CHECK_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long each check of `--wait-ready` waits for its answer. If the broker dies in the meantime, the next check asks
+/// the next broker.
+const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the last check with an answer has found.
+#[derive(Clone, Copy, Debug, Default)]
+struct Found {
+    /// Number of ready workers.
+    ready: u32,
+    /// Number of server processes that have not started.
+    unstarted: u32,
+    /// Whether workers of all hosts count.
+    is_of_cluster: bool,
+}
+
+/// Waits until enough workers are ready, but no longer than `patience`.
+pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Prober<'_>) -> Result<(), Failure> {
+    let (ends_at, mut last) = (clock::now() + patience, None);
+    while clock::now() < ends_at {
+        let found = check(options, ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT), prober)?;
+        if found.is_some_and(|found| found.ready >= options.workers.unwrap_or(1)) {
+            return Ok(());
+        }
+        last = found.or(last);
+        if let Some(number) = prober.pause_until(ends_at.min(clock::now() + READY_CHECK_PAUSE))? {
+            return Err(Ended::with(Exit::of_signal(number), ""));
+        }
+    }
+    let patience = span(patience);
+    match last {
+        Some(found) => Err(Ended::with(Exit::NoSlot, explain(options, found, &patience, prober))),
+        None if prober.needs_no_broker(options)? => {
+            let refusals: Vec<&str> = prober.brokers.refusals().iter().map(String::as_str).collect();
+            let why = format!(
+                "no broker of the cluster has answered within {patience}; to see why, run {} ping",
+                shell::zhit()
+            );
+            Err(Ended::with(
+                Exit::NoBroker,
+                if refusals.is_empty() { why } else { refusals.join("; ") },
+            ))
+        }
+        None => Err(prober.no_broker(&format!("no answer within {patience}"), false)),
+    }
+}
+
+/// Asks the brokers once. `None`: no broker has answered.
+fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Result<Option<Found>, Failure> {
+    // A worker may start on this machine in the meantime.
+    let is_outside = prober.needs_no_broker(options)?;
+    let is_of_cluster = is_outside || (options.workers.is_some() && options.target.is_none());
+    let pongs: Vec<Pong> = if is_of_cluster {
+        let here = once(options.place.host.clone()).filter(|_| !is_outside);
+        let hosts: Vec<String> = here.chain(prober.brokers.current_others().keys().cloned()).collect();
+        if !is_outside {
+            prober.brokers.connect_to_host(None)?;
+        } else if prober.brokers.other_host().is_none() {
+            prober.brokers.connect_to_next_host()?;
+        }
+        let mut hosts = Inquiry::of_hosts(&hosts, &[]);
+        prober.ask(&mut hosts, wait, false)?;
+        if is_outside && !hosts.has_answer() {
+            prober.brokers.connect_to_next_host()?;
+        }
+        hosts.pongs().cloned().collect()
+    } else if let Some(Answer::Pong(pong, _)) = prober.ping(wait, false)? {
+        vec![*pong]
+    } else {
+        Vec::new()
+    };
+    let workers = || pongs.iter().flat_map(|pong| workers_of(pong, options.pool.as_deref()));
+    // A worker is ready when all its processes are.
+    let ready = workers().filter(|worker| can_serve(worker) && worker.processes.unstarted == 0);
+    Ok((!pongs.is_empty()).then(|| Found {
+        ready: ready.count() as u32,
+        unstarted: workers().map(|worker| worker.processes.unstarted).sum(),
+        is_of_cluster,
+    }))
+}
+
+/// The error if too few workers were ready within the `patience`.
+fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<'_>) -> String {
+    let pool = options.pool.as_deref();
+    let (of_pool, option) = pool.map_or_else(Default::default, |pool| {
+        (format!(" of pool {pool}"), format!(" --pool {pool}"))
+    });
+    let what = match options.workers {
+        Some(wanted) => format!(
+            "only {} of {}{of_pool} became ready",
+            found.ready,
+            count(wanted.into(), "worker")
+        ),
+        None => format!("no slot{of_pool} was ready"),
+    };
+    let (place, host) = match prober.remote_target() {
+        Some(host) => (format!("on {host}"), host),
+        None if found.is_of_cluster => ("on the hosts that answer".to_owned(), "a host of the cluster"),
+        None => (
+            format!("according to the broker at {}", prober.home().broker_socket().display()),
+            "this host",
+        ),
+    };
+    let zhit = shell::zhit();
+    let advice = match found.unstarted {
+        0 => format!("start a worker on {host}: {zhit} worker{option}"),
+        unstarted => format!("{} did not start; see {zhit} ping", count(unstarted.into(), "server")),
+    };
+    format!("{what} within {patience}, {place}; {advice}")
+}
+
+/// Whether a slot of this pool can serve a Hit, now or after its current one. `None`: any pool.
+pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
+    workers_of(pong, pool).any(can_serve)
+}
+
+fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {
+    let all = pong.workers.iter();
+    all.filter(move |worker| pool.is_none_or(|pool| worker.pool == pool))
+}
+
+fn can_serve(worker: &PongWorker) -> bool {
+    let is_missing = worker.draining || worker.silent || worker.expected || worker.processes.is_exiting;
+    worker.slots > 0 && !is_missing && worker.server == ServerState::Working
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new broker lists workers that it knows only from their state files.
+    #[test]
+    fn a_worker_is_not_ready_before_its_slots_have_registered() {
+        let mut worker = PongWorker {
+            slots: 1,
+            ..PongWorker::default()
+        };
+        for expected in [false, true] {
+            worker.expected = expected;
+            let workers = vec![worker.clone()];
+            let pong = Pong {
+                workers,
+                ..Pong::default()
+            };
+            assert_eq!(has_slot(&pong, None), !expected);
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! A symbolic link to the layout of a host's broker. Commands that lack this layout name it in their advice.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use super::{RuntimeDir, RuntimePath};
+
+const LINK: &str = "layout";
+
+/// Creates the link to this file, or removes the link. Only the broker may call this.
+pub fn link_layout(dir: &RuntimeDir, file: Option<&Path>) {
+    let link = dir.path().join(LINK);
+    // If either step fails, the advice of other commands only lacks the path.
+    let _ = fs::remove_file(&link);
+    if let Some(file) = file {
+        let _ = symlink(file, link);
+    }
+}
+
+/// The layout of this host's broker. `None`: it has no file that this process can see.
+pub fn layout_of_broker(place: &RuntimePath) -> Option<PathBuf> {
+    let dir = RuntimeDir::open_readable(place).ok()??;
+    dir.path().join(LINK).read_link().ok().filter(|file| file.is_file())
+}

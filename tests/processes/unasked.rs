@@ -1,0 +1,156 @@
+//! Commands say what they have not asked or used, and their advice works.
+
+use std::fs;
+
+use rustix::process::Signal;
+
+use crate::support::cluster::Cluster;
+use crate::support::host::{Ended, Host};
+
+/// Runs a command of the shell on this host.
+fn sh(host: &Host, script: &str) -> Ended {
+    host.run_program("sh", &["-c", script]).run()
+}
+
+/// alpha and beta have a worker each, and gamma has only a broker.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]);
+    for host in &mut cluster.hosts {
+        host.start_broker(&[]);
+    }
+    for host in &mut cluster.hosts[..2] {
+        host.start_worker(&["--on-broadcast", "echo done", "--", "cat"]);
+    }
+    let wait = ["ping", "--wait-ready", "2m", "--workers", "2"];
+    cluster.hosts[0].zhit(&wait).run().code(0).quiet();
+    cluster
+}
+
+/// The text between two others.
+#[track_caller]
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let found = text.split_once(start).and_then(|(_, rest)| rest.split_once(end));
+    found.unwrap_or_else(|| panic!("no {start:?} in {text}")).0
+}
+
+#[test]
+fn a_broadcast_names_what_it_has_not_asked_before_its_last_line() {
+    let cluster = cluster();
+    let notes = |flags: &str, count: &str| {
+        let ended = sh(&cluster.hosts[0], &format!("zhit broadcast x {flags}")).code(0);
+        let (notes, last) = ended.stderr.split_once("expected ").unwrap();
+        assert!(last.starts_with(count) && last.lines().count() == 1, "{}", ended.stderr);
+        notes.replace("zhit: broadcast: ", "")
+    };
+    let gamma = "not asked: gamma, where no worker of pool default runs\n";
+    assert_eq!(notes("", "2 = 2 ok"), gamma);
+    assert_eq!(notes("--format json --to alpha,gamma", "1 = 1 ok"), gamma);
+    assert_eq!(notes("--to alpha --to 'b*/w1'", "2 = 2 ok"), "");
+    assert_eq!(
+        notes("--to 'alpha/w[1-3],beta/w7,z*'", "1 = 1 ok"),
+        "not asked: alpha/w[2-3],beta/w7,z*, which --to names, because there is no such worker of pool default\n"
+    );
+    assert_eq!(notes("--to 'alpha/w[1-99999999999]'", "1 = 1 ok"), "");
+    assert!(notes("--host beta", "2 = 2 ok").contains("to ask only beta, use --to beta\n"));
+    assert_eq!(notes("--host alpha", "2 = 2 ok"), gamma);
+    cluster.stop();
+}
+
+#[test]
+fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
+    let cluster = cluster();
+    let alpha = &cluster.hosts[0];
+    let without_layout = |command: &str| sh(alpha, &format!("ZHIT_LAYOUT= zhit {command}"));
+    for command in ["broadcast x", "ping", "ping --hits"] {
+        let ended = without_layout(command)
+            .code(0)
+            .says("not asked: beta,gamma, which only the layout of the broker on alpha has");
+        let flags = between(&ended.stderr, "; use ", "\n");
+        without_layout(&format!("{flags} broadcast x"))
+            .code(0)
+            .says("expected 2 = 2 ok");
+    }
+    without_layout("ping alpha").code(0).quiet();
+
+    // A machine outside has an old copy of the layout.
+    let text = fs::read_to_string(&cluster.layout).unwrap();
+    let old: Vec<&str> = text.lines().filter(|line| !line.contains("beta")).collect();
+    let file = alpha.room().join("old.yaml");
+    fs::write(&file, old.join("\n")).unwrap();
+    let lap = Host::of_cluster("lap", &file, None);
+    sh(&lap, "zhit broadcast --to '*a' x")
+        .code(0)
+        .says("not asked: beta, which only the layout of the broker on");
+    cluster.stop();
+}
+
+#[test]
+fn the_advice_for_another_cluster_has_its_layout() {
+    let mut host = Host::new();
+    let file = host.room().join("two clusters.yaml");
+    // The advice names this cluster first, although other tests have brokers on this machine.
+    let name = format!("farm{}", std::process::id());
+    fs::write(&file, format!("cluster: {name}\n---\ncluster: other\n")).unwrap();
+    host.start_worker(&["--layout", file.to_str().unwrap(), "--cluster", &name]);
+    sh(&host, &format!("zhit --cluster {name} ping --wait-ready 2m")).code(0);
+    let lost = sh(&host, &format!("zhit --cluster {name} --host lost ping")).code(4);
+    let advice = between(&lost.stderr, "to use them: ", " …");
+    let shown = sh(&host, &format!("{advice} ping")).code(0).text();
+    assert!(
+        shown.ends_with(&format!("two clusters.yaml, cluster {name}\n")),
+        "{shown}"
+    );
+
+    let complete = sh(&host, "zhit ping --complete --layout \"$ROOM\"/two* --cluster ''");
+    complete.wrote(&format!("{name}\tin the layout\nother\tin the layout\n"));
+    sh(&host, "zhit ping --complete client --cluster f").wrote(&format!("{name}\truns here\n"));
+
+    host.take_worker().end_by(Signal::TERM).code(0);
+    for _ in 0..2 {
+        sh(&host, &format!("zhit --cluster {name} broker --stop"))
+            .code(0)
+            .quiet();
+        assert_eq!(host.commands(), [""; 0]);
+    }
+}
+
+#[test]
+fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
+    let cluster = cluster();
+    let lap = Host::of_cluster("lap", &cluster.layout, None);
+    sh(
+        &lap,
+        "zhit ping --wait-ready 2m && zhit ping --wait-ready 2m --workers 2",
+    )
+    .code(0)
+    .quiet();
+    let too_few = sh(&cluster.hosts[0], "zhit ping beta --wait-ready 2s --workers 2");
+    too_few
+        .code(5)
+        .says("only 1 of 2 workers became ready within 2.0s, on beta");
+    let misspelt = sh(&lap, "zhit client --pool defualt --wait 2s x").code(5);
+    assert!(!misspelt.stderr.contains("lap"), "{}", misspelt.stderr);
+    cluster.stop();
+}
+
+#[test]
+fn another_pool_than_that_of_a_held_hit_is_an_error_and_the_hit_goes_on() {
+    let cluster = cluster();
+    // The Hit is on this host for alpha, and on another one for gamma.
+    for host in [&cluster.hosts[0], &cluster.hosts[2]] {
+        let script = "echo one | zhit client --pool mail --lines; echo $?; zhit client --pool default --ttl 1h two";
+        let held = host.zhit(&["client", "--wait", "2m", "--hold", "--", "sh", "-c", script]);
+        let ended = held.run().code(0).wrote("2\ntwo\n");
+        ended
+            .says("cannot send requests to pool mail: --hit or $ZHIT_HIT names a Hit of pool default")
+            .says("--ttl has no effect");
+    }
+    let same = "set -- --pool default --ttl 1m; hit=$(zhit client $@ --open); zhit client $@ --hit $hit x; zhit client $@ --close $hit";
+    sh(&cluster.hosts[0], same).code(0).wrote("x\n").quiet();
+    let close = sh(
+        &cluster.hosts[0],
+        "zhit client --pool mail --close $(zhit client --open)",
+    );
+    close.code(0).says("--pool has no effect with --close");
+    cluster.stop();
+}
