@@ -203,12 +203,17 @@ def rpc_section(results: rpc.Results) -> Iterator[str]:
     )
 
 
+def sections_of(text: str) -> dict[str, str]:
+    """Returns the text below each heading of a page."""
+    return {heading: body.strip() for heading, body in re.findall(r"^## (.*)\n((?:(?!## ).*\n)*)", text, re.MULTILINE)}
+
+
 class Page:
     """The sections of an existing page. A run replaces some of them, and keeps the others."""
 
     def __init__(self, text: str, headings: list[str], sizes: Sizes) -> None:
         self.headings, self.large = headings, megabytes(sizes.large_bytes)
-        self.bodies = {heading: body.strip() for heading, body in re.findall(r"^## (.*)\n((?:(?!## ).*\n)*)", text, re.MULTILINE)}
+        self.bodies = sections_of(text)
 
     def replace(self, heading: str, blocks: Iterable[str]) -> None:
         self.bodies[heading] = "\n\n".join(blocks)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures zhit beside its peers, writes docs/benchmarks.md and docs/rpc.svg, and prints how the figures compare with the aims.
+"""Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
 
 Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take about 11 minutes, and need two cores
 without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
@@ -25,12 +25,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import page
+import readme
 from c_server.measure import cores
 from pool.measure import Exited
 from rounds import CACHE, TINY, Plan
 from sections import SECTIONS, Section, version
 
 ROOT = Path(__file__).resolve().parent.parent
+PAGE, README = ROOT / "docs/benchmarks.md", ROOT / "README.md"
 ROUNDS = 5
 QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
 
@@ -63,6 +65,10 @@ def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
             yield f"the headers of {library}"
 
 
+def current_readme() -> str:
+    return readme.with_table(README.read_text(), PAGE.read_text())
+
+
 def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
     """Renders the page after each section, so that a failure keeps the earlier figures."""
     headings = [section.heading for section in SECTIONS.values()]
@@ -79,6 +85,8 @@ def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
             file.write_text(text)
             for name, picture in report.pictures.items():
                 file.with_name(name).write_text(picture)
+            if file.resolve() == PAGE:
+                README.write_text(current_readme())
         lines = [f"passed in {time.monotonic() - section_start:.1f} s"] if plan.sizes is TINY else report.aims
         print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
     print(f"wrote {file}" if file else "rendered the page", f"after {time.monotonic() - start:.0f} s")
@@ -86,7 +94,7 @@ def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
+    parser.add_argument("program", nargs="?", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
     parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure and rewrite only these: {', '.join(SECTIONS)} [default: all]")
     parser.add_argument(
         "--page", type=Path, metavar="FILE", help="write the page here, and its picture beside it [default: docs/benchmarks.md]"
@@ -94,7 +102,17 @@ def main() -> None:
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--quick", action="store_true", help=f"one short round instead of {ROUNDS}, for rough figures")
     length.add_argument("--smoke", action="store_true", help="run each section once with tiny sizes, and fail if one fails")
+    length.add_argument("--readme", action="store_true", help="measure nothing, and write the README's table from docs/benchmarks.md")
     options = parser.parse_intermixed_args()
+    if options.readme:
+        if options.program or options.page:
+            parser.error("--readme takes no other arguments")
+        README.write_text(current_readme())
+        return
+    if not options.program:
+        parser.error("name the PROGRAM to measure")
+    if options.smoke and README.read_text() != current_readme():
+        sys.exit("the table of the README differs from docs/benchmarks.md; run benches/run.py --readme")
     if unknown := [name for name in options.names if name not in SECTIONS]:
         parser.error(f"cannot find the section {unknown[0]}; choose from {', '.join(SECTIONS)}")
     sections = [section for name, section in SECTIONS.items() if name in (options.names or SECTIONS)]
@@ -110,7 +128,7 @@ def main() -> None:
         run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page)
     else:
         plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, ROUNDS, 1)
-        run(plan, sections, options.page or ROOT / "docs/benchmarks.md")
+        run(plan, sections, options.page or PAGE)
 
 
 if __name__ == "__main__":

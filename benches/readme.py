@@ -1,0 +1,68 @@
+"""The table of costs in the README. It takes its figures from docs/benchmarks.md, so both always agree."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+import page
+
+BEGIN = "<!-- benches/run.py writes this table. -->\n"
+RIVALS_SHOWN = 2
+SECONDS = {"µs": 1e-6, "ms": 1e-3, "s": 1.0}
+
+
+@dataclass(frozen=True)
+class Row:
+    title: str
+    section: str
+    measure: str  # A row or a column of the section. The first table that has it counts.
+    ours: str
+
+
+ROWS = [
+    Row("a call, C to C", "A server in C", "call", "zhit `--processes 4`"),
+    Row("a call, Python to C++", "Ice and gRPC", "call", "zhit"),
+    Row("a page of five calls, Python to C++", "Ice and gRPC", "page", "zhit"),
+    Row("PDF requests a second, Python", "A class in Python", "PDF requests a second", "`zhit.Pool`"),
+    Row("jobs of 2 ms a second, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
+    Row("recovery from a crash, Python", "A class in Python", "recovery from a crash", "`zhit.Pool`"),
+]
+
+
+def cells(section: str, measure: str) -> dict[str, str]:
+    """Returns each subject with its cell."""
+    for table in re.findall(r"^(?:\|.*\n?)+", section, re.MULTILINE):
+        head, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines())
+        if measure in head:
+            return {row[0]: row[head.index(measure)] for row in rows}
+        for row in rows:
+            if row[0] == measure:
+                return dict(zip(head[1:], row[1:]))
+    raise LookupError(f"cannot find {measure!r} in docs/benchmarks.md; correct ROWS in benches/readme.py")
+
+
+def cost(cell: str) -> float | None:
+    """Returns a number that is lower for a better result. A figure without a unit is a rate."""
+    found = re.fullmatch(r"([\d,.]+) ?(µs|ms|s)?", cell)
+    if not found:
+        return None
+    value = float(found[1].replace(",", ""))
+    return value * SECONDS[found[2]] if found[2] else -value
+
+
+def line(row: Row, sections: dict[str, str]) -> list[str]:
+    subjects = cells(sections[row.section], row.measure)
+    rivals = {name: cell for name, cell in subjects.items() if "zhit" not in name and name != "ratio"}
+    ranked = sorted((score, name) for name, cell in rivals.items() if (score := cost(cell)) is not None)
+    return [row.title, subjects[row.ours], ", ".join(f"{name} {rivals[name]}" for _, name in ranked[:RIVALS_SHOWN])]
+
+
+def with_table(readme: str, benchmarks: str) -> str:
+    """Returns the README with the figures of this page."""
+    sections = page.sections_of(benchmarks)
+    table = page.table(["zhit", "the strongest rivals"], (line(row, sections) for row in ROWS))
+    before, _, rest = readme.partition(BEGIN)
+    if not rest:
+        raise LookupError(f"cannot find the table in the README; write this line before it: {BEGIN}")
+    return before + BEGIN + "\n" + table + "\n" + re.sub(r"\A\n*(\|.*\n)*", "", rest)
