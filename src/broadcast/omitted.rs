@@ -60,11 +60,18 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
         let host = name.split('/').next().unwrap_or_default();
         by_host.entry(host.to_owned()).or_default().push(name);
     }
+    let has_match = |glob: &Glob| {
+        let is_among = |names: &Vec<String>| names.iter().any(|name| glob.matches(name));
+        match glob.single_host() {
+            Some(host) => by_host.get(&host).is_some_and(is_among),
+            None => by_host.values().any(is_among),
+        }
+    };
     let is_explained = |glob: &Glob| {
-        let mut hosts = by_host.iter().filter(|(host, _)| glob.matches_host(host));
-        hosts.any(|(_, names)| names.iter().any(|name| glob.matches(name)))
+        let is_of_hosts = !glob.text().contains('/');
+        has_match(glob)
             || silent.iter().any(|host| glob.matches_host(host))
-            || (!glob.text().contains('/') && empty.iter().any(|host| glob.matches_host(host)))
+            || (is_of_hosts && empty.iter().any(|host| glob.matches_host(host)))
     };
     let parts = globs.iter().flat_map(|glob| glob.split(NAMES_CHECKED_MAX));
     let missing = parts.filter(|part| !is_explained(part));

@@ -44,7 +44,7 @@ pub struct BroadcastOptions {
     pub request: Option<Vec<u8>>,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,
-    /// Whether the layout has hosts, and this machine is none of them.
+    /// Whether this machine is outside the cluster.
     pub is_outside: bool,
     /// Succeed even if no worker matches.
     pub allow_none: bool,

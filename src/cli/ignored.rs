@@ -9,6 +9,7 @@ use std::path::Path;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use zhit_core::protocol::SocketFraming;
 
 use super::Command;
 use super::find::{APART, DEFAULT};
@@ -138,8 +139,12 @@ impl Rules<'_> {
 
     fn worker(&mut self, options: &WorkerOptions) {
         self.place(&options.place);
-        if !matches!(options.handler, Handler::Server(_)) {
-            self.ignore(&["crashes", "record-raised"], "without a server; add --server");
+        match &options.handler {
+            Handler::Server(server) if server.framing == SocketFraming::Raw => {
+                self.ignore(&["record-raised"], "with --framing raw, which has no methods");
+            }
+            Handler::Server(_) => {}
+            _ => self.ignore(&["crashes", "record-raised"], "without a server; add --server"),
         }
     }
 
@@ -167,9 +172,6 @@ impl Rules<'_> {
         self.ignore(&["format", "route"], why);
         if options.hit.timeout != self.layout.client.timeout {
             self.ignore(&["timeout"], why);
-        }
-        if options.timing.patience != configured_timing(self.layout).patience {
-            self.ignore(&["patience"], why);
         }
     }
 
@@ -214,9 +216,7 @@ impl Rules<'_> {
             ),
             Task::Watch if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             Task::End(_) => {
-                let flags = [
-                    "pool", "timeout", "ttl", "label", "route", "format", "progress", "patience",
-                ];
+                let flags = ["pool", "timeout", "ttl", "label", "route", "format", "progress"];
                 self.ignore(&flags, "with --close ID, which ends this Hit in any case");
             }
             _ => {}

@@ -219,8 +219,9 @@ fn a_flag_that_repeats_what_holds_has_no_warning() {
     )
     .unwrap();
     for (command, line) in [
-        ("client", "--open --format text --route auto --patience 5s"),
-        ("client", "--layout own.yaml --hold --timeout 7s --patience 7s true"),
+        ("client", "--open --format text --route auto"),
+        ("client", "--layout own.yaml --hold --timeout 7s true"),
+        ("listen", "--layout own.yaml --patience 7s app.sock"),
         ("client", "--layout own.yaml --local --pool web --cluster a x"),
         ("client", "--local --pool default --cluster default x"),
         ("broadcast", "--layout open.yaml --host alpha x"),
