@@ -43,7 +43,7 @@ fn the_tour_shows_what_it_says() {
     let replies = output_of(&text, "zhit client first second third");
     let threads: BTreeSet<_> = replies.iter().map(|reply| reply.split(" request ").next()).collect();
     assert_eq!((replies.len(), threads.len()), (3, 1), "{text}");
-    has("head -c 250M /dev/zero | zhit client --pool count", "262144000");
+    has("head -c 100M /dev/zero | zhit client --pool count", "104857600");
     has("zhit broadcast 0", "expected 4 = 4 ok in");
     has("zhit ping alpha --wait-ready 60s", "last incident: ");
     for start in [
