@@ -210,10 +210,7 @@ impl Rules<'_> {
         self.ignore(&["request"], "without --hops");
         match options.task {
             Task::Ping => self.rounds(options.count),
-            Task::Votes => self.ignore(
-                &["wait", "pool"],
-                "with --vote, which reads the votes of all workers from files",
-            ),
+            Task::Votes => self.ignore(&["wait"], "with --vote, which reads the votes from files"),
             Task::Watch if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             Task::End(_) => {
                 let flags = ["pool", "timeout", "ttl", "label", "route", "format", "progress"];

@@ -136,22 +136,22 @@ fn parse(command: &str, parts: &[&str]) -> Option<(Command, Vec<String>)> {
 }
 
 /// What a flag does in a command line. `None`: zhit refuses it. `Harmless`: it does nothing.
-fn observe(command: &str, line: &[&str], parsed: &Option<(Command, Vec<String>)>, sample: &str) -> Option<Outcome> {
+fn observe(command: &str, line: &[&str], parsed: Option<&(Command, Vec<String>)>, sample: &str) -> Option<Outcome> {
     let name = name_of(sample);
     let without: Vec<&str> = line.iter().copied().filter(|part| name_of(part) != name).collect();
     let other;
     let (with, without) = if without.len() < line.len() {
         other = parse(command, &without);
-        (parsed, &other)
+        (parsed, other.as_ref())
     } else {
         other = parse(command, &[&[sample], line].concat());
-        (&other, parsed)
+        (other.as_ref(), parsed)
     };
-    let (options, warnings) = with.as_ref()?;
+    let (options, warnings) = with?;
     let start = format!("{command}: {name} ");
     Some(if warnings.iter().any(|warning| warning.starts_with(&start)) {
         Outcome::Warning
-    } else if without.as_ref().is_some_and(|(same, _)| same == options) {
+    } else if without.is_some_and(|(same, _)| same == options) {
         Outcome::Harmless
     } else {
         Outcome::Effect
@@ -184,7 +184,7 @@ fn each_flag_has_an_effect_or_a_warning_or_is_declared_harmless() {
                 let parsed = parse(command, &line);
                 works |= parsed.is_some();
                 for flag in flags_of(&all, command) {
-                    let Some(observed) = observe(command, &line, &parsed, flag.sample) else {
+                    let Some(observed) = observe(command, &line, parsed.as_ref(), flag.sample) else {
                         continue;
                     };
                     untried.remove(name_of(flag.sample));
