@@ -37,47 +37,20 @@ const FEATURES: [&str; 26] = [
     "ZMQ_USE_LIBSODIUM",
 ];
 
-/// Changes of libzmq's source: a file, the old text, and the new text.
-const CHANGES: [(&str, &str, &str); 3] = [
-    // In libzmq, a peer may choose its routing id, and no option forbids that. If it takes the id of another peer, it
-    // gets that peer's messages. If it takes the id that libzmq assigns next, libzmq aborts the process.
-    ("router", "if (msg.size () == 0) {", "if (true) {"),
-    // libzmq answers a ping at once. It aborts the process if it reads the ping late, after the connection has broken.
-    (
-        "stream_engine_base",
-        "::out_event ()\n{\n    zmq_assert (!_io_error);",
-        "::out_event ()\n{\n    if (_io_error)\n        return;",
-    ),
-    // libzmq counts complete messages only, so a message that never ends fills the memory. The change allows 16 frames
-    // for each message; libzmq's own messages have nine at most. The frames are counted in a field that only SERVER
-    // sockets use, and zhit has none.
-    (
-        "session_base",
-        "    if (_pipe && _pipe->write (msg_)) {",
-        "    const bool more = (msg_->flags () & msg_t::more) != 0;
-    const uint32_t frames = _pipe ? _pipe->get_server_socket_routing_id () : 0;
-    if (frames >= 16) {
-        errno = EPROTO;
-        return -1;
-    }
-    if (_pipe && _pipe->write (msg_)) {
-        _pipe->set_server_socket_routing_id (more ? frames + 1 : 0);",
-    ),
-];
-
 /// libzmq has more than a hundred source files that include the same headers. Two files that include all others compile
 /// in a fifth of the time, and use two cores.
 const PARTS: usize = 2;
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed=patches");
     link_stdlib_statically();
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     // It has the changes of an earlier build.
     let _ = fs::remove_dir_all(out.join("source"));
     copy_source();
     let source = out.join("source/src");
-    change(&source);
+    patch(&source);
     compile(&source, &out);
 }
 
@@ -104,17 +77,28 @@ fn copy_source() {
     }
 }
 
-/// Makes the changes of `CHANGES`.
-fn change(source: &Path) {
-    for (name, old, new) in CHANGES {
-        let file = source.join(name).with_extension("cpp");
-        let text = fs::read_to_string(&file).expect("cannot read the source of libzmq that zeromq-src copies");
-        assert_eq!(
-            text.matches(old).count(),
-            1,
-            "cannot change {name}.cpp: this libzmq does not have the old text of CHANGES exactly once; adapt CHANGES"
-        );
-        fs::write(&file, text.replace(old, new)).expect("cannot write to OUT_DIR");
+/// Applies the files in `patches/`, without the program `patch`. `NAME.diff` changes `NAME.cpp`.
+fn patch(source: &Path) {
+    for entry in fs::read_dir("patches").expect("cannot list libzmq/patches") {
+        let path = entry.expect("cannot list libzmq/patches").path();
+        let diff = fs::read_to_string(&path).expect("cannot read a file in libzmq/patches");
+        let file = source.join(path.file_name().expect("a name")).with_extension("cpp");
+        let mut text = fs::read_to_string(&file).expect("cannot read the source of libzmq that zeromq-src copies");
+        for hunk in diff.split("\n@@").skip(1) {
+            let without = |sign: char| -> String {
+                let lines = hunk.lines().skip(1).filter(|line| !line.starts_with(sign));
+                lines.flat_map(|line| [line.get(1..).unwrap_or(""), "\n"]).collect()
+            };
+            let (old, new) = (without('+'), without('-'));
+            assert_eq!(
+                text.matches(&old).count(),
+                1,
+                "cannot apply {}: this libzmq does not have the old lines exactly once; adapt the patch",
+                path.display()
+            );
+            text = text.replace(&old, &new);
+        }
+        fs::write(&file, text).expect("cannot write to OUT_DIR");
     }
 }
 

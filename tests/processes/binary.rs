@@ -1,4 +1,4 @@
-//! The libraries that an installed zhit needs.
+//! How the program is linked.
 
 use std::process::Command;
 
@@ -29,4 +29,17 @@ fn zhit_needs_no_library_but_glibc() {
     assert!(names.iter().any(|name| name.starts_with("libc.so.")), "{text}");
     let is_glibc = |name: &String| GLIBC.iter().any(|library| name.starts_with(library));
     assert!(names.iter().all(is_glibc), "{text}");
+}
+
+#[test]
+fn zhit_is_position_independent_with_full_relro() {
+    // The linker's package has this program.
+    let read = Command::new("readelf")
+        .args(["--segments", "--dynamic", env!("CARGO_BIN_EXE_zhit")])
+        .output()
+        .expect("readelf");
+    let text = String::from_utf8_lossy(&read.stdout);
+    for wanted in ["PIE", "GNU_RELRO", "NOW"] {
+        assert!(text.split_whitespace().any(|word| word == wanted), "{wanted}: {text}");
+    }
 }

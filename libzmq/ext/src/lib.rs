@@ -1,8 +1,6 @@
 //! Safe functions of libzmq that the `zmq` crate lacks.
 //!
-//! This crate contains all unsafe code between the program and libzmq. Each function makes one call and keeps no state.
-
-mod pow;
+//! This crate contains all unsafe code between the program and libzmq.
 
 use std::ffi::{c_int, c_void};
 use std::mem::{align_of, size_of};
@@ -87,8 +85,8 @@ fn set_malloc(options: &[(c_int, c_int)]) {
 /// `flags` go to `zmq_msg_send` (`zmq::DONTWAIT`, `zmq::SNDMORE`). libzmq drops the bytes when it has written or
 /// discarded the frame. This may happen on its I/O thread, so dropping their owner must be quick.
 ///
-/// Over `inproc`, the receiver gets the same memory and must not write to it. [`recv_bytes`] and [`into_bytes`] never
-/// do.
+/// Over `inproc`, the receiver gets the same memory and must not write to it. [`into_bytes`] never
+/// does.
 ///
 /// # Errors
 ///
@@ -130,15 +128,6 @@ pub fn send_bytes(socket: &Socket, bytes: Bytes, flags: i32) -> Result<(), Error
     Ok(())
 }
 
-/// Receives one frame. Copies it only if it is small. `socket.get_rcvmore()` tells whether more frames follow.
-///
-/// # Errors
-///
-/// The errors of `zmq_msg_recv`: `EAGAIN`, `EINTR`, `ETERM`, `EFSM`, `ENOTSUP`.
-pub fn recv_bytes(socket: &Socket, flags: i32) -> Result<Bytes, Error> {
-    socket.recv_msg(flags).map(into_bytes)
-}
-
 /// Returns the body of a received frame. Copies it only if it is small. The properties of the message are lost, so read
 /// them first (`get_more`, `gets("User-Id")`).
 #[must_use]
@@ -148,16 +137,6 @@ pub fn into_bytes(message: Message) -> Bytes {
     } else {
         Bytes::from_owner(Body(message))
     }
-}
-
-/// Sets the routing id of the next peer that the socket connects to (`ZMQ_CONNECT_ROUTING_ID`). So a ROUTER or STREAM
-/// socket can send first.
-///
-/// # Errors
-///
-/// `EINVAL` if the id is empty or longer than 255 bytes, or if the socket has another type.
-pub fn set_connect_routing_id(socket: &Socket, id: &[u8]) -> Result<(), Error> {
-    set_option(socket, zmq_sys::ZMQ_CONNECT_ROUTING_ID.cast_signed(), id)
 }
 
 /// Returns the descriptor that becomes readable when something has happened at a socket (`ZMQ_FD`). Any use of the socket can clear it,

@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zmq::{Context, Error};
-use zmq_ext::{recv_bytes, send_bytes, set_connect_routing_id, RECV_COPY_BYTES_MAX, SEND_COPY_BYTES_MAX};
+use zmq_ext::{into_bytes, send_bytes, RECV_COPY_BYTES_MAX, SEND_COPY_BYTES_MAX};
 
 use super::{socket, WAIT_MAX_MS};
 
 const WAIT_MAX: Duration = Duration::from_millis(WAIT_MAX_MS as u64);
 const MIB: usize = 1 << 20;
+
+fn recv_bytes(socket: &zmq::Socket, flags: i32) -> Result<Bytes, Error> {
+    socket.recv_msg(flags).map(into_bytes)
+}
 
 #[test]
 fn bodies_of_all_sizes_arrive_unchanged() {
@@ -151,42 +155,6 @@ fn a_received_body_outlives_its_socket_and_context() {
     drop((from, to, context));
     let elsewhere = std::thread::spawn(move || received == pattern(MIB));
     assert!(elsewhere.join().expect("the thread has panicked"));
-}
-
-#[test]
-fn receiving_fails_if_no_message_has_arrived() {
-    let context = Context::new();
-    assert_eq!(
-        recv_bytes(&socket(&context, zmq::PULL), zmq::DONTWAIT),
-        Err(Error::EAGAIN)
-    );
-}
-
-#[test]
-fn a_router_can_send_first_to_a_peer_with_a_set_routing_id() {
-    let context = Context::new();
-    let to = socket(&context, zmq::DEALER);
-    to.bind("tcp://127.0.0.1:*").expect("cannot bind a free port");
-    let endpoint = to
-        .get_last_endpoint()
-        .expect("cannot get the endpoint")
-        .expect("the endpoint is not UTF-8");
-    let from = socket(&context, zmq::ROUTER);
-    from.set_router_mandatory(true).expect("cannot set a socket option");
-    set_connect_routing_id(&from, b"peer").expect("cannot set a valid routing id");
-    from.connect(&endpoint).expect("cannot connect to the peer");
-    send_bytes(&from, Bytes::from_static(b"peer"), zmq::SNDMORE).expect("cannot send to the named peer");
-    send_bytes(&from, pattern(MIB), 0).expect("cannot queue a message");
-    assert_eq!(recv_bytes(&to, 0).expect("cannot receive the body"), pattern(MIB));
-}
-
-#[test]
-fn an_empty_routing_id_is_refused() {
-    let context = Context::new();
-    assert_eq!(
-        set_connect_routing_id(&socket(&context, zmq::ROUTER), b""),
-        Err(Error::EINVAL)
-    );
 }
 
 /// A body that reports when it is dropped.
