@@ -1,16 +1,18 @@
 //! Decides when a slot takes a lent connection back. Pure.
 //!
 //! The server's thread and the slot share a [`Word`]. Each changes it only if the other one has not done so meanwhile. The
-//! thread moves from `Offered` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If something unusual
+//! thread moves from `Lent` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If something unusual
 //! happens, one side ends the loan:
 //!
 //! | phase | the slot takes the connection | then the Hit |
 //! |---|---|---|
-//! | `Offered`, `Run` | `Back` | goes on through the worker |
+//! | `Lent`, `Run` | `Back` | goes on through the worker |
 //! | `Idle`, `Read`, `Write` | `Over`, because the thread may have read bytes, or written some | ends |
 //!
 //! The thread can give the connection back in each phase (`Given`): then it returns the bytes that it has not used. At the
 //! end of the client's requests, it sets `Over` itself.
+//!
+//! [`Lender`] watches a loan, and [`LoanEnd`] says all that follows from its end.
 
 use std::time::Duration;
 
@@ -35,7 +37,7 @@ pub enum Phase {
     /// Nobody serves it any more.
     Over,
     /// The thread may take it.
-    Offered,
+    Lent,
     /// The thread reads. The request is answered; 0: there was none.
     Idle,
     /// The thread reads the rest of the request.
@@ -62,12 +64,12 @@ pub struct Word {
 }
 
 impl Word {
-    /// The offer with this number.
-    pub const fn offer(loan: u64) -> Self {
+    /// The first word of the loan with this number.
+    pub const fn first(loan: u64) -> Self {
         Self {
             loan: loan & HIT_MAX,
             request: 0,
-            phase: Phase::Offered,
+            phase: Phase::Lent,
         }
     }
 
@@ -77,25 +79,24 @@ impl Word {
         Self { phase, ..self }
     }
 
-    /// The requests so far, for a Hit that goes on.
-    fn progress(self) -> LoanEnd {
+    /// The requests so far.
+    fn requests(self) -> Requests {
         let begun = match self.phase {
-            Phase::Over | Phase::Offered | Phase::Idle => None,
+            Phase::Over | Phase::Lent | Phase::Idle => None,
             Phase::Read | Phase::Given => Some(false),
             Phase::Run | Phase::Write | Phase::Back => Some(true),
         };
-        LoanEnd {
+        Requests {
             answered: self.request.saturating_sub(begun.is_some().into()),
             begun,
-            next: AfterLoan::GoesOn,
         }
     }
 }
 
 impl From<u64> for Word {
     fn from(word: u64) -> Self {
-        use Phase::{Back, Given, Idle, Offered, Over, Read, Run, Write};
-        let phases = [Over, Offered, Idle, Read, Run, Write, Back, Given];
+        use Phase::{Back, Given, Idle, Lent, Over, Read, Run, Write};
+        let phases = [Over, Lent, Idle, Read, Run, Write, Back, Given];
         Self {
             loan: word >> (PHASE_BITS + REQUEST_BITS),
             request: (word >> PHASE_BITS) & REQUEST_MAX,
@@ -110,7 +111,7 @@ impl From<Word> for u64 {
     }
 }
 
-/// Why the slot ends a loan.
+/// Why a loan ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The thread has closed its connection to the worker, or has died.
@@ -121,62 +122,87 @@ pub enum Cause {
     Late,
     /// The client has sent no request for too long.
     Idle,
-    /// Only the worker can go on with the Hit, or the worker needs it. Or the thread has not taken the offer, and the deadline is near.
-    Recall,
+    /// Only the worker can go on with the Hit, or the worker needs it. Or the thread has not taken the connection, and the deadline is near.
+    Needed,
     /// The server has written nonsense into the shared memory. Then any request may have run.
     Damage,
+    /// The thread has given the connection back.
+    GivenBack,
+    /// The thread has answered all requests of the client, and has ended the Hit.
+    Finished,
 }
 
-/// The end of a loan.
+/// How far the requests of a loan have come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LoanEnd {
+pub struct Requests {
     /// The last request that was answered. The client may have one reply more.
     pub answered: u64,
     /// The request after it, if it has begun, and whether the thread has all of it.
     pub begun: Option<bool>,
-    /// What happens to the Hit.
-    pub next: AfterLoan,
 }
 
-/// What happens to a Hit after its loan.
+/// The end of a loan. The Hit [goes on](Self::goes_on), its [page has left](Self::has_page_left), or else it is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AfterLoan {
-    /// Its requests and replies pass the worker.
-    GoesOn,
-    /// The request has passed its deadline, and then the Hit is lost.
-    Fails,
-    /// It is lost.
-    Lost,
-    /// Its client has finished.
-    Done,
+pub struct LoanEnd {
+    /// Why it has ended.
+    pub cause: Cause,
+    /// Its last phase.
+    pub phase: Phase,
 }
 
-/// How the slot ends a loan for this reason: the next phase of the word, and what follows if nobody has changed the word
-/// meanwhile.
-pub fn end(word: Word, cause: Cause) -> (Phase, LoanEnd) {
-    let next = match (word.phase, cause) {
-        (Phase::Over, _) | (_, Cause::ClientLeft) => AfterLoan::Done,
-        (Phase::Offered, _) | (Phase::Run, Cause::Late | Cause::Idle | Cause::Recall) => AfterLoan::GoesOn,
-        (Phase::Read, Cause::Late) => AfterLoan::Fails,
-        _ => AfterLoan::Lost,
-    };
-    let taken = if next == AfterLoan::GoesOn {
-        Phase::Back
-    } else {
-        Phase::Over
-    };
-    (
-        taken,
-        LoanEnd {
-            next,
-            ..word.progress()
-        },
-    )
-}
+impl LoanEnd {
+    /// Whether the Hit goes on, with requests and replies that pass the worker.
+    pub fn goes_on(self) -> bool {
+        match self.cause {
+            Cause::GivenBack => true,
+            Cause::Late | Cause::Idle | Cause::Needed => matches!(self.phase, Phase::Lent | Phase::Run),
+            Cause::LineEnded => self.phase == Phase::Lent,
+            Cause::ClientLeft | Cause::Finished | Cause::Damage => false,
+        }
+    }
 
-/// The end of a loan whose thread has given the connection back in this phase.
-pub fn given(word: Word, phase: Phase) -> LoanEnd {
-    word.with(phase).progress()
+    /// Whether the page has ended the Hit.
+    pub fn has_page_left(self) -> bool {
+        self.cause == Cause::ClientLeft || (self.phase == Phase::Over && self.cause != Cause::Damage)
+    }
+
+    /// Whether page and server have both ended the Hit in order. Then nothing is left to do.
+    pub fn is_finished(self) -> bool {
+        self.cause == Cause::Finished
+    }
+
+    /// Whether the server had taken the connection.
+    pub fn was_taken(self) -> bool {
+        self.phase != Phase::Lent
+    }
+
+    /// Whether the server has died or closed its line, and has read nothing. Then the page can get another slot.
+    pub fn is_unbegun(self) -> bool {
+        self.cause == Cause::LineEnded && !self.was_taken()
+    }
+
+    /// Whether the slot must wake the thread, because it may wait for a page that it no longer serves.
+    pub fn must_wake_thread(self) -> bool {
+        let has_thread_ended = self.phase == Phase::Over && self.has_page_left();
+        !self.goes_on() && !has_thread_ended
+    }
+
+    /// The phase that the slot writes to end the loan.
+    pub fn next_phase(self) -> Phase {
+        if self.goes_on() { Phase::Back } else { Phase::Over }
+    }
+
+    /// What the server has done, if the slot must end the Hit at once, although the server may still use it.
+    pub fn why_lost(self) -> Option<&'static str> {
+        match self.cause {
+            _ if self.goes_on() || self.has_page_left() => None,
+            Cause::Damage => Some("has damaged the memory that it shares with the worker"),
+            // An incomplete request first fails at its deadline, and that ends the Hit.
+            Cause::Late if self.phase != Phase::Read => Some("did not go on with the Hit before its deadline"),
+            Cause::Needed => Some("has used the connection until the worker ended the Hit"),
+            _ => None,
+        }
+    }
 }
 
 /// What the slot sees at a look.
@@ -187,7 +213,7 @@ pub struct View {
     pub word: Word,
     /// When the current request began, and the last one ended, as the server says.
     pub times: (Moment, Moment),
-    /// Numbers that grow while the thread reads this request, and while it writes the reply or reports progress. `Offered`: the first one
+    /// Numbers that grow while the thread reads this request, and while it writes the reply or reports progress. `Lent`: the first one
     /// counts the bytes that wait for the thread.
     pub moved: (u64, u64),
     /// Whether the line has ended.
@@ -200,7 +226,7 @@ pub struct View {
     /// Whether only the worker can go on: the client has sent something after its request, or a debugger holds the server during a
     /// call.
     pub needs_worker: bool,
-    /// `Offered`: whether the client must send the rest of its first request, or all of it.
+    /// `Lent`: whether the client must send the rest of its first request, or all of it.
     pub is_incomplete: bool,
 }
 
@@ -215,7 +241,7 @@ pub struct Lender {
     active_at: Moment,
     /// When the server has last sent something, if that was not reported yet.
     output_at: Option<Moment>,
-    /// Since when the thread should have read something, or have written it after a deadline. `Offered`: since when the client has
+    /// Since when the thread should have read something, or have written it after a deadline. `Lent`: since when the client has
     /// waited with its first request.
     stuck_since: Option<Moment>,
     /// When the client has closed its connection.
@@ -231,10 +257,10 @@ pub struct Lender {
 }
 
 impl Lender {
-    /// The loan of this offer.
-    pub const fn new(now: Moment, offer: Word, timeout: Option<Duration>, idle_max: Option<Duration>) -> Self {
+    /// The loan that begins with this word.
+    pub const fn new(now: Moment, word: Word, timeout: Option<Duration>, idle_max: Option<Duration>) -> Self {
         Self {
-            word: offer,
+            word,
             since: now,
             moved: (0, 0),
             active_at: now,
@@ -256,14 +282,14 @@ impl Lender {
 
     /// How long the client may be silent now.
     fn idle_max(&self) -> Option<Duration> {
-        if self.word.progress().answered == 0 {
+        if self.word.requests().answered == 0 {
             self.first_idle_max
         } else {
             self.idle_max
         }
     }
 
-    /// The client's first request, of so many bytes, has arrived before the offer.
+    /// The client's first request, of so many bytes, has arrived before the loan.
     pub const fn on_first_request(&mut self, bytes: usize) {
         (self.moved, self.stuck_since) = ((bytes as u64, 0), Some(self.looked_at));
     }
@@ -289,9 +315,9 @@ impl Lender {
             .filter(|at| self.word.phase <= Phase::Idle && *at < self.looked_at)
     }
 
-    /// When the client has sent its first request, if the thread has not taken the offer.
+    /// When the client has sent its first request, if the thread has not taken the connection.
     pub fn asked_at(&self) -> Option<Moment> {
-        self.stuck_since.filter(|_| self.word.phase == Phase::Offered)
+        self.stuck_since.filter(|_| self.word.phase == Phase::Lent)
     }
 
     /// When bytes have last moved.
@@ -300,8 +326,8 @@ impl Lender {
     }
 
     /// The requests at the last look.
-    pub fn progress(&self) -> LoanEnd {
-        self.word.progress()
+    pub fn requests(&self) -> Requests {
+        self.word.requests()
     }
 
     /// When the current request began, or the last one ended.
@@ -312,14 +338,14 @@ impl Lender {
     /// Whether this word can follow the last one. A faulty server can write anything into the memory.
     pub fn is_possible(&self, word: Word) -> bool {
         let is_old = word.phase == Phase::Back
-            || (word.phase == Phase::Offered && (self.word.phase != Phase::Offered || word.request > 0));
+            || (word.phase == Phase::Lent && (self.word.phase != Phase::Lent || word.request > 0));
         word.loan == self.word.loan && word.request >= self.word.request && !is_old
     }
 
     /// Notes the current word. Returns whether a request has begun or ended since the last one.
     pub fn follow(&mut self, now: Moment, word: Word, times: (Moment, Moment)) -> bool {
         let state = |word: Word| {
-            let LoanEnd { answered, begun, .. } = word.progress();
+            let Requests { answered, begun } = word.requests();
             (answered, begun.is_some())
         };
         let (before, after) = (state(std::mem::replace(&mut self.word, word)), state(word));
@@ -338,13 +364,13 @@ impl Lender {
         // After a pause, this process looks again before it judges others.
         self.has_paused = !self.has_paused && now.since(last_look) > self.look_every() * 2;
         let moved = std::mem::replace(&mut self.moved, view.moved);
-        let before = self.word.progress();
+        let before = self.word.requests();
         let waits = view.has_unread && !view.is_incomplete;
         if !self.follow(now, word, view.times) && (view.moved != moved || waits) {
             self.active_at = now;
         }
         self.looked_at = now;
-        if word.progress().answered > before.answered {
+        if word.requests().answered > before.answered {
             self.output_at = Some(self.since);
         } else if view.moved.1 > moved.1 {
             self.output_at = Some(now);
@@ -367,7 +393,7 @@ impl Lender {
             return None;
         }
         let passed = |since: Moment, limit: Option<Duration>| limit.is_some_and(|limit| now.since(since) >= limit);
-        if word.phase == Phase::Offered && view.has_unread {
+        if word.phase == Phase::Lent && view.has_unread {
             // While the server prepares itself, the request stays in the client's connection, and can still move to another server.
             self.stuck_since.get_or_insert(now);
         }
@@ -375,7 +401,7 @@ impl Lender {
         let is_late_soon = |at| self.is_late(now + self.look_every(), at);
         let needs_worker = view.needs_worker || self.asked_at().is_some_and(is_late_soon);
         match word.phase {
-            Phase::Offered | Phase::Run if needs_worker => Some(Cause::Recall),
+            Phase::Lent | Phase::Run if needs_worker => Some(Cause::Needed),
             Phase::Idle if view.has_unread && moved == view.moved => {
                 let since = *self.stuck_since.get_or_insert(now);
                 passed(since, self.timeout).then_some(Cause::Late)
@@ -385,7 +411,7 @@ impl Lender {
                 passed(self.active_at, self.idle_max()).then_some(Cause::Idle)
             }
             Phase::Read | Phase::Run if passed(self.since, self.timeout) => Some(Cause::Late),
-            Phase::Offered | Phase::Read => passed(self.active_at, self.idle_max()).then_some(Cause::Idle),
+            Phase::Lent | Phase::Read => passed(self.active_at, self.idle_max()).then_some(Cause::Idle),
             // The thread needs microseconds for a frame, unless its process is stopped.
             Phase::Write | Phase::Given if passed(self.since, self.timeout) && moved == view.moved => {
                 let since = *self.stuck_since.get_or_insert(now);
@@ -405,7 +431,7 @@ impl Lender {
 
     /// When to look again at the latest.
     pub fn next_look(&self) -> Moment {
-        let is_asked = self.word.progress().begun.is_some();
+        let is_asked = self.word.requests().begun.is_some();
         let is_writing = matches!(self.word.phase, Phase::Write | Phase::Given);
         let is_stuck = |since| self.looked_at.since(since) >= WRITE_MAX;
         if is_writing && self.is_late(self.looked_at, self.since) && !self.stuck_since.is_some_and(is_stuck) {

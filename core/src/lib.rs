@@ -9,6 +9,7 @@ pub mod backlog;
 pub mod broadcast;
 pub mod broker;
 pub mod diagnosis;
+pub mod dialogue;
 pub mod fleet;
 pub mod leadership;
 pub mod passed_page;

@@ -17,12 +17,10 @@
 
 use std::time::Duration;
 
+use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{Closed, ClosedReason, Opened};
 use crate::protocol::{Attach, HitKey, Member, Moment, SlotId, SocketFraming, Timing};
 use crate::session::describe;
-
-/// The last started request in a worker's state file, while the server itself has the connection.
-const LENT: u64 = u64::MAX;
 
 /// Something that has happened to a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,7 +204,7 @@ impl PassedPage {
         }
         let is_silent = !record.has_ended && self.is_overdue(now, record.turned_at.max(self.passed_at));
         match started(record) {
-            Some(started) if is_silent && started != LENT && !was_stopped => Event::WorkerStopped {
+            Some(started) if is_silent && started != SEQ_UNKNOWN && !was_stopped => Event::WorkerStopped {
                 has_started: started > 0,
             },
             _ => Event::Tick {

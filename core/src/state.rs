@@ -35,6 +35,8 @@ pub enum Step {
     Attached(Attach),
     /// The slot is about to start the handler of this request.
     Started(u64),
+    /// The slot is about to lend the page's connection. Until the loan ends, it does not know which requests start.
+    Lent,
     /// The handler has completed the reply to this request.
     Answered(u64),
     /// The Hit has ended, and its handler, too.

@@ -1,7 +1,6 @@
 //! The files of `zhit worker --record`: the frames of a Hit, in order. Pure. docs/how-it-works.md describes them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use zhit_core::frame;
@@ -20,9 +19,6 @@ pub const FILE_MIB_MAX: usize = 2100;
 
 /// The same with the default, for a pipe or a device, which may never end.
 pub const PIPE_MIB_MAX: usize = 150;
-
-/// If a server crashes during an upload, the page has this long to send the rest for the record.
-pub const REST_WITHIN: Duration = Duration::from_secs(10);
 
 /// A recorded request or reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

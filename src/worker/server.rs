@@ -11,7 +11,8 @@
 //! | `output` | passes on what a server process prints |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
-//! | `connection`, `lend` | serve a Hit over its connection |
+//! | `connection`, `line` | serve a Hit over the socket to its server, as [`zhit_core::dialogue`] decides |
+//! | `loan` | lends the connection of a page to its server, as [`zhit_core::lender`] decides |
 //! | `calls` | reads the names that a server gives to its methods |
 //! | `broadcast` | sends a broadcast to all server processes |
 //! | `crashes` | writes reports about servers that crash or hang |
@@ -31,8 +32,8 @@ mod debugger;
 mod dial;
 mod entry;
 mod history;
-pub mod lend;
-mod lent;
+mod line;
+pub mod loan;
 mod output;
 mod probe;
 mod process;
@@ -48,7 +49,7 @@ pub(super) use self::broadcast::ServerBroadcast;
 pub use self::calls::Call;
 pub use self::claim::{Claim, Connecting};
 pub use self::connection::Connection;
-pub use self::lent::Lent;
+pub use self::loan::Loan;
 pub use self::servers::{Readiness, Servers};
 pub use self::socket::REFUSAL_BYTES;
 pub(super) use self::supervisor::Supervisor;

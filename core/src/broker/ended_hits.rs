@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::protocol::limits::ENDED_KEYS_MAX;
+use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
@@ -20,7 +20,7 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     reason: ClosedReason,
-    /// Number of the last request that started, and of the last request that was answered; `u64::MAX` if unknown.
+    /// Number of the last request that started, and of the last request that was answered; `SEQ_UNKNOWN` if unknown.
     started: u64,
     answered: u64,
     /// The client that sent these requests; 0 if unknown.
@@ -56,8 +56,8 @@ impl End {
     pub(super) const fn with_unknown_requests(reason: ClosedReason) -> Self {
         Self {
             reason,
-            started: u64::MAX,
-            answered: u64::MAX,
+            started: SEQ_UNKNOWN,
+            answered: SEQ_UNKNOWN,
             attach: Attach(0),
         }
     }
@@ -75,7 +75,7 @@ impl End {
     /// Whether this report says more than an earlier one: it is about a later client of the Hit, or more exact. A late
     /// report of the first slot must not hide what the next one has run (rule O3).
     fn replaces(self, known: Self) -> bool {
-        self.attach > known.attach || (self.attach == known.attach && known.started == u64::MAX)
+        self.attach > known.attach || (self.attach == known.attach && known.started == SEQ_UNKNOWN)
     }
 
     /// Returns CLOSED for a client. If the numbers belong to another client, this one gets unknown numbers (rules O3 and

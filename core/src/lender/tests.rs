@@ -8,11 +8,11 @@ use super::*;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Unit {
     Part(u64),
-    LoanEnd(u64),
+    End(u64),
     Cancel,
 }
 
-const UNITS: [&[Unit]; 2] = [&[Unit::Part(1), Unit::LoanEnd(1)], &[Unit::LoanEnd(2)]];
+const UNITS: [&[Unit]; 2] = [&[Unit::Part(1), Unit::End(1)], &[Unit::End(2)]];
 
 /// What the client gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,9 +25,9 @@ enum Frame {
 
 /// What the thread sends over the line.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum AnsweredRequest {
+enum OnLine {
     Frame(Frame),
-    EndedLoan(Phase, Vec<Unit>),
+    GivenBack(Phase, Vec<Unit>),
 }
 
 /// The next step of the thread.
@@ -122,14 +122,14 @@ struct State {
     slot: Slot,
     /// Unused bytes of the thread.
     buffer: Vec<Unit>,
-    /// Whether `buffer` has a copy of the first request, which the slot has sent together with the offer.
+    /// Whether `buffer` has a copy of the first request, which the slot has sent together with the loan.
     has_copy: bool,
     /// Whether the thread has marked the client's connection.
     is_marked: bool,
     to_server: VecDeque<Unit>,
     to_client: VecDeque<Frame>,
     to_thread: VecDeque<Unit>,
-    from_thread: VecDeque<AnsweredRequest>,
+    from_thread: VecDeque<OnLine>,
     /// Whether the slot has ended the client's connection, and the line.
     is_shut: bool,
     is_line_shut: bool,
@@ -141,7 +141,7 @@ struct State {
     ran: [u8; 2],
     /// Number of deadlines and other reasons to end the loan that may still come.
     deadlines: u8,
-    recalls: u8,
+    needs: u8,
     /// In `Forwards`: requests that were started and answered, and late replies.
     started: u64,
     answered: u64,
@@ -152,7 +152,7 @@ struct State {
 
 impl State {
     fn start() -> Self {
-        let word = Word::offer(7);
+        let word = Word::first(7);
         Self {
             word,
             left: word,
@@ -174,7 +174,7 @@ impl State {
             told: None,
             ran: [0; 2],
             deadlines: 1,
-            recalls: 1,
+            needs: 1,
             started: 0,
             answered: 0,
             owed: 0,
@@ -183,12 +183,12 @@ impl State {
         }
     }
 
-    /// The client has sent a short request. The thread gets a copy together with the offer.
+    /// The client has sent a short request. The thread gets a copy together with the loan.
     fn start_with_request() -> Self {
         Self {
-            buffer: vec![Unit::LoanEnd(1)],
+            buffer: vec![Unit::End(1)],
             has_copy: true,
-            to_server: VecDeque::from([Unit::LoanEnd(1)]),
+            to_server: VecDeque::from([Unit::End(1)]),
             asks: (1, 2),
             ..Self::start()
         }
@@ -276,13 +276,13 @@ impl State {
             ],
             Thread::Idle => read(&|| match self.buffer[..] {
                 [Unit::Part(_), ..] => vec![self.step(1, Phase::Read, Thread::Read)],
-                [Unit::LoanEnd(_)] if fault == Fault::RunsEarly => {
+                [Unit::End(_)] if fault == Fault::RunsEarly => {
                     vec![self.run(request + 1).step(1, Phase::Run, Thread::Reply)]
                 }
-                [Unit::LoanEnd(_)] if fault == Fault::KeepsFirst && self.word.phase == Phase::Back => {
+                [Unit::End(_)] if fault == Fault::KeepsFirst && self.word.phase == Phase::Back => {
                     vec![self.run(request + 1).with(|state| state.thread = Thread::LineRead)]
                 }
-                [Unit::LoanEnd(_)] => {
+                [Unit::End(_)] => {
                     let (phase, then) = if self.has_copy {
                         (Phase::Read, Thread::Mark)
                     } else {
@@ -295,7 +295,7 @@ impl State {
             Thread::Read => {
                 let mut steps = read(&|| match self.buffer[..] {
                     [Unit::Part(_), ..] => vec![self.without_first()],
-                    [Unit::LoanEnd(_)] => {
+                    [Unit::End(_)] => {
                         vec![self.with(|state| state.buffer.clear()).step(0, Phase::Run, Thread::Run)]
                     }
                     _ => vec![self.without_first().give_back(Phase::Run, After::Runs)],
@@ -352,7 +352,7 @@ impl State {
             Thread::Return(phase, after) => vec![self.with(|state| {
                 let rest = std::mem::take(&mut state.buffer);
                 let rest = if fault == Fault::KeepsBytes { Vec::new() } else { rest };
-                state.from_thread.push_back(AnsweredRequest::EndedLoan(phase, rest));
+                state.from_thread.push_back(OnLine::GivenBack(phase, rest));
                 state.thread = match after {
                     After::Reads => Thread::LineRead,
                     After::Runs => Thread::LineRun,
@@ -363,7 +363,7 @@ impl State {
                 Some(unit) => vec![self.with(|state| {
                     state.to_thread.pop_front();
                     state.thread = match unit {
-                        Unit::LoanEnd(request) => {
+                        Unit::End(request) => {
                             state.left.request = *request;
                             Thread::LineRun
                         }
@@ -382,7 +382,7 @@ impl State {
                 } else {
                     Frame::Piece(request)
                 };
-                state.from_thread.push_back(AnsweredRequest::Frame(frame));
+                state.from_thread.push_back(OnLine::Frame(frame));
                 state.thread = if is_last {
                     Thread::LineRead
                 } else {
@@ -418,37 +418,40 @@ impl State {
 
     /// The slot ends the loan for this reason, as the product decides.
     fn take_back(&self, cause: Cause, fault: Fault) -> Self {
-        let (mut phase, mut end) = end(self.word, cause);
+        let mut end = LoanEnd {
+            cause,
+            phase: self.word.phase,
+        };
         let is_wrong = matches!(
             (fault, self.word.phase),
             (Fault::TakesIdle, Phase::Idle) | (Fault::TakesWrite, Phase::Write)
         );
         if is_wrong && cause == Cause::Late {
-            (phase, end.next) = (Phase::Back, AfterLoan::GoesOn);
+            end.phase = Phase::Run;
         }
         let is_late = cause == Cause::Late && matches!(self.word.phase, Phase::Read | Phase::Run);
         self.with(|state| {
-            state.word = state.word.with(phase);
-            state.go_on(end, is_late);
+            state.word = state.word.with(end.next_phase());
+            state.go_on(end, self.word.requests(), is_late);
         })
     }
 
-    fn go_on(&mut self, end: LoanEnd, is_late: bool) {
-        let maybe = end.answered + u64::from(end.begun.is_some());
-        (self.answered, self.started) = (end.answered, maybe);
+    fn go_on(&mut self, end: LoanEnd, requests: Requests, is_late: bool) {
+        let maybe = requests.answered + u64::from(requests.begun.is_some());
+        (self.answered, self.started) = (requests.answered, maybe);
         if is_late {
             self.send(Frame::Failed(maybe));
             (self.answered, self.owed) = (maybe, 1);
         }
-        self.slot = match end.next {
-            AfterLoan::GoesOn => Slot::Forwards,
-            AfterLoan::Fails | AfterLoan::Lost => Slot::Ends {
+        self.slot = if end.goes_on() {
+            Slot::Forwards
+        } else if end.has_page_left() {
+            (self.is_shut, self.is_line_shut) = (true, true);
+            Slot::Waits
+        } else {
+            Slot::Ends {
                 answered: self.answered,
                 maybe,
-            },
-            AfterLoan::Done => {
-                (self.is_shut, self.is_line_shut) = (true, true);
-                Slot::Waits
             }
         };
     }
@@ -459,13 +462,17 @@ impl State {
         let mut steps = Vec::new();
         match self.slot {
             Slot::Lends => {
-                if let (Phase::Given, Some(AnsweredRequest::EndedLoan(phase, rest))) =
+                if let (Phase::Given, Some(OnLine::GivenBack(phase, rest))) =
                     (self.word.phase, self.from_thread.front())
                 {
                     return vec![self.with(|state| {
                         state.from_thread.pop_front();
                         rest.iter().rev().for_each(|unit| state.to_server.push_front(*unit));
-                        state.go_on(given(self.word, *phase), false);
+                        let end = LoanEnd {
+                            cause: Cause::GivenBack,
+                            phase: Phase::Given,
+                        };
+                        state.go_on(end, self.word.with(*phase).requests(), false);
                     })];
                 }
                 if self.has_closed || self.word.phase == Phase::Over {
@@ -480,15 +487,15 @@ impl State {
                     let late = self.with(|state| state.deadlines -= 1);
                     steps.push(late.take_back(Cause::Late, fault));
                 }
-                let is_recalled = matches!(self.word.phase, Phase::Offered | Phase::Run);
-                if is_recalled && (self.recalls > 0 || self.life == Life::Stopped) {
-                    let recalled = self.with(|state| state.recalls = state.recalls.saturating_sub(1));
-                    steps.push(recalled.take_back(Cause::Recall, fault));
+                let can_take_back = matches!(self.word.phase, Phase::Lent | Phase::Run);
+                if can_take_back && (self.needs > 0 || self.life == Life::Stopped) {
+                    let needed = self.with(|state| state.needs = state.needs.saturating_sub(1));
+                    steps.push(needed.take_back(Cause::Needed, fault));
                 }
             }
             Slot::Forwards => {
                 match self.from_thread.front() {
-                    Some(AnsweredRequest::Frame(frame)) => steps.push(self.with(|state| {
+                    Some(OnLine::Frame(frame)) => steps.push(self.with(|state| {
                         state.from_thread.pop_front();
                         let is_reply = matches!(frame, Frame::Reply(_));
                         if state.owed > 0 {
@@ -498,7 +505,7 @@ impl State {
                             state.send(*frame);
                         }
                     })),
-                    Some(AnsweredRequest::EndedLoan(..)) => unreachable!("the slot has taken the connection back"),
+                    Some(OnLine::GivenBack(..)) => unreachable!("the slot has taken the connection back"),
                     None if has_line_ended || self.life == Life::Stopped => steps.push(self.with(|state| {
                         state.slot = Slot::Ends {
                             answered: state.answered,
@@ -511,7 +518,7 @@ impl State {
                     steps.push(self.with(|state| {
                         state.to_server.pop_front();
                         state.to_thread.push_back(*unit);
-                        if let Unit::Part(request) | Unit::LoanEnd(request) = unit {
+                        if let Unit::Part(request) | Unit::End(request) = unit {
                             state.started = state.started.max(*request);
                         }
                     }));
@@ -687,7 +694,7 @@ fn view(phase: Phase, moved: (u64, u64)) -> View {
 /// Looks every 100 ms, first at 0. Returns the time and reason of the end.
 fn look_often(timeout: Option<u64>, idle_max: Option<u64>, views: impl Iterator<Item = View>) -> Option<(u64, Cause)> {
     let [timeout, idle_max] = [timeout, idle_max].map(|limit| limit.map(Duration::from_millis));
-    let mut lender = Lender::new(Moment::ZERO, Word::offer(7), timeout, idle_max);
+    let mut lender = Lender::new(Moment::ZERO, Word::first(7), timeout, idle_max);
     (0..).step_by(100).zip(views).find_map(|(time, view)| {
         let now = Moment::ZERO + Duration::from_millis(time);
         Some((time, lender.look(now, &view)?))
@@ -726,14 +733,14 @@ fn a_client_that_has_left_loses_nothing_when_the_server_dies() {
 #[test]
 fn a_request_waits_in_its_connection_while_the_server_prepares_itself() {
     let waits = View {
-        word: Word::offer(7),
+        word: Word::first(7),
         has_unread: true,
-        ..view(Phase::Offered, (0, 0))
+        ..view(Phase::Lent, (0, 0))
     };
     let long = || std::iter::repeat_n(waits, 1000);
     assert_eq!(look_often(None, Some(300), long()), None);
     // The worker must have the request at its deadline.
-    assert_eq!(look_often(Some(5000), None, long()), Some((4800, Cause::Recall)));
+    assert_eq!(look_often(Some(5000), None, long()), Some((4800, Cause::Needed)));
     let part = |bytes| View {
         is_incomplete: true,
         moved: (bytes, 0),
@@ -746,7 +753,7 @@ fn a_request_waits_in_its_connection_while_the_server_prepares_itself() {
         ..waits
     };
     let views = [waits, cancelled].into_iter();
-    assert_eq!(look_often(None, None, views), Some((100, Cause::Recall)));
+    assert_eq!(look_often(None, None, views), Some((100, Cause::Needed)));
 }
 
 #[test]

@@ -155,7 +155,7 @@ fn a_worker_counts_as_stopped_an_interval_after_the_timeout() {
     assert_eq!(stopped(false, 10, Some((KEY, 1)), false), Some(true));
     assert_eq!(stopped(true, 10, None, false), Some(false));
     assert_eq!(stopped(false, 10, None, false), None, "the Hit has ended");
-    assert_eq!(stopped(false, 10, Some((KEY, LENT)), false), None);
+    assert_eq!(stopped(false, 10, Some((KEY, SEQ_UNKNOWN)), false), None);
     assert_eq!(stopped(false, 10, Some((KEY, 1)), true), None, "rule A3");
 }
 

@@ -386,10 +386,10 @@ pub struct Closed {
     /// The reason.
     #[n(0)]
     pub reason: ClosedReason,
-    /// The last request that the slot has started; 0: none; `u64::MAX`: unknown.
+    /// The last request that the slot has started; 0: none; `SEQ_UNKNOWN`: unknown.
     #[n(1)]
     pub started: u64,
-    /// The last request with a complete reply; 0: none; `u64::MAX`: unknown.
+    /// The last request with a complete reply; 0: none; `SEQ_UNKNOWN`: unknown.
     #[n(2)]
     pub answered: u64,
     /// An explanation for people.

@@ -28,6 +28,9 @@ pub const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 /// A client keeps this many acknowledged bytes until its first reply begins. If no server reads them, another slot gets them.
 pub const REPEATABLE_BYTES_MAX: u64 = 256 * 1024;
 
+/// How messages, frames and state files write that the number of a request is unknown, as during a loan. Any request may have run.
+pub const SEQ_UNKNOWN: u64 = u64::MAX;
+
 /// Credit of a client until its slot has answered. Every slot grants at least this much.
 pub const FIRST_CREDIT_BYTES: u64 = 64 * 1024;
 

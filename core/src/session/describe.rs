@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{Ledger, Lost, NoSlot, Outcome, Session};
 use crate::Exit;
 use crate::frame::Busy;
-use crate::protocol::limits::WAIT;
+use crate::protocol::limits::{SEQ_UNKNOWN, WAIT};
 use crate::protocol::message::{Closed, ClosedReason, RefusalReason};
 use crate::text::human::count;
 use crate::text::one_line;
@@ -39,7 +39,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
 /// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer relays it.
 pub fn loss(end: &Closed) -> String {
     let why = lost(&Lost::Closed(end.reason, end.note.clone()), "zhit");
-    if end.started == u64::MAX {
+    if end.started == SEQ_UNKNOWN {
         return format!("the Hit was lost: {why}; its requests may have run");
     }
     let ledger = Ledger {

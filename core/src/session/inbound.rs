@@ -8,7 +8,7 @@ use super::exchange::Exchange;
 use super::host_selector::Next;
 use super::phase::{Asking, OpenHit, Phase, Step};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
-use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN};
+use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
 use crate::protocol::message::{
     Closed, ClosedReason, Data, Direction, Message, Opened, Placement, RefusalReason, WorkState, Working,
 };
@@ -188,7 +188,7 @@ impl Session {
     pub(super) fn on_closed(&mut self, now: Moment, closed: Closed) {
         let mut ledger = self.ledger();
         let has_sent_request = ledger.maybe > 0 || self.config.server_speaks_first;
-        if closed.started != u64::MAX {
+        if closed.started != SEQ_UNKNOWN {
             ledger.maybe = closed.started.min(ledger.maybe).max(ledger.answered);
             // The slot knows which requests this handler got, but not which of them it has read.
             ledger.exact = describe::has_read_requests(closed.reason) || ledger.maybe == ledger.answered;
@@ -223,7 +223,8 @@ impl Session {
             return self.start_over(now);
         }
         // A broker remembers only that the Hit has ended.
-        let is_remembered = closed.reason == ClosedReason::Done && closed.note.is_empty() && closed.started == u64::MAX;
+        let is_remembered =
+            closed.reason == ClosedReason::Done && closed.note.is_empty() && closed.started == SEQ_UNKNOWN;
         let cut_off = "it ended while this client could not be reached; its worker's log may have the reason";
         self.lose(Lost::Closed(
             closed.reason,

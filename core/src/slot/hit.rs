@@ -63,8 +63,21 @@ pub enum Next {
     Same,
     /// None: the handler of the whole Hit has ended for this reason. The Hit ends, too, when the client has all replies.
     Nothing(String),
+    /// None: the handler of the whole Hit has ended in order. The Hit ends in the same way.
+    Done,
     /// None, because no handler could take the last request. That request never ran, and the Hit ends for this reason.
     NotBegun(String),
+}
+
+impl Next {
+    /// If the handler of the whole Hit has ended, the note for people about it.
+    pub fn note_of_end(&self) -> Option<&str> {
+        match self {
+            Self::Nothing(why) => Some(why),
+            Self::Done => Some(""),
+            Self::New | Self::Same | Self::NotBegun(_) => None,
+        }
+    }
 }
 
 /// Where a Hit goes on after its connection was lent to the server.
@@ -512,10 +525,11 @@ impl Hit {
         while let Some(data) = next_data(now, to, &mut self.replies, &mut self.requests) {
             out.push(Action::send_by(self.client.route, Message::Data(data)));
         }
-        if let Phase::Idle(Next::Nothing(why)) = &self.phase
+        if let Phase::Idle(next) = &self.phase
+            && let Some(why) = next.note_of_end()
             && self.replies.is_all_acked()
         {
-            let why = why.clone();
+            let why = why.to_owned();
             self.end(ClosedReason::HandlerEnded, why, out);
         }
     }

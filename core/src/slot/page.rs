@@ -24,6 +24,7 @@ use std::ops::ControlFlow;
 
 use super::hit::{End, Hit, Next, PassedClient, Resume};
 use super::{Action, Slot};
+use crate::lender::LoanEnd;
 use crate::protocol::{HitKey, Moment};
 
 /// The connection of the slot's page.
@@ -53,17 +54,6 @@ pub enum Reserved {
     No,
 }
 
-/// How a loan has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LoanOutcome {
-    /// Page and server have both ended the Hit in order.
-    Finished,
-    /// The server has died or closed its line, and has read nothing.
-    NotBegun,
-    /// The slot must serve the page, if only to tell it that the Hit is lost.
-    NeedsSlot,
-}
-
 /// What a slot can do with the connection of a page.
 pub trait Io {
     /// A connection that a listener has passed.
@@ -73,7 +63,7 @@ pub trait Io {
     /// A lent connection.
     type Loan;
     /// A connection after its loan.
-    type EndedLoan;
+    type Returned;
 
     /// The Hit of a connection, and its client.
     fn describe(arrival: &Self::Arrival) -> (HitKey, PassedClient<'_>);
@@ -87,19 +77,19 @@ pub trait Io {
     /// Begins to serve the connection on the slot's thread.
     fn serve(&mut self, hit: &Hit, arrival: Self::Arrival) -> Self::Served;
 
-    /// Looks at a loan, and ends it if necessary. `recall`: it must end now, for this reason.
+    /// Looks at a loan, and ends it if necessary. `take_back`: it must end now, for this reason.
     fn turn_loan(
         &mut self,
         hit: &Hit,
         loan: Self::Loan,
-        recall: Option<&str>,
-    ) -> ControlFlow<(LoanOutcome, Resume, Self::EndedLoan), Self::Loan>;
+        take_back: Option<&str>,
+    ) -> ControlFlow<(LoanEnd, Resume, Self::Returned), Self::Loan>;
 
     /// Closes the connection of a Hit that is over, and needs no `X`.
-    fn close(&mut self, ended: Self::EndedLoan);
+    fn close(&mut self, returned: Self::Returned);
 
     /// Begins to serve the connection on the slot's thread, where the server has stopped.
-    fn serve_after_loan(&mut self, hit: &Hit, ended: Self::EndedLoan) -> Self::Served;
+    fn serve_after_loan(&mut self, hit: &Hit, returned: Self::Returned) -> Self::Served;
 
     /// Hands a connection back to its listener. If that fails, tells the page that nothing ran.
     fn turn_away(&mut self, arrival: Self::Arrival);
@@ -158,12 +148,12 @@ impl<I: Io> Page<I> {
         true
     }
 
-    /// Looks at the loan, if there is one. `recall`: it must end now, because something else ends the Hit or takes it over. The page gets
+    /// Looks at the loan, if there is one. `take_back`: it must end now, because something else ends the Hit or takes it over. The page gets
     /// this reason unless it is empty. Returns whether the loan has ended.
     pub fn turn_loan(
         &mut self,
         now: Moment,
-        recall: Option<&str>,
+        take_back: Option<&str>,
         slot: &mut Slot,
         io: &mut I,
         out: &mut Vec<Action>,
@@ -172,7 +162,7 @@ impl<I: Io> Page<I> {
         let Some(loan) = self.take_loan() else { return false };
         // The connection itself shows whether the page lives.
         hit.restart_clocks(now);
-        let (outcome, resume, ended) = match io.turn_loan(hit, loan, recall) {
+        let (end, resume, returned) = match io.turn_loan(hit, loan, take_back) {
             ControlFlow::Break(end) => end,
             ControlFlow::Continue(loan) => {
                 *self = Self::Lent(loan);
@@ -180,13 +170,13 @@ impl<I: Io> Page<I> {
             }
         };
         hit.resume(resume, out);
-        if outcome == LoanOutcome::Finished {
+        if end.is_finished() {
             hit.finish();
-            io.close(ended);
+            io.close(returned);
             return true;
         }
-        *self = Self::Served(io.serve_after_loan(hit, ended));
-        if outcome == LoanOutcome::NotBegun && self.hand_back(io) {
+        *self = Self::Served(io.serve_after_loan(hit, returned));
+        if end.is_unbegun() && self.hand_back(io) {
             end_unbegun(now, hit, out);
         }
         true
@@ -235,7 +225,7 @@ impl<I: Io> Page<I> {
         None
     }
 
-    /// Takes the loan, if there is one. Only a Hit that has ended without a [recall](Self::turn_loan) needs this.
+    /// Takes the loan, if there is one. Only a Hit that has ended without [taking the connection back](Self::turn_loan) needs this.
     pub fn take_loan(&mut self) -> Option<I::Loan> {
         match std::mem::take(self) {
             Self::Lent(loan) => return Some(loan),

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use zhit_core::protocol::limits::{LABEL_BYTES_MAX, WARM_MAX};
+use zhit_core::protocol::limits::{LABEL_BYTES_MAX, SEQ_UNKNOWN, WARM_MAX};
 use zhit_core::protocol::message::{ClosedReason, LastHit};
 use zhit_core::protocol::{Attach, HitId, HitKey, Moment, TraceId};
 use zhit_core::state::{SlotState, Step};
@@ -76,6 +76,7 @@ impl SlotFile {
             }
             Step::Attached(attach) => slot.store(ATTACH, attach.0.into()),
             Step::Started(seq) => slot.store(STARTED, seq),
+            Step::Lent => slot.store(STARTED, SEQ_UNKNOWN),
             Step::Answered(seq) => slot.store(ANSWERED, seq),
             Step::Ended(reason) => {
                 slot.store(STATE, OVER + reason as u64);

@@ -18,7 +18,7 @@ use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
 use crate::sockets::{failure, keep_tail};
 use crate::worker::server::Call;
-use crate::worker::server::lend::{Answered, AnsweredRequest};
+use crate::worker::server::loan::{Answered, AnsweredRequest};
 
 /// How many bytes of its handler's standard error are logged for a failed request.
 const STDERR_BYTES: usize = 2048;
@@ -162,7 +162,7 @@ impl Journal {
         if let Next::NotBegun(_) = end.next {
             return self.on_moved();
         }
-        if matches!(&end.next, Next::Nothing(why) if !why.is_empty()) && !hit.is_over() {
+        if matches!(end.next, Next::Nothing(_)) && !hit.is_over() {
             self.journals.work().lost += 1;
         }
         let Some((seq, started_at, bytes)) = hit.running() else {

@@ -123,12 +123,13 @@ impl Tape {
                 frames.extend(frame::failed(status.code(), &why));
             }
             // A Hit that is over has a reason only if its server has crashed or hung at its end.
-            (None, Next::Nothing(why)) if !hit.is_over() || !why.is_empty() => {
+            (None, Next::Done) if hit.is_over() => {}
+            (None, next @ (Next::Nothing(_) | Next::Done)) => {
                 self.has_failed = true;
                 frames.extend(frame::over(&Over {
                     answered: self.requests - u64::from(hit.is_running()),
                     maybe: self.requests,
-                    ..Over::new(Exit::Lost, why)
+                    ..Over::new(Exit::Lost, next.note_of_end().unwrap_or_default())
                 }));
             }
             _ => {}

@@ -253,6 +253,7 @@ impl Asked {
                 next: Next::Nothing(why) | Next::NotBegun(why),
                 ..
             }) => self.closed(why),
+            Some(End { next: Next::Done, .. }) => self.closed(String::new()),
             // The whole reply is refused later, because it is too long.
             _ if self.reply.len() > BROADCAST_BYTES_MAX => Phase::Over((Status::Ok, String::new())),
             _ if now.since(self.active_at) >= patience => {

@@ -46,15 +46,6 @@ pub(super) fn name(bytes: &[u8]) -> String {
     name
 }
 
-/// Adds the method, if it is known, to a sentence about a server.
-pub(super) fn during(method: &str, text: String) -> String {
-    if method.is_empty() {
-        text
-    } else {
-        format!("during {method}, {text}")
-    }
-}
-
 /// The calls of one process.
 #[derive(Debug)]
 pub(super) struct Calls(pub(super) Words);

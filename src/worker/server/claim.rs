@@ -15,7 +15,7 @@ use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
 use super::calls::SlotCalls;
 use super::debugger::Debugger;
-use super::lend::Memory;
+use super::loan::Memory;
 use super::record::ProcessRecord;
 use super::registry::Registry;
 use super::silence::Asker;

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tracing::warn;
+use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{HitId, Moment, SlotId, WorkerId};
 use zhit_core::text::one_line;
 
@@ -335,7 +336,7 @@ fn with_thread(process: &ProcessRecord, slot: u32, mut hit: ServedHit) -> Served
     let Some(memory) = &process.memory else { return hit };
     hit.thread = memory.thread_of(slot);
     hit.method = memory.calls.of_slot(slot).running();
-    if hit.request == u64::MAX {
+    if hit.request == SEQ_UNKNOWN {
         let (request, is_running) = memory.request_of(slot);
         hit.request = request;
         hit.stage = if is_running { HitStage::Runs } else { HitStage::Waits };
@@ -362,14 +363,6 @@ fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
         *until = Some(now + WAIT_MAX);
     }
     must_read
-}
-
-/// Adds the path of a report to a sentence about a server. The log says why, if the file is missing or has no stacks.
-pub(in crate::worker) fn with_report(text: String, report: Option<&Path>) -> String {
-    match report {
-        Some(path) => format!("{text}; see the report {}", path.display()),
-        None => text,
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use zhit_core::protocol::Moment;
 
 use super::crashes::{Ending, Program};
-use super::lend::Memory;
+use super::loan::Memory;
 use super::output::ServerOutput;
 use super::record::ProcessRecord;
 use super::registry::Context;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use zhit_core::protocol::{Moment, Status};
 
 use super::debugger::Debugger;
-use super::lend::Memory;
+use super::loan::Memory;
 use crate::os::{clock, start_ticks};
 use crate::runtime::state::ServedHit;
 

@@ -5,7 +5,7 @@ use zhit_core::protocol::{Moment, Timing};
 use zhit_core::slot::{Action, Hit};
 
 use crate::worker::handler::RunningHandler;
-use crate::worker::server::Lent;
+use crate::worker::server::Loan;
 use crate::worker::stall::Stall;
 
 /// The results of the last check.
@@ -61,13 +61,13 @@ impl HangCheck {
     }
 
     /// Checks a server that has the connection of a page. Returns whether it hangs.
-    pub(super) fn of_loan(&mut self, now: Moment, lent: &Lent) -> bool {
-        let request = lent.loan.request();
+    pub(super) fn of_loan(&mut self, now: Moment, loan: &Loan) -> bool {
+        let request = loan.page.request();
         let is_new = self.lent_request.replace(request) != Some(request);
-        let state = lent.state();
+        let state = loan.state();
         let state = self
             .stall
-            .update(now, state, lent.loan.progress(), is_new || state == WorkState::Held);
+            .update(now, state, loan.page.progress(), is_new || state == WorkState::Held);
         self.finish(now, state)
     }
 

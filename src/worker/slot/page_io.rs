@@ -6,9 +6,9 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use zhit_core::Exit;
 use zhit_core::frame::Over;
-use zhit_core::lender::Cause;
+use zhit_core::lender::LoanEnd;
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
-use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
+use zhit_core::slot::page::{Io, Reserved};
 use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::leaving::LeavingClients;
@@ -19,8 +19,8 @@ use crate::os::clock;
 use crate::sockets::Leaving;
 use crate::sockets::handover::{self, Handover};
 use crate::worker::journal::HitClient;
-use crate::worker::server::Lent;
-use crate::worker::server::lend::{Answered, EndedLoan};
+use crate::worker::server::Loan;
+use crate::worker::server::loan::{Answered, Returned};
 
 /// The places where the connection of a page can be, besides the slot's thread.
 pub(super) struct PageIo {
@@ -49,10 +49,10 @@ impl PageIo {
 
     /// Ends the loan of a Hit that is over, and closes the page's connection.
     pub(super) fn drop_loan(&mut self, loan: <Self as Io>::Loan) {
-        let (mut ended, connection) = loan.0.recall(clock::now());
-        self.runner.after_loan(connection);
-        self.note_answered(std::mem::take(&mut ended.answered));
-        self.close((ended, loan.1));
+        let (mut returned, server) = loan.0.take_back(clock::now());
+        self.runner.after_loan(server);
+        self.note_answered(std::mem::take(&mut returned.answered));
+        self.close((returned, loan.1));
     }
 
     fn note_answered(&mut self, answered: Answered) {
@@ -79,8 +79,8 @@ impl PageIo {
 impl Io for PageIo {
     type Arrival = (OwnedFd, Handover);
     type Served = Served;
-    type Loan = (Lent, Handover);
-    type EndedLoan = (EndedLoan, Handover);
+    type Loan = (Loan, Handover);
+    type Returned = (Returned, Handover);
 
     fn describe((_, handover): &Self::Arrival) -> (HitKey, PassedClient<'_>) {
         let client = PassedClient {
@@ -104,7 +104,7 @@ impl Io for PageIo {
             .runner
             .lend(hit, connection, handover.idle_max, handover.first_request_within())
         {
-            Ok(lent) => Ok((lent, handover)),
+            Ok(loan) => Ok((loan, handover)),
             Err(connection) => Err((connection, handover)),
         }
     }
@@ -116,39 +116,34 @@ impl Io for PageIo {
     fn turn_loan(
         &mut self,
         _: &Hit,
-        (lent, handover): Self::Loan,
-        recall: Option<&str>,
-    ) -> ControlFlow<(LoanOutcome, Resume, Self::EndedLoan), Self::Loan> {
-        let (mut ended, connection) = match (lent.turn(clock::now()), recall) {
+        (loan, handover): Self::Loan,
+        take_back: Option<&str>,
+    ) -> ControlFlow<(LoanEnd, Resume, Self::Returned), Self::Loan> {
+        let (mut returned, server) = match (loan.turn(clock::now()), take_back) {
             (ControlFlow::Break(end), _) => end,
-            (ControlFlow::Continue((lent, answered)), None) => {
+            (ControlFlow::Continue((loan, answered)), None) => {
                 self.note_answered(answered);
-                return ControlFlow::Continue((lent, handover));
+                return ControlFlow::Continue((loan, handover));
             }
-            (ControlFlow::Continue((lent, answered)), Some(_)) => {
+            (ControlFlow::Continue((loan, answered)), Some(_)) => {
                 self.note_answered(answered);
-                lent.recall(clock::now())
+                loan.take_back(clock::now())
             }
         };
-        self.runner.after_loan(connection);
-        self.note_answered(std::mem::take(&mut ended.answered));
-        if let (Some(lost), Some(why)) = (&mut ended.why_lost, recall.filter(|why| !why.is_empty())) {
+        self.runner.after_loan(server);
+        self.note_answered(std::mem::take(&mut returned.answered));
+        if let (Some(lost), Some(why)) = (&mut returned.why_lost, take_back.filter(|why| !why.is_empty())) {
             why.clone_into(lost);
         }
-        let outcome = match ended.cause {
-            _ if ended.is_finished => LoanOutcome::Finished,
-            Some(Cause::LineEnded) if !ended.is_taken => LoanOutcome::NotBegun,
-            _ => LoanOutcome::NeedsSlot,
-        };
-        ControlFlow::Break((outcome, ended.resume, (ended, handover)))
+        ControlFlow::Break((returned.end, returned.resume, (returned, handover)))
     }
 
-    fn close(&mut self, (_, handover): Self::EndedLoan) {
+    fn close(&mut self, (_, handover): Self::Returned) {
         self.listener.add_end(handover.hit, None);
     }
 
-    fn serve_after_loan(&mut self, hit: &Hit, (ended, handover): Self::EndedLoan) -> Served {
-        Served::after_loan(clock::now(), ended, &handover, self.timing, hit)
+    fn serve_after_loan(&mut self, hit: &Hit, (returned, handover): Self::Returned) -> Served {
+        Served::after_loan(clock::now(), returned, &handover, self.timing, hit)
     }
 
     fn turn_away(&mut self, (connection, handover): Self::Arrival) {
@@ -173,17 +168,17 @@ impl Io for PageIo {
     }
 
     fn give_up_search(&mut self, served: Option<&Served>) -> bool {
-        let Some(connection) = self.runner.server() else {
+        let Some(server) = self.runner.server() else {
             return false;
         };
         match served {
-            None => connection.give_up_search(|_| true),
+            None => server.give_up_search(|_| true),
             Some(served) => {
                 let hand_back = |read: &[u8]| {
                     self.listener
                         .hand_back(served.caller.as_fd(), served.session.key(), read)
                 };
-                served.is_all_taken() && connection.give_up_search(hand_back)
+                served.is_all_taken() && server.give_up_search(hand_back)
             }
         }
     }

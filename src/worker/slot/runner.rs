@@ -24,8 +24,8 @@ use crate::worker::handler::{self, RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::{HitClient, Journal};
 use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
-use crate::worker::server::lend::Terms;
-use crate::worker::server::{Connecting, Connection, Lent};
+use crate::worker::server::loan::Terms;
+use crate::worker::server::{Connecting, Connection, Loan};
 use crate::worker::shared::{Order, Worker};
 
 /// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
@@ -34,7 +34,7 @@ const LAST_GRACE: Duration = Duration::from_millis(500);
 /// The handler of a Hit.
 #[derive(Default)]
 enum HitHandler {
-    /// The next request starts one, or a [`Lent`] has the connection to the server.
+    /// The next request starts one, or a [`Loan`] has the connection to the server.
     #[default]
     None,
     /// The slot connects to a server.
@@ -125,7 +125,7 @@ impl Runner {
             }
             Step::Started(_) => fault::at(Point::Started),
             Step::Answered(_) => fault::at(Point::Answered),
-            Step::Attached(_) => {}
+            Step::Attached(_) | Step::Lent => {}
             Step::Ended(_) => {
                 // A Hit without a request has not used the connection that was reserved for it.
                 (self.scratch, self.handler) = (None, HitHandler::None);
@@ -205,21 +205,21 @@ impl Runner {
     pub(super) fn lend(
         &mut self,
         hit: &Hit,
-        page: OwnedFd,
+        connection: OwnedFd,
         idle_max: Option<Duration>,
         first_request_within: Option<Duration>,
-    ) -> Result<Lent, OwnedFd> {
+    ) -> Result<Loan, OwnedFd> {
         // A recorder needs all bytes.
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
-        let connection = match std::mem::take(&mut self.handler) {
-            HitHandler::Server(connection) if !is_recording && connection.takes_loan() => connection,
+        let server = match std::mem::take(&mut self.handler) {
+            HitHandler::Server(server) if !is_recording && server.takes_loan() => server,
             handler => {
                 self.handler = handler;
-                return Err(page);
+                return Err(connection);
             }
         };
         // Rule O2: until the loan ends, the slot does not know which requests run.
-        self.file.write(Step::Started(u64::MAX));
+        self.file.write(Step::Lent);
         let timeout = self.limit(hit.timeout());
         let terms = Terms {
             slot: self.slot,
@@ -228,10 +228,10 @@ impl Runner {
             idle_max,
             first_request_within,
         };
-        Lent::offer(clock::now(), connection, page, terms).map_err(|(connection, page)| {
+        Loan::begin(clock::now(), server, connection, terms).map_err(|(server, connection)| {
             self.file.write(Step::Started(0));
-            self.handler = HitHandler::Server(connection);
-            page
+            self.handler = HitHandler::Server(server);
+            connection
         })
     }
 
@@ -396,7 +396,7 @@ impl Runner {
         {
             self.remains.keep(now, self.slot, ended, hit);
         }
-        if let Next::Nothing(why) = &end.next
+        if let Some(why) = end.next.note_of_end()
             && end.reply.is_none()
             && !hit.is_over()
             // In `zhit serve`, the listener writes the loss of its page into the same log.
@@ -408,13 +408,13 @@ impl Runner {
     }
 
     /// Checks whether the handler hangs: twice an interval, or `at_once`. The broker reads the result from the state file.
-    pub(super) fn check_hang(&mut self, at_once: bool, hit: &mut Hit, lent: Option<&Lent>, out: &mut Vec<Action>) {
+    pub(super) fn check_hang(&mut self, at_once: bool, hit: &mut Hit, loan: Option<&Loan>, out: &mut Vec<Action>) {
         let now = clock::now();
         if !at_once && !self.hang_check.is_due(now) {
             return;
         }
-        if let Some(lent) = lent {
-            self.file.set_hung(self.hang_check.of_loan(now, lent));
+        if let Some(loan) = loan {
+            self.file.set_hung(self.hang_check.of_loan(now, loan));
         } else if let Some(handler) = self.handler.get().filter(|_| hit.is_running()) {
             self.file.set_hung(self.hang_check.of_handler(now, handler, hit, out));
         }
@@ -427,8 +427,8 @@ impl Runner {
 
     /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server knows more: it still
     /// runs a request whose deadline has passed, or has got requests over a lent connection.
-    pub(super) fn describe(&self, now: Moment, lent: Option<&Lent>, state: &mut State) {
-        let server = lent.map(Lent::connection).or_else(|| self.handler.server());
+    pub(super) fn describe(&self, now: Moment, loan: Option<&Loan>, state: &mut State) {
+        let server = loan.map(Loan::server).or_else(|| self.handler.server());
         let pid = server.map_or_else(|| self.handler.get()?.pid(), Connection::pid);
         let thread = server.and_then(|server| server.thread_of(self.slot));
         (state.pid, state.thread) =
@@ -442,8 +442,8 @@ impl Runner {
             }
             state.idle_ms = None;
         }
-        if let Some(lent) = lent {
-            lent.loan.describe(now, lent.state(), state);
+        if let Some(loan) = loan {
+            loan.page.describe(now, loan.state(), state);
         }
     }
 

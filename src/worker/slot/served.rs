@@ -5,8 +5,8 @@ use std::os::fd::OwnedFd;
 use tracing::warn;
 use zhit_core::Exit;
 use zhit_core::frame::Over;
-use zhit_core::lender::{AfterLoan, Cause};
-use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+use zhit_core::lender::Cause;
+use zhit_core::protocol::limits::{CALLER_BYTES_MAX, SEQ_UNKNOWN};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Message, Moment, SocketFraming, Timing};
@@ -17,7 +17,7 @@ use crate::net::Interest;
 use crate::sockets::handover::{self, Handover};
 use crate::sockets::{Caller, Stream, copy_first_bytes};
 use crate::worker::journal::Journal;
-use crate::worker::server::lend::EndedLoan;
+use crate::worker::server::loan::Returned;
 
 /// After so many waits in a row that did not time out, the relay forwards the bytes.
 const RELAY_AFTER: u32 = 8;
@@ -73,23 +73,23 @@ impl Served {
     }
 
     /// The page of a Hit that has [resumed](Hit::resume) after a loan.
-    pub(super) fn after_loan(now: Moment, ended: EndedLoan, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
-        let mut served = Self::new(now, ended.client, handover, timing, hit);
-        if let Some(running) = ended.resume.running {
+    pub(super) fn after_loan(now: Moment, returned: Returned, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
+        let mut served = Self::new(now, returned.connection, handover, timing, hit);
+        if let Some(running) = returned.resume.running {
             served.session.resume_request(now, running.is_complete);
         }
-        let reads = ended.next == AfterLoan::GoesOn;
-        if ended.is_taken || !reads {
+        let reads = returned.end.goes_on();
+        if returned.end.was_taken() || !reads {
             served.copied = None;
             handover::set_begun(&served.caller, true);
-            served.caller = served.caller.after_loan(ended.unread, reads);
+            served.caller = served.caller.after_loan(returned.unread, reads);
         }
-        served.caller.set_active_at(ended.active_at);
-        if let Some(why) = &ended.why_lost {
-            let text = served.cut(now, why, ended.cause == Some(Cause::Damage));
+        served.caller.set_active_at(returned.active_at);
+        if let Some(why) = &returned.why_lost {
+            let text = served.cut(now, why, returned.end.cause == Cause::Damage);
             warn!(slot = %hit.as_opened().slot, hit = %hit.key().id(), "{text}");
         }
-        if ended.next == AfterLoan::Done {
+        if returned.end.has_page_left() {
             served.on_hangup(now);
         }
         served
@@ -111,7 +111,7 @@ impl Served {
         let text = format!("the Hit was lost: {why}; any request may have run");
         caller.end(&Over {
             answered: session.answered(),
-            maybe: u64::MAX,
+            maybe: SEQ_UNKNOWN,
             ..Over::new(Exit::Lost, text.clone())
         });
         text

@@ -320,8 +320,8 @@ impl SlotThread {
 
     fn check_hang(&mut self, at_once: bool) {
         if let Some(hit) = self.slot.hit() {
-            let lent = self.page.loan().map(|(lent, _)| lent);
-            self.io.runner.check_hang(at_once, hit, lent, &mut self.actions);
+            let loan = self.page.loan().map(|(loan, _)| loan);
+            self.io.runner.check_hang(at_once, hit, loan, &mut self.actions);
         }
     }
 
@@ -363,11 +363,11 @@ impl SlotThread {
         self.perform()
     }
 
-    /// Looks at the loan, if there is one. `recall`: it must end now, for this reason.
-    fn turn_loan(&mut self, recall: Option<&str>) -> Result<(), NetError> {
+    /// Looks at the loan, if there is one. `take_back`: it must end now, for this reason.
+    fn turn_loan(&mut self, take_back: Option<&str>) -> Result<(), NetError> {
         if self
             .page
-            .turn_loan(clock::now(), recall, &mut self.slot, &mut self.io, &mut self.actions)
+            .turn_loan(clock::now(), take_back, &mut self.slot, &mut self.io, &mut self.actions)
         {
             self.act(Slot::flush)?;
             if self.page.served().is_some_and(Served::has_begun) {
@@ -423,7 +423,7 @@ impl SlotThread {
         match &self.page {
             Page::Connecting((connection, _)) => client_of(connection.as_fd()),
             Page::Served(served) => client_of(served.caller.as_fd()),
-            Page::Lent((lent, _)) => client_of(lent.loan.client().as_fd()),
+            Page::Lent((loan, _)) => client_of(loan.page.connection().as_fd()),
             Page::None => HitClient {
                 pid: self.opener.as_ref().map_or(0, HeldProcess::pid),
                 ..HitClient::default()
@@ -451,7 +451,7 @@ impl SlotThread {
                 Message::Open(open) => self.on_open(open)?,
                 Message::Close(close) if self.waiting_open.is_some() => self.on_early_close(close)?,
                 message => {
-                    self.recall_for(&message)?;
+                    self.end_loan_for(&message)?;
                     self.act(|slot, now, out| slot.on_message(now, message, out))?;
                 }
             }
@@ -464,14 +464,14 @@ impl SlotThread {
             let Some((peer, message)) = self.direct.recv()? else {
                 break;
             };
-            self.recall_for(&message)?;
+            self.end_loan_for(&message)?;
             self.act(|slot, now, out| slot.on_direct(now, peer, &message, out))?;
         }
         Ok(())
     }
 
     /// If another process ends the Hit or takes it over, the loan must end first.
-    fn recall_for(&mut self, message: &Message) -> Result<(), NetError> {
+    fn end_loan_for(&mut self, message: &Message) -> Result<(), NetError> {
         let why = match message {
             Message::Close(close) => &close.note,
             Message::Attach(_) => "",
@@ -543,7 +543,7 @@ impl SlotThread {
         let mut state = self.slot.state(now, probe);
         self.io
             .runner
-            .describe(now, self.page.loan().map(|(lent, _)| lent), &mut state);
+            .describe(now, self.page.loan().map(|(loan, _)| loan), &mut state);
         if self.slot.serving().is_some() {
             let client = self.client();
             state.client_pid = client.pid;
@@ -566,7 +566,7 @@ impl SlotThread {
             self.io.runner.next_deadline(self.slot.hit().map(|hit| &*hit)),
             self.slot.next_deadline(),
             self.page.served().and_then(Served::next_deadline),
-            self.page.loan().and_then(|(lent, _)| lent.next_deadline()),
+            self.page.loan().and_then(|(loan, _)| loan.next_deadline()),
             self.io.leaving.next_deadline(now),
             self.io.listener.next_deadline(),
         ];
@@ -603,8 +603,8 @@ impl SlotThread {
             .served()
             .filter(|served| relayed.is_none() && !served.caller.has_left());
         let served = served.map(|served| poll.connection(&served.caller, served.interest()));
-        if let Some((lent, _)) = self.page.loan() {
-            lent.wait_for(&mut poll);
+        if let Some((loan, _)) = self.page.loan() {
+            loan.wait_for(&mut poll);
         }
         self.io.leaving.wait_for(now, &mut poll);
         let waker = poll.fd(&self.waker, Interest::READ);

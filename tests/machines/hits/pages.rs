@@ -9,13 +9,14 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use zhit_core::backlog::{Backlog, Standing, Turn};
+use zhit_core::lender::LoanEnd;
 use zhit_core::protocol::frame::Frames;
 use zhit_core::protocol::limits::{HOLD_MAX, INTERVAL, LIVENESS, OFFER_MAX};
 use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
-use zhit_core::slot::page::{Io, LoanOutcome, Reserved};
+use zhit_core::slot::page::{Io, Reserved};
 use zhit_core::slot::{Hit, Offering, PassedClient, Resume};
 
 use super::invariants::HitBook;
@@ -57,7 +58,7 @@ impl Io for Connections {
     type Arrival = (usize, HitKey);
     type Served = (usize, HitKey);
     type Loan = Infallible;
-    type EndedLoan = Infallible;
+    type Returned = Infallible;
 
     fn describe((_, key): &Self::Arrival) -> (HitKey, PassedClient<'_>) {
         (*key, PassedClient::default())
@@ -85,7 +86,7 @@ impl Io for Connections {
         _: &Hit,
         loan: Infallible,
         _: Option<&str>,
-    ) -> ControlFlow<(LoanOutcome, Resume, Infallible), Infallible> {
+    ) -> ControlFlow<(LoanEnd, Resume, Infallible), Infallible> {
         match loan {}
     }
 

@@ -1,6 +1,7 @@
 //! The messages about a Hit that its slot sends to clients, the holder and the broker.
 
 use super::Hit;
+use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, State, WorkState, Working};
 use crate::protocol::{Attach, Attempt, Message, Moment, Peer};
 use crate::slot::Action;
@@ -75,7 +76,7 @@ impl Hit {
     fn closed(&self, attach: Attach, reason: ClosedReason, note: &str) -> Message {
         // The slot no longer knows which requests of an earlier client were answered.
         let is_earlier = (Attach(1)..self.opened.attach).contains(&attach);
-        let count = |seq: u64| if is_earlier { u64::MAX } else { seq };
+        let count = |seq: u64| if is_earlier { SEQ_UNKNOWN } else { seq };
         Message::Closed(Closed {
             hit: self.opened.hit,
             attach,

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::lender::{Cause, Phase};
 use crate::protocol::message::{ClosedReason, Open, Register};
 use crate::protocol::{Attach, Message, Term};
 use crate::slot::Running;
@@ -8,12 +9,24 @@ use crate::state::Step;
 
 const KEY: HitKey = HitKey::from_bytes([1; 16]);
 const NOW: Moment = Moment::ZERO;
+const FINISHED: LoanEnd = LoanEnd {
+    cause: Cause::Finished,
+    phase: Phase::Over,
+};
+const NOT_BEGUN: LoanEnd = LoanEnd {
+    cause: Cause::LineEnded,
+    phase: Phase::Lent,
+};
+const GIVEN_BACK: LoanEnd = LoanEnd {
+    cause: Cause::GivenBack,
+    phase: Phase::Given,
+};
 
 /// Answers as the test says, and notes what happens to the connection.
 struct Script {
     reserved: Reserved,
     takes_loans: bool,
-    loan_end: Option<(LoanOutcome, Resume)>,
+    loan_end: Option<(LoanEnd, Resume)>,
     has_listener: bool,
     done: Vec<&'static str>,
 }
@@ -22,7 +35,7 @@ impl Io for Script {
     type Arrival = HitKey;
     type Served = ();
     type Loan = ();
-    type EndedLoan = ();
+    type Returned = ();
 
     fn describe(key: &HitKey) -> (HitKey, PassedClient<'_>) {
         let label = "/label";
@@ -47,12 +60,9 @@ impl Io for Script {
         self.done.push("serve");
     }
 
-    fn turn_loan(&mut self, _: &Hit, (): (), recall: Option<&str>) -> ControlFlow<(LoanOutcome, Resume, ())> {
-        match self
-            .loan_end
-            .or(recall.map(|_| (LoanOutcome::NeedsSlot, Resume::default())))
-        {
-            Some((outcome, resume)) => ControlFlow::Break((outcome, resume, ())),
+    fn turn_loan(&mut self, _: &Hit, (): (), take_back: Option<&str>) -> ControlFlow<(LoanEnd, Resume, ())> {
+        match self.loan_end.or(take_back.map(|_| (GIVEN_BACK, Resume::default()))) {
+            Some((end, resume)) => ControlFlow::Break((end, resume, ())),
             None => ControlFlow::Continue(()),
         }
     }
@@ -133,8 +143,8 @@ impl Bench {
         self.done()
     }
 
-    fn end_loan(&mut self, outcome: LoanOutcome, resume: Resume) -> Vec<&'static str> {
-        self.io.loan_end = Some((outcome, resume));
+    fn end_loan(&mut self, end: LoanEnd, resume: Resume) -> Vec<&'static str> {
+        self.io.loan_end = Some((end, resume));
         self.page
             .turn_loan(NOW, None, &mut self.slot, &mut self.io, &mut self.out);
         self.done()
@@ -189,16 +199,13 @@ fn a_connection_whose_hit_ends_while_it_waits_is_turned_away() {
 #[test]
 fn a_finished_loan_ends_the_hit() {
     let mut bench = Bench::lent();
-    assert_eq!(
-        bench.end_loan(LoanOutcome::Finished, Resume::default()),
-        ["close", "done"]
-    );
+    assert_eq!(bench.end_loan(FINISHED, Resume::default()), ["close", "done"]);
     assert!(bench.page.is_none());
 }
 
 #[test]
 fn a_page_whose_server_dies_before_its_first_request_gets_another_slot() {
-    let done = Bench::lent().end_loan(LoanOutcome::NotBegun, Resume::default());
+    let done = Bench::lent().end_loan(NOT_BEGUN, Resume::default());
     assert_eq!(done, ["serve", "hand back", "lost"]);
 }
 
@@ -206,7 +213,7 @@ fn a_page_whose_server_dies_before_its_first_request_gets_another_slot() {
 fn without_its_listener_such_a_page_waits_for_a_server_here() {
     let mut bench = Bench::lent();
     bench.io.has_listener = false;
-    assert_eq!(bench.end_loan(LoanOutcome::NotBegun, Resume::default()), ["serve"]);
+    assert_eq!(bench.end_loan(NOT_BEGUN, Resume::default()), ["serve"]);
     assert!(!bench.page.move_if_stranded(&mut bench.slot, &mut bench.io) && bench.page.served().is_some());
 }
 
@@ -222,7 +229,7 @@ fn a_request_of_the_loan_goes_on_without_another_byte() {
         running,
         ..Resume::default()
     };
-    assert_eq!(bench.end_loan(LoanOutcome::NeedsSlot, resume), ["serve", "start"]);
+    assert_eq!(bench.end_loan(GIVEN_BACK, resume), ["serve", "start"]);
     assert_eq!(bench.slot.hit().unwrap().running(), Some((4, NOW, [7, 2])));
 }
 

@@ -1,5 +1,6 @@
 //! The Hits of workers that were killed. Such a worker cannot log them, so the next worker of its pool reads them from its state file.
 
+use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{Member, Moment, SlotId};
 
 use super::event::{Client, Event};
@@ -42,7 +43,7 @@ fn find_hits_of(
     for (number, hit) in file.served() {
         let ServedHit { request, stage, .. } = hit;
         // If the server had the client's connection, the number is unknown.
-        let is_known = stage == HitStage::Runs && request != u64::MAX;
+        let is_known = stage == HitStage::Runs && request != SEQ_UNKNOWN;
         let client = Client {
             slot: SlotId::new(member.worker, number),
             hit: hit.hit,

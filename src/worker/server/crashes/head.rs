@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use humantime::format_rfc3339_seconds;
 use nix::sys::signal::Signal;
+use zhit_core::dialogue::REST_WITHIN;
 use zhit_core::protocol::{SlotId, Status};
 use zhit_core::text::human::{count, size};
 use zhit_core::text::one_line;
@@ -12,7 +13,6 @@ use zhit_core::text::one_line;
 use super::culprit;
 use crate::os::{clock, kills_for_memory};
 use crate::runtime::state::{HitStage, ServedHit};
-use crate::sockets::record::REST_WITHIN;
 use crate::term::shell;
 use crate::worker::journal::records::{self, Recorder};
 use crate::worker::kept;

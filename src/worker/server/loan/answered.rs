@@ -67,19 +67,19 @@ pub(super) struct Reader {
     totals: [u64; 3],
     histogram: [u64; TIME_WORDS],
     read_at: Moment,
-    offered_at: Moment,
+    lent_at: Moment,
 }
 
 impl Reader {
-    /// The loan of this offer begins.
-    pub(super) fn new(now: Moment, page: &SlotMemory, offer: Word) -> Self {
+    /// A loan begins with this word.
+    pub(super) fn new(now: Moment, page: &SlotMemory, word: Word) -> Self {
         Self {
-            loan: offer.loan,
+            loan: word.loan,
             counted: 0,
             totals: page.totals(),
             histogram: page.histogram(),
             read_at: now,
-            offered_at: now,
+            lent_at: now,
         }
     }
 
@@ -113,7 +113,7 @@ impl Reader {
         let before = std::mem::replace(&mut self.histogram, page.histogram());
         let gained = |index: usize| self.histogram[index].wrapping_sub(before[index]);
         // The thread goes on while the slot looks.
-        let micros_max = (now.since(self.offered_at) + LOOK_MAX).as_micros() as u64;
+        let micros_max = (now.since(self.lent_at) + LOOK_MAX).as_micros() as u64;
         if (0..TIME_WORDS).any(|index| gained(index) > micros_max) {
             return Default::default();
         }
@@ -128,8 +128,7 @@ impl Reader {
         let mut lines: Vec<AnsweredRequest> = (0..LINES)
             .filter_map(|place| page.line(place, is_new))
             .map(|(word, [began, ended, bytes_in, bytes_out, code])| {
-                let [began_at, ended_at] =
-                    [began, ended].map(|at| Moment::from_micros(at).max(self.offered_at).min(now));
+                let [began_at, ended_at] = [began, ended].map(|at| Moment::from_micros(at).max(self.lent_at).min(now));
                 let took = ended_at.since(began_at);
                 AnsweredRequest {
                     seq: word.request,
@@ -160,17 +159,17 @@ const fn possible(bytes: u64, micros: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::worker::server::lend::memory::tests::{finish, page};
+    use crate::worker::server::loan::memory::tests::{finish, page};
 
-    const OFFERED: Moment = Moment::from_micros(1_000_000);
+    const LENT_AT: Moment = Moment::from_micros(1_000_000);
     const NOW: Moment = Moment::from_micros(2_000_000);
 
     /// A loan after these requests. Each took 30 µs.
     fn served(requests: u64) -> (SlotMemory, Word, Reader) {
-        let (page, word) = (page(), Word::offer(7));
+        let (page, word) = (page(), Word::first(7));
         // An earlier loan.
-        finish(&page, Word::offer(6), 1, [900_000, 900_500, 4, 4, 0]);
-        let reader = Reader::new(OFFERED, &page, word);
+        finish(&page, Word::first(6), 1, [900_000, 900_500, 4, 4, 0]);
+        let reader = Reader::new(LENT_AT, &page, word);
         for request in 1..=requests {
             let began = 1_000_000 + request * 100;
             finish(&page, word, request, [began, began + 30, 5, 7, u64::from(request == 2)]);
@@ -219,7 +218,7 @@ mod tests {
         assert_eq!(answered.requests, 1_000_001, "one in a microsecond");
         assert_eq!(answered.times, Default::default());
         assert!(answered.failed <= answered.requests && answered.bytes[0] < 1 << 40);
-        assert!(answered.lines.iter().all(|line| line.took <= NOW.since(OFFERED)));
+        assert!(answered.lines.iter().all(|line| line.took <= NOW.since(LENT_AT)));
         assert!(answered.lines.iter().all(|line| line.bytes[0] <= 5), "{answered:?}");
     }
 }

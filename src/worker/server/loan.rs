@@ -1,5 +1,5 @@
-//! Lends the connection of a client to the thread of its server, so that requests and replies do not pass the worker. See
-//! "Lending" in docs/how-it-works.md.
+//! Lends the connection of a page to the thread of its server, so that requests and replies do not pass the worker. See "Lending" in
+//! core/docs/hits.md.
 
 mod answered;
 mod memory;
@@ -15,19 +15,155 @@ use bytes::{Buf as _, Bytes};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
+use zhit_core::dialogue::{Line as _, during};
+use zhit_core::frame::{self, Frame};
+use zhit_core::lender::{Cause, Lender, LoanEnd, Phase, Requests, View, Word};
+use zhit_core::protocol::limits::CALLER_BYTES_MAX;
+use zhit_core::protocol::message::{Progress, State, WorkState};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SlotId};
+use zhit_core::slot::{Resume, Running};
 
 use self::answered::Reader;
 pub use self::answered::{Answered, AnsweredRequest};
 pub use self::memory::Memory;
-use zhit_core::frame;
-use zhit_core::lender::{AfterLoan, Cause, Lender, LoanEnd, Phase, View, Word, end, given};
-use zhit_core::protocol::message::{Progress, State, WorkState};
-use zhit_core::protocol::{Moment, SlotId};
-use zhit_core::slot::{Resume, Running};
-
 use self::memory::SlotMemory;
 use super::claim::Claim;
+use super::connection::Connection;
+use crate::net::{Interest, Poll};
 use crate::sockets::copy_first_bytes;
+use crate::worker::handler::RunningHandler as _;
+
+/// A loan. It has the slot's connection to the server, so no request can pass the worker meanwhile.
+pub struct Loan {
+    /// The page's side.
+    pub page: LentPage,
+    server: Box<Connection>,
+}
+
+impl Loan {
+    /// Lends a page's connection to the server. Returns both connections if the server takes no loans.
+    pub fn begin(
+        now: Moment,
+        mut server: Box<Connection>,
+        connection: OwnedFd,
+        terms: Terms<'_>,
+    ) -> Result<Self, (Box<Connection>, OwnedFd)> {
+        let line = &server.line;
+        let lent = match line.claim.memory().filter(|_| server.takes_loan()) {
+            Some(memory) => LentPage::begin(now, &line.stream, memory, connection, terms),
+            None => Err(connection),
+        };
+        match lent {
+            Ok(page) => {
+                server.dialogue.on_loan(terms.label);
+                Ok(Self { page, server })
+            }
+            Err(connection) => Err((server, connection)),
+        }
+    }
+
+    /// Looks at the loan, and ends it if necessary. If it goes on, also returns the requests that the server has answered since the last
+    /// look.
+    pub fn turn(self, now: Moment) -> ControlFlow<(Returned, Box<Connection>), (Self, Answered)> {
+        let Self { page, mut server } = self;
+        let line = &mut server.line;
+        line.begin_turn();
+        let given_back = std::iter::from_fn(|| line.next(CALLER_BYTES_MAX).ok()?).find_map(|frame| match frame {
+            Frame::GivenBack(unread) => Some(unread),
+            _ => None,
+        });
+        let turned = match given_back {
+            Some(unread) => ControlFlow::Break(page.on_given_back(now, unread)),
+            None => page.turn(now, line.stream.has_ended(), &line.claim),
+        };
+        let mut page = match turned {
+            ControlFlow::Continue(page) => page,
+            ControlFlow::Break(returned) => return ControlFlow::Break(after_loan(returned, server)),
+        };
+        if let Some(at) = page.take_output() {
+            line.on_output(at);
+        }
+        if page.is_running() {
+            line.claim.report_request(now, server.dialogue.grace());
+        }
+        let mut answered = page.read_answered(now);
+        if answered.requests > answered.failed {
+            line.on_success();
+        }
+        add_methods(&mut answered, &server);
+        ControlFlow::Continue((Self { page, server }, answered))
+    }
+
+    /// Ends the loan at once, because the worker needs the Hit.
+    pub fn take_back(self, now: Moment) -> (Returned, Box<Connection>) {
+        after_loan(self.page.take_back(now), self.server)
+    }
+
+    /// The connection to the server.
+    pub fn server(&self) -> &Connection {
+        &self.server
+    }
+
+    /// Whether the server runs, or a debugger holds it during a request. Asks the kernel.
+    pub fn state(&self) -> WorkState {
+        if self.page.is_running() && self.server.line.claim.is_held(false) {
+            WorkState::Held
+        } else {
+            WorkState::Running
+        }
+    }
+
+    /// When the next turn is due without an event.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        earliest(Some(self.page.next_look()), self.server.line.next_deadline())
+    }
+
+    /// Adds the events that need a turn to `poll`.
+    pub fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
+        self.server.wait_for(0, poll);
+        if let Some(connection) = self.page.watched() {
+            poll.connection(connection, Interest::NONE);
+        }
+    }
+}
+
+fn add_methods(answered: &mut Answered, server: &Connection) {
+    for request in &mut answered.lines {
+        request.call = server.line.call(request.seq);
+    }
+    if let Some(memory) = server.line.claim.memory() {
+        answered.methods = memory.calls.take_totals();
+    }
+}
+
+/// Prepares the connection to the server for the rest of the Hit.
+fn after_loan(mut returned: Returned, mut server: Box<Connection>) -> (Returned, Box<Connection>) {
+    server.dialogue.after_loan(returned.end, &returned.resume);
+    let line = &mut server.line;
+    if returned.end.was_taken() {
+        line.on_taken();
+    }
+    if returned.end.is_unbegun() {
+        // The server may close all its connections.
+        line.claim.report_lost();
+    }
+    if let Some(at) = returned.output_at {
+        line.on_output(at);
+    }
+    if returned.answered.requests > returned.answered.failed {
+        line.on_success();
+    }
+    if returned.end.was_taken() && returned.end.cause == Cause::LineEnded {
+        line.claim.report_lost_request();
+    }
+    returned.why_lost = returned
+        .end
+        .why_lost()
+        .map(|why| during(&line.method(), line.describe(why)));
+    add_methods(&mut returned.answered, &server);
+    (returned, server)
+}
 
 /// How often one look tries to end a loan. The thread can be faster only if it goes on at the same moment.
 const TRIES_MAX: usize = 8;
@@ -47,10 +183,10 @@ pub struct Terms<'a> {
     pub first_request_within: Option<Duration>,
 }
 
-/// A lent connection.
+/// The page's side of a loan: its connection, and the memory that the slot shares with the server.
 #[derive(Debug)]
-pub struct Loan {
-    client: OwnedFd,
+pub struct LentPage {
+    connection: OwnedFd,
     memory: SlotMemory,
     lender: Lender,
     reader: Reader,
@@ -62,16 +198,14 @@ pub struct Loan {
     must_look: bool,
 }
 
-/// A connection after its loan.
+/// What comes back to the slot at the end of a loan.
 #[derive(Debug)]
-pub struct EndedLoan {
+pub struct Returned {
     /// The connection.
-    pub client: OwnedFd,
-    /// Why the loan has ended; `None`: the server has given the connection back.
-    pub cause: Option<Cause>,
-    /// What happens to the Hit.
-    pub next: AfterLoan,
-    /// Where it goes on.
+    pub connection: OwnedFd,
+    /// How the loan has ended.
+    pub end: LoanEnd,
+    /// Where the Hit goes on.
     pub resume: Resume,
     /// The requests that the server has answered since the last look.
     pub answered: Answered,
@@ -81,46 +215,42 @@ pub struct EndedLoan {
     pub unread: Bytes,
     /// When the server has last sent something, if the worker does not know it yet.
     pub output_at: Option<Moment>,
-    /// Whether the server had taken the connection.
-    pub is_taken: bool,
-    /// Whether client and server have both ended the Hit in order. Then nothing is left to do.
-    pub is_finished: bool,
     /// Why the worker must end the Hit, although the server may still use it.
     pub why_lost: Option<String>,
 }
 
-impl Loan {
-    /// Offers a client's connection to the thread at the other end of `line`. Returns the connection if this fails.
-    pub fn offer(
+impl LentPage {
+    /// Lends a client's connection to the thread at the other end of `line`. Returns the connection if this fails.
+    pub fn begin(
         now: Moment,
         line: impl AsFd,
         memory: &Memory,
-        client: OwnedFd,
+        connection: OwnedFd,
         terms: Terms<'_>,
     ) -> Result<Self, OwnedFd> {
-        let (memory, word) = memory.offer(terms.slot.number);
+        let (memory, word) = memory.begin_loan(terms.slot.number);
         // The thread may answer the first request as soon as it is sent.
         let reader = Reader::new(now, &memory, word);
         let options = frame::options_of_hit(terms.slot, terms.label);
-        let offer = frame::lent(terms.slot.number, word.into());
+        let lent = frame::lent(terms.slot.number, word.into());
         // If the first request is a single short frame, the thread gets a copy. It removes the request from the connection when it begins.
         // Until then, another server can still get it.
-        let mut first = copy_first_bytes(&client);
+        let mut first = copy_first_bytes(&connection);
         let must_look = !frame::is_one_request(&first);
         if must_look {
             first.clear();
         }
-        let fds = [client.as_fd()];
+        let fds = [connection.as_fd()];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut rights = SendAncillaryBuffer::new(&mut space);
         rights.push(SendAncillaryMessage::ScmRights(&fds));
-        let pieces = [&options[..], &offer, &first].map(IoSlice::new);
+        let pieces = [&options[..], &lent, &first].map(IoSlice::new);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         match rustix::net::sendmsg(line, &pieces, &mut rights, flags) {
             // If the server has died, the loan ends with the line. So the request stays in the connection, and can move to another server.
             Ok(_) | Err(Errno::PIPE | Errno::CONNRESET) => {}
             // For example, too many connections wait for the server.
-            Err(_) => return Err(client),
+            Err(_) => return Err(connection),
         }
         let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
         if let Some(limit) = terms.first_request_within {
@@ -130,7 +260,7 @@ impl Loan {
             lender.on_first_request(first.len());
         }
         Ok(Self {
-            client,
+            connection,
             reader,
             memory,
             lender,
@@ -142,9 +272,9 @@ impl Loan {
 
     /// Looks at the loan, and ends it if necessary. `has_line_ended`: the thread has closed its connection to the worker, or
     /// has died.
-    pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<EndedLoan, Self> {
+    pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
         self.must_look = false;
-        self.has_left |= has_hung_up(&self.client);
+        self.has_left |= has_hung_up(&self.connection);
         for _ in 0..TRIES_MAX {
             let word = self.memory.word();
             if !self.lender.is_possible(word) {
@@ -152,14 +282,14 @@ impl Loan {
             }
             self.progress = self.memory.progress(word);
             let may_be_stuck = word.phase == Phase::Idle && self.lender.has_timeout();
-            let is_offered = word.phase == Phase::Offered;
-            let unread = count_unread(&self.client);
-            let compare = || frame::compare_with_request(&copy_first_bytes(&self.client), unread);
-            let (has_unread, first_request) = (unread > 0, is_offered.then(compare));
+            let is_just_lent = word.phase == Phase::Lent;
+            let unread = count_unread(&self.connection);
+            let compare = || frame::compare_with_request(&copy_first_bytes(&self.connection), unread);
+            let (has_unread, first_request) = (unread > 0, is_just_lent.then(compare));
             let view = View {
                 word,
                 times: self.memory.times(),
-                moved: if is_offered {
+                moved: if is_just_lent {
                     (unread as u64, 0)
                 } else {
                     self.memory.moved()
@@ -168,7 +298,7 @@ impl Loan {
                 has_client_left: self.has_left,
                 has_unread: has_unread || (may_be_stuck && server.is_stopped()),
                 needs_worker: match word.phase {
-                    Phase::Offered => first_request == Some(Ordering::Greater),
+                    Phase::Lent => first_request == Some(Ordering::Greater),
                     Phase::Run => has_unread || server.is_held(false),
                     _ => false,
                 },
@@ -177,32 +307,24 @@ impl Loan {
             let Some(cause) = self.lender.look(now, &view) else {
                 break;
             };
-            let (phase, end) = end(word, cause);
-            let is_lost = cause == Cause::Late && end.next != AfterLoan::GoesOn;
+            let end = LoanEnd {
+                cause,
+                phase: word.phase,
+            };
+            let is_lost = cause == Cause::Late && !end.goes_on();
             if is_lost && server.held_at(now).is_some_and(|at| !self.lender.is_late(now, at)) {
                 // A debugger has held the server, so it gets the whole time again.
                 break;
             }
-            if self.memory.replace(word, word.with(phase)) {
-                return ControlFlow::Break(self.ended(now, word, Some(cause), end, Bytes::new()));
+            if self.memory.replace(word, word.with(end.next_phase())) {
+                return ControlFlow::Break(self.end(now, end, Bytes::new()));
             }
         }
         ControlFlow::Continue(self)
     }
 
-    /// The thread has answered all requests of the client, and has ended the Hit.
-    fn finish(mut self, now: Moment, word: Word) -> EndedLoan {
-        let (_, end) = end(word, Cause::ClientLeft);
-        self.lender.follow(now, word, self.memory.times());
-        let ended = self.ended(now, word, Some(Cause::ClientLeft), end, Bytes::new());
-        EndedLoan {
-            is_finished: true,
-            ..ended
-        }
-    }
-
     /// Ends the loan, because the worker needs the Hit.
-    pub fn recall(mut self, now: Moment) -> EndedLoan {
+    pub fn take_back(mut self, now: Moment) -> Returned {
         for tries in 0.. {
             let word = self.memory.word();
             if !self.lender.is_possible(word) {
@@ -213,63 +335,73 @@ impl Loan {
                 std::thread::yield_now();
                 continue;
             }
-            let (phase, end) = end(word, Cause::Recall);
-            if self.memory.replace(word, word.with(phase)) {
+            let end = LoanEnd {
+                cause: Cause::Needed,
+                phase: word.phase,
+            };
+            if self.memory.replace(word, word.with(end.next_phase())) {
                 self.lender.follow(now, word, self.memory.times());
-                return self.ended(now, word, Some(Cause::Recall), end, Bytes::new());
+                return self.end(now, end, Bytes::new());
             }
         }
         self.end_unknown(now)
     }
 
     /// The thread has given the connection back, or has finished: its phase in one byte, and the bytes that it has not used.
-    pub fn take(mut self, now: Moment, mut bytes: Bytes) -> EndedLoan {
+    pub fn on_given_back(mut self, now: Moment, mut bytes: Bytes) -> Returned {
         let word = self.memory.word();
         let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
         let is_finished = (word.phase, phase) == (Phase::Over, Phase::Over);
         if !self.lender.is_possible(word) || !(is_finished || word.phase == Phase::Given) {
             return self.end_unknown(now);
         }
-        if is_finished {
-            return self.finish(now, word);
-        }
         self.lender.follow(now, word.with(phase), self.memory.times());
-        self.ended(now, word, None, given(word, phase), bytes)
+        let (cause, unread) = if is_finished {
+            (Cause::Finished, Bytes::new())
+        } else {
+            (Cause::GivenBack, bytes)
+        };
+        self.end(
+            now,
+            LoanEnd {
+                cause,
+                phase: word.phase,
+            },
+            unread,
+        )
     }
 
     /// Ends a loan about which the server has written nonsense.
-    fn end_unknown(self, now: Moment) -> EndedLoan {
+    fn end_unknown(self, now: Moment) -> Returned {
         let word = self.memory.clear();
         let end = LoanEnd {
-            next: AfterLoan::Lost,
-            ..self.lender.progress()
+            cause: Cause::Damage,
+            phase: word.phase,
         };
-        self.ended(now, word, Some(Cause::Damage), end, Bytes::new())
+        self.end(now, end, Bytes::new())
     }
 
-    fn ended(mut self, now: Moment, last: Word, cause: Option<Cause>, end: LoanEnd, unread: Bytes) -> EndedLoan {
+    fn end(mut self, now: Moment, end: LoanEnd, unread: Bytes) -> Returned {
+        let Requests { answered, begun } = self.lender.requests();
         let (bytes_in, bytes_out) = self.memory.bytes();
         let bytes = [bytes_in.saturating_sub(unread.len() as u64), bytes_out];
-        if end.next != AfterLoan::GoesOn && (last.phase, end.next) != (Phase::Over, AfterLoan::Done) {
-            // Wakes the thread, if it waits for the client. This fails if the client has disconnected.
-            let _ = rustix::net::shutdown(&self.client, Shutdown::Read);
+        if end.must_wake_thread() {
+            // This fails if the client has disconnected.
+            let _ = rustix::net::shutdown(&self.connection, Shutdown::Read);
         }
-        EndedLoan {
-            answered: self.reader.read(now, &self.memory, end.answered, true),
+        Returned {
+            answered: self.reader.read(now, &self.memory, answered, true),
             output_at: self.take_output(),
-            client: self.client,
-            cause,
-            next: end.next,
+            connection: self.connection,
+            end,
             resume: Resume {
-                answered: end.answered,
-                running: end.begun.map(|is_complete| Running { is_complete, bytes }),
+                answered,
+                running: begun.map(|is_complete| Running { is_complete, bytes }),
                 since: self.lender.since(),
                 asked_at: self.lender.asked_at(),
             },
             active_at: self.lender.active_at(),
             unread,
-            is_taken: last.phase != Phase::Offered,
-            is_finished: false,
             why_lost: None,
         }
     }
@@ -277,7 +409,7 @@ impl Loan {
     /// The requests that the server has answered since the last look.
     pub fn read_answered(&mut self, now: Moment) -> Answered {
         self.reader
-            .read(now, &self.memory, self.lender.progress().answered, false)
+            .read(now, &self.memory, self.lender.requests().answered, false)
     }
 
     /// When the server has last sent something, if it has done so since the last call.
@@ -287,12 +419,12 @@ impl Loan {
 
     /// Whether the thread had a request at the last look, or should have read one.
     pub fn is_running(&self) -> bool {
-        self.lender.progress().begun.is_some() || self.lender.stuck_since().is_some()
+        self.lender.requests().begun.is_some() || self.lender.stuck_since().is_some()
     }
 
     /// The last request at the last look.
     pub fn request(&self) -> u64 {
-        let LoanEnd { answered, begun, .. } = self.lender.progress();
+        let Requests { answered, begun } = self.lender.requests();
         answered + u64::from(begun.is_some())
     }
 
@@ -307,12 +439,12 @@ impl Loan {
 
     /// The client's connection, if only the slot would notice its end at once. Between two requests, the thread does.
     pub fn watched(&self) -> Option<&OwnedFd> {
-        Some(&self.client).filter(|_| self.is_running() && !self.has_left)
+        Some(&self.connection).filter(|_| self.is_running() && !self.has_left)
     }
 
     /// The client's connection.
-    pub const fn client(&self) -> &OwnedFd {
-        &self.client
+    pub const fn connection(&self) -> &OwnedFd {
+        &self.connection
     }
 
     /// The progress of the current request.
@@ -331,30 +463,30 @@ impl Loan {
             state.elapsed_ms = now.since(began).as_millis() as u64;
             state.idle_ms = None;
             state.progress = self.memory.progress(word);
-        } else if let Some(since) = self.lender.stuck_since().filter(|_| count_unread(&self.client) > 0) {
+        } else if let Some(since) = self.lender.stuck_since().filter(|_| count_unread(&self.connection) > 0) {
             // The server does not read this request.
             state.seq += 1;
             state.state = does;
             state.elapsed_ms = now.since(since).as_millis() as u64;
             state.idle_ms = None;
         } else if word.request > 0 {
-            let (_, ended) = self.memory.times();
-            state.idle_ms = Some(now.since(ended).as_millis() as u64);
+            let (_, returned) = self.memory.times();
+            state.idle_ms = Some(now.since(returned).as_millis() as u64);
         }
     }
 }
 
 /// Whether the client has closed its connection, and not only its writing side.
-fn has_hung_up(client: &OwnedFd) -> bool {
-    let mut fds = [PollFd::new(client, PollFlags::empty())];
+fn has_hung_up(connection: &OwnedFd) -> bool {
+    let mut fds = [PollFd::new(connection, PollFlags::empty())];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     rustix::event::poll(&mut fds, Some(&at_once)).is_ok_and(|ready| ready > 0)
 }
 
 /// How many bytes of the client wait to be read.
-fn count_unread(client: &OwnedFd) -> usize {
+fn count_unread(connection: &OwnedFd) -> usize {
     // This cannot fail: the descriptor is a connected socket.
-    rustix::io::ioctl_fionread(client).map_or(0, |count| count as usize)
+    rustix::io::ioctl_fionread(connection).map_or(0, |count| count as usize)
 }
 
 #[cfg(test)]
@@ -374,12 +506,12 @@ mod tests {
     }
 
     /// A loan that begins now. Its server does nothing.
-    fn loan(now: Moment, memory: &Memory, client: UnixStream) -> Loan {
+    fn loan(now: Moment, memory: &Memory, connection: UnixStream) -> LentPage {
         let (line, _server) = UnixStream::pair().unwrap();
-        loan_over(&line, now, memory, client)
+        loan_over(&line, now, memory, connection)
     }
 
-    fn loan_over(line: &UnixStream, now: Moment, memory: &Memory, client: UnixStream) -> Loan {
+    fn loan_over(line: &UnixStream, now: Moment, memory: &Memory, connection: UnixStream) -> LentPage {
         let terms = Terms {
             slot: SlotId {
                 worker: WorkerId(1),
@@ -390,53 +522,59 @@ mod tests {
             idle_max: None,
             first_request_within: None,
         };
-        Loan::offer(now, line, memory, client.into(), terms).unwrap()
+        LentPage::begin(now, line, memory, connection.into(), terms).unwrap()
     }
 
     /// Otherwise its deadline would count from the last request, and could be over already.
     #[test]
     fn a_request_that_is_returned_at_once_has_its_own_start() {
         let (memory, _descriptor) = Memory::new(1).unwrap();
-        let (client, _peer) = UnixStream::pair().unwrap();
-        let loan = loan(at(10), &memory, client);
+        let (connection, _peer) = UnixStream::pair().unwrap();
+        let loan = loan(at(10), &memory, connection);
         memory::tests::begin_and_give_back(&memory, 1, at(20));
-        let ended = loan.take(at(21), Bytes::from_static(&[Phase::Run as u8]));
+        let returned = loan.on_given_back(at(21), Bytes::from_static(&[Phase::Run as u8]));
         assert_eq!(
-            (ended.resume.running.unwrap().is_complete, ended.resume.since),
+            (returned.resume.running.unwrap().is_complete, returned.resume.since),
             (true, at(20))
         );
     }
 
     /// A slot can get the old line of a server before the worker has noticed that server's death.
     #[test]
-    fn an_offer_to_a_dead_server_leaves_the_request_in_the_connection() {
+    fn a_loan_to_a_dead_server_leaves_the_request_in_the_connection() {
         let (memory, _descriptor) = Memory::new(1).unwrap();
-        let (client, mut peer) = UnixStream::pair().unwrap();
+        let (connection, mut peer) = UnixStream::pair().unwrap();
         peer.write_all(b"E\0\0\0\x01t").unwrap();
         let (line, thread) = UnixStream::pair().unwrap();
         thread.shutdown(std::net::Shutdown::Both).unwrap();
         let server = Claim::elsewhere(ServerAddress::Path("/run/server".into()));
-        let loan = loan_over(&line, at(10), &memory, client);
-        let ended = loan.turn(at(10), true, &server).break_value().unwrap();
-        assert_eq!((ended.cause, ended.is_taken), (Some(Cause::LineEnded), false));
-        assert_eq!(copy_first_bytes(&ended.client).len(), 6, "nothing was read");
+        let loan = loan_over(&line, at(10), &memory, connection);
+        let returned = loan.turn(at(10), true, &server).break_value().unwrap();
+        assert_eq!(
+            (returned.end.cause, returned.end.was_taken()),
+            (Cause::LineEnded, false)
+        );
+        assert_eq!(copy_first_bytes(&returned.connection).len(), 6, "nothing was read");
     }
 
     #[test]
     fn the_worker_gets_a_waiting_request_before_its_deadline() {
         let (memory, _descriptor) = Memory::new(1).unwrap();
-        let (client, mut peer) = UnixStream::pair().unwrap();
+        let (connection, mut peer) = UnixStream::pair().unwrap();
         peer.write_all(b"E\0\0\0\x01t").unwrap();
         let server = Claim::elsewhere(ServerAddress::Path("/run/server".into()));
-        let (mut now, mut loan) = (at(10), loan(at(10), &memory, client));
-        let ended = loop {
+        let (mut now, mut loan) = (at(10), loan(at(10), &memory, connection));
+        let returned = loop {
             match loan.turn(now, false, &server) {
                 ControlFlow::Continue(next) => (now, loan) = (next.next_look(), next),
-                ControlFlow::Break(ended) => break ended,
+                ControlFlow::Break(returned) => break returned,
             }
         };
         assert!((at(14)..at(15)).contains(&now), "{now:?}");
-        assert_eq!((ended.resume.running, ended.resume.asked_at), (None, Some(at(10))));
-        assert_eq!(copy_first_bytes(&ended.client).len(), 6, "nothing was read");
+        assert_eq!(
+            (returned.resume.running, returned.resume.asked_at),
+            (None, Some(at(10)))
+        );
+        assert_eq!(copy_first_bytes(&returned.connection).len(), 6, "nothing was read");
     }
 }

@@ -3,20 +3,22 @@
 //! If its server ends before it has got anything, the line connects to another one.
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use rustix::io::Errno;
+use zhit_core::dialogue::first_request::{FirstRequest, Retry, Search};
+use zhit_core::dialogue::{Line, News};
 use zhit_core::frame::{self, Decoder, Frame};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming};
 
-use super::first_request::{FirstRequest, Retry, Search};
+use super::calls::{self, Call};
+use super::claim::Claim;
+use super::socket::REFUSAL_BYTES;
 use crate::os::clock;
 use crate::sockets::Stream;
-use crate::worker::server::calls::{self, Call};
-use crate::worker::server::claim::Claim;
-use crate::worker::server::socket::REFUSAL_BYTES;
 
 /// Most frames, or pieces of frames, that one turn reads. So a busy server does not delay the slot's loop (rule A1).
 const READS_MAX: u32 = 64;
@@ -38,12 +40,12 @@ enum Heard {
     Success,
 }
 
-/// A line.
-pub(in crate::worker::server) struct Line {
-    pub(in crate::worker::server) stream: Stream,
+/// The [`Line`] over a real socket.
+pub(super) struct SocketLine {
+    pub(super) stream: Stream,
     pub(super) framing: SocketFraming,
     /// It comes after `stream`, because the socket must close before the claim ends.
-    pub(in crate::worker::server) claim: Claim,
+    pub(super) claim: Claim,
     pub(super) first: FirstRequest,
     decoder: Decoder,
     /// Received bytes that the decoder has not read yet.
@@ -61,7 +63,7 @@ pub(in crate::worker::server) struct Line {
     pub(super) has_moved: bool,
 }
 
-impl Line {
+impl SocketLine {
     pub(super) fn new(stream: Stream, framing: SocketFraming, claim: Claim) -> Self {
         Self {
             stream,
@@ -80,14 +82,85 @@ impl Line {
     }
 
     /// Begins a turn of the slot's loop.
-    pub(in crate::worker::server) fn begin_turn(&mut self) {
+    pub(super) fn begin_turn(&mut self) {
         self.reads_left = READS_MAX;
         self.stream.flush();
     }
 
-    /// The next frame, or a piece of one with at most `room` bytes. `None` if nothing has arrived, there is no room, or this turn has read
-    /// enough.
-    pub(in crate::worker::server) fn next(&mut self, room: usize) -> Result<Option<Frame>, String> {
+    fn note_names(&mut self, frame: &Frame) {
+        match frame {
+            Frame::Method(name) => {
+                let (method, raised) = (calls::name(name), String::new());
+                self.named = (self.replies + 1, Call { method, raised });
+            }
+            Frame::Raised(name) => self.named.1.raised = calls::name(name),
+            Frame::Body { last: true, .. } | Frame::Failed { .. } => {
+                self.replies += 1;
+                self.claim.calls().inspect(|calls| calls.on_reply(self.replies));
+            }
+            _ => {}
+        }
+    }
+
+    /// The call of this request, as the server has named it in frames or in the shared memory.
+    pub(super) fn call(&self, request: u64) -> Call {
+        if self.named.0 == request {
+            return self.named.1.clone();
+        }
+        self.claim
+            .calls()
+            .map(|calls| calls.of_request(request))
+            .unwrap_or_default()
+    }
+
+    /// The server has sent something at this time, here or to the page.
+    pub(super) fn on_output(&mut self, at: Moment) {
+        self.claim.report_output(at, self.heard < Heard::Output);
+        (self.heard, self.first) = (self.heard.max(Heard::Output), FirstRequest::Taken);
+        if self.framing == SocketFraming::Raw {
+            // Plain bytes do not tell whether they report an error.
+            self.on_success();
+        }
+    }
+
+    /// A request has succeeded, here or during a loan.
+    pub(super) fn on_success(&mut self) {
+        if self.heard < Heard::Output {
+            self.on_output(clock::now());
+        }
+        if std::mem::replace(&mut self.heard, Heard::Success) != Heard::Success {
+            self.claim.report_success();
+        }
+    }
+
+    /// The server has taken a loan or a request, so the Hit belongs to it.
+    pub(super) fn on_taken(&mut self) {
+        (self.heard, self.first) = (self.heard.max(Heard::Taken), FirstRequest::Taken);
+    }
+
+    /// Whether both directions are open, and no bytes wait here.
+    pub(super) const fn is_quiet(&self) -> bool {
+        self.input.is_empty() && self.reads_left > 0 && self.stream.is_quiet()
+    }
+
+    /// When the next turn is due without an event.
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        let retry_at = self.inquiry.map(|inquiry| inquiry.at).or(self.first.search_at());
+        let has_more = (self.reads_left == 0).then_some(Moment::ZERO);
+        earliest(has_more, retry_at.filter(|_| self.stream.has_ended()))
+    }
+}
+
+impl Line for SocketLine {
+    fn write(&mut self, bytes: Bytes) {
+        self.first.on_sent(&bytes);
+        // If the server has closed the line before the first request, it must not get a part of it.
+        if self.has_replied() || !self.stream.has_ended() {
+            self.stream.write(bytes);
+        }
+    }
+
+    fn next(&mut self, room: usize) -> Result<Option<Frame>, String> {
         while room > 0 && self.reads_left > 0 {
             self.reads_left -= 1;
             if self.input.is_empty() {
@@ -131,91 +204,15 @@ impl Line {
         Ok(None)
     }
 
-    fn note_names(&mut self, frame: &Frame) {
-        match frame {
-            Frame::Method(name) => {
-                let (method, raised) = (calls::name(name), String::new());
-                self.named = (self.replies + 1, Call { method, raised });
-            }
-            Frame::Raised(name) => self.named.1.raised = calls::name(name),
-            Frame::Body { last: true, .. } | Frame::Failed { .. } => {
-                self.replies += 1;
-                self.claim.calls().inspect(|calls| calls.on_reply(self.replies));
-            }
-            _ => {}
-        }
-    }
-
-    /// The call of this request, as the server has named it in frames or in the shared memory.
-    pub(in crate::worker::server) fn call(&self, request: u64) -> Call {
-        if self.named.0 == request {
-            return self.named.1.clone();
-        }
-        self.claim
-            .calls()
-            .map(|calls| calls.of_request(request))
-            .unwrap_or_default()
-    }
-
-    /// The method that the server runs; empty: none, or unknown.
-    pub(in crate::worker::server) fn method(&self) -> String {
-        if self.named.0 > self.replies {
-            return self.named.1.method.clone();
-        }
-        self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
-    }
-
-    /// Writes a part of a request.
-    pub(super) fn write(&mut self, bytes: Bytes) {
-        self.first.on_sent(&bytes);
-        // If the server has closed the line before the first request, it must not get a part of it.
-        if self.has_replied() || !self.stream.has_ended() {
-            self.stream.write(bytes);
-        }
-    }
-
-    /// The server has sent something at this time, here or to the page.
-    pub(in crate::worker::server) fn on_output(&mut self, at: Moment) {
-        self.claim.report_output(at, self.heard < Heard::Output);
-        (self.heard, self.first) = (self.heard.max(Heard::Output), FirstRequest::Taken);
-        if self.framing == SocketFraming::Raw {
-            // Plain bytes do not tell whether they report an error.
-            self.on_success();
-        }
-    }
-
-    /// A request has succeeded, here or during a loan.
-    pub(in crate::worker::server) fn on_success(&mut self) {
-        if self.heard < Heard::Output {
-            self.on_output(clock::now());
-        }
-        if std::mem::replace(&mut self.heard, Heard::Success) != Heard::Success {
-            self.claim.report_success();
-        }
-    }
-
-    /// The server has taken a loan or a request, so the Hit belongs to it.
-    pub(super) fn on_taken(&mut self) {
-        (self.heard, self.first) = (self.heard.max(Heard::Taken), FirstRequest::Taken);
-    }
-
-    /// Whether the server has sent anything, or has taken a loan.
-    pub(super) fn has_replied(&self) -> bool {
-        self.heard >= Heard::Taken
-    }
-
-    /// Whether the server has closed the line, and all its bytes were read.
-    pub(super) const fn has_ended(&self) -> bool {
+    fn has_ended(&self) -> bool {
         self.stream.has_ended() && self.input.is_empty()
     }
 
-    /// Whether both directions are open, and no bytes wait here.
-    pub(super) const fn is_quiet(&self) -> bool {
-        self.input.is_empty() && self.reads_left > 0 && self.stream.is_quiet()
+    fn has_replied(&self) -> bool {
+        self.heard >= Heard::Taken
     }
 
-    /// Whether it is certain that the server, which has closed the line, has run nothing (rule O3).
-    pub(super) fn has_run_nothing(&self) -> bool {
+    fn has_run_nothing(&self) -> bool {
         // If a process ends with unread bytes in a Unix socket, the kernel reports it to the other end.
         let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
         match self.heard {
@@ -227,9 +224,7 @@ impl Line {
         }
     }
 
-    /// Gives the Hit to another server, because this one [has run nothing](Self::has_run_nothing). `is_complete`: the first request is.
-    /// Returns whether to go on, with that server or without one yet.
-    pub(super) fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool {
+    fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool {
         let search = self.first.search(now, || self.claim.is_last());
         if search != Search::Connect {
             return search == Search::Wait;
@@ -251,13 +246,18 @@ impl Line {
         true
     }
 
-    /// A sentence about the server, for people: its name, and what it has done.
-    pub(in crate::worker::server) fn describe(&self, done: impl Display) -> String {
+    fn method(&self) -> String {
+        if self.named.0 > self.replies {
+            return self.named.1.method.clone();
+        }
+        self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
+    }
+
+    fn describe(&self, done: impl Display) -> String {
         format!("{} {done}", self.claim.name())
     }
 
-    /// Describes that the server has closed the line. `None`: it is just ending, and the worker will soon know how.
-    pub(super) fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String> {
+    fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String> {
         let is_last = self
             .inquiry
             .get_or_insert(Retry::within(now, END_KNOWN_WITHIN))
@@ -266,10 +266,69 @@ impl Line {
         text.or_else(|| is_last.then(|| self.describe("is ending")))
     }
 
-    /// When the next turn is due without an event.
-    pub(in crate::worker::server) fn next_deadline(&self) -> Option<Moment> {
-        let retry_at = self.inquiry.map(|inquiry| inquiry.at).or(self.first.search_at());
-        let has_more = (self.reads_left == 0).then_some(Moment::ZERO);
-        earliest(has_more, retry_at.filter(|_| self.stream.has_ended()))
+    fn write_now(&mut self, frame: Bytes) {
+        self.stream.write(frame);
+        self.stream.flush();
+    }
+
+    fn close_output(&mut self) {
+        self.stream.close_output();
+    }
+
+    fn flush(&mut self) {
+        self.stream.flush();
+    }
+
+    fn unwritten(&self) -> usize {
+        self.stream.unwritten()
+    }
+
+    fn is_closed(&self) -> bool {
+        self.stream.has_ended()
+    }
+
+    fn is_broken(&self) -> bool {
+        self.stream.is_broken()
+    }
+
+    fn error(&self) -> Option<String> {
+        self.stream.error().map(|error| error.to_string())
+    }
+
+    fn stay_with_server(&mut self) {
+        self.first = FirstRequest::Taken;
+    }
+
+    fn is_own_process(&self) -> bool {
+        self.claim.is_of_process()
+    }
+
+    fn has_process_ended(&self) -> bool {
+        self.claim.has_ended()
+    }
+
+    fn kill_after(&self) -> Option<Duration> {
+        self.claim.kill_after
+    }
+
+    fn held_at(&self, now: Moment) -> Option<Moment> {
+        self.claim.held_at(now)
+    }
+
+    fn is_being_read(&self) -> bool {
+        self.claim.is_being_read()
+    }
+
+    fn notify(&mut self, news: News) {
+        match news {
+            News::Succeeded => self.on_success(),
+            News::Late(at, grace) => self.claim.report_late(at, grace),
+            News::LostRequest => self.claim.report_lost_request(),
+            News::LostLine => self.claim.report_lost(),
+        }
+    }
+
+    fn notify_hung(&mut self, now: Moment, grace: Duration) -> Option<PathBuf> {
+        self.claim.report_hung(now, grace)
     }
 }

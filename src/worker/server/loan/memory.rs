@@ -125,9 +125,9 @@ impl Memory {
     }
 
     /// The page of a slot, with the word of a new loan.
-    pub(super) fn offer(&self, slot: u32) -> (SlotMemory, Word) {
+    pub(super) fn begin_loan(&self, slot: u32) -> (SlotMemory, Word) {
         let page = SlotMemory(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
-        let word = Word::offer(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
+        let word = Word::first(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
         for index in BEGAN..=TOTAL {
             page.0.store(index, 0);
         }
@@ -237,12 +237,12 @@ pub(super) mod tests {
     use super::*;
 
     /// The page of a slot that has served nothing.
-    pub(in crate::worker::server::lend) fn page() -> SlotMemory {
+    pub(in crate::worker::server::loan) fn page() -> SlotMemory {
         SlotMemory((0..PAGE_WORDS).map(|_| 0).collect())
     }
 
     /// Lets the thread of this slot begin a request, and return the connection at once.
-    pub(in crate::worker::server::lend) fn begin_and_give_back(memory: &Memory, request: u64, began: Moment) {
+    pub(in crate::worker::server::loan) fn begin_and_give_back(memory: &Memory, request: u64, began: Moment) {
         let page = memory.words.part(PAGE_WORDS, PAGE_WORDS);
         page.store(BEGAN, began.as_micros());
         let word = Word {
@@ -254,7 +254,7 @@ pub(super) mod tests {
     }
 
     /// Writes a finished request as `zhit.h` does: when it began and ended, its bytes in and out, and its code.
-    pub(in crate::worker::server::lend) fn finish(page: &SlotMemory, word: Word, request: u64, line: [u64; 5]) {
+    pub(in crate::worker::server::loan) fn finish(page: &SlotMemory, word: Word, request: u64, line: [u64; 5]) {
         const FINISHED: usize = 7;
         let (words, [.., bytes_in, bytes_out, code]) = (&page.0, line);
         let word = Word {

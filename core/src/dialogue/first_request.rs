@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit_core::frame;
-use zhit_core::protocol::Moment;
+
+use crate::frame;
+use crate::protocol::Moment;
 
 /// If a server ends before it gets anything of a Hit, the Hit waits this long for another server. Some need a minute to start.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
@@ -21,20 +22,21 @@ const WHOLE_BYTES_MAX: usize = 16 * 1024;
 
 /// When to try something again, and until when.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Retry {
-    pub(super) at: Moment,
+pub struct Retry {
+    /// When to try next.
+    pub at: Moment,
     until: Moment,
 }
 
 impl Retry {
     /// The first attempt is due now.
-    pub(super) fn within(now: Moment, limit: Duration) -> Self {
+    pub fn within(now: Moment, limit: Duration) -> Self {
         let until = now + limit;
         Self { at: now, until }
     }
 
     /// Notes an attempt. Returns whether it is the last one.
-    pub(super) fn attempt(&mut self, now: Moment) -> bool {
+    pub fn attempt(&mut self, now: Moment) -> bool {
         self.at = now + RETRY_PAUSE;
         now >= self.until
     }
@@ -42,13 +44,16 @@ impl Retry {
 
 /// The first request of a Hit.
 #[derive(Debug)]
-pub(super) enum FirstRequest {
+pub enum FirstRequest {
     /// The server may not have got anything. If it never does, another one gets these bytes.
     Kept(Vec<Bytes>),
-    /// A server has ended without them. `is_stranded`: the last attempt has found no other server.
+    /// A server has ended without them.
     Seeking {
+        /// What the next server gets.
         sent: Vec<Bytes>,
+        /// When to look for it.
         retry: Retry,
+        /// Whether the last attempt has found no other server.
         is_stranded: bool,
     },
     /// A server may have got a part of it, or it is for this server alone.
@@ -57,28 +62,31 @@ pub(super) enum FirstRequest {
 
 /// What to do about a Hit whose server has ended before it got anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Search {
+pub enum Search {
     /// Try to connect to another server, and call [`FirstRequest::on_found`] if that works.
     Connect,
+    /// Ask again later.
     Wait,
+    /// The Hit ends as not begun.
     GiveUp,
 }
 
 impl FirstRequest {
     /// All that another server would get.
-    pub(super) fn sent(&self) -> &[Bytes] {
+    pub fn sent(&self) -> &[Bytes] {
         match self {
             Self::Kept(sent) | Self::Seeking { sent, .. } => sent,
             Self::Taken => &[],
         }
     }
 
-    pub(super) fn sent_bytes(&self) -> usize {
+    /// The size of all this.
+    pub fn sent_bytes(&self) -> usize {
         self.sent().iter().map(Bytes::len).sum()
     }
 
     /// The server gets these bytes.
-    pub(super) fn on_sent(&mut self, bytes: &Bytes) {
+    pub fn on_sent(&mut self, bytes: &Bytes) {
         if self.sent_bytes() > UNREAD_BYTES_MAX {
             *self = Self::Taken;
         }
@@ -88,12 +96,12 @@ impl FirstRequest {
     }
 
     /// Whether a server that has left any of it unread cannot have run a part of it.
-    pub(super) fn is_indivisible(&self) -> bool {
+    pub fn is_indivisible(&self) -> bool {
         self.sent_bytes() <= WHOLE_BYTES_MAX && frame::is_one_request(&self.sent().concat())
     }
 
     /// The server has ended, and has not got anything. `is_last`: no other server will work.
-    pub(super) fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
+    pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
         if let Self::Kept(sent) = self {
             let (sent, retry) = (std::mem::take(sent), Retry::within(now, SEARCH_MAX));
             *self = Self::Seeking {
@@ -118,26 +126,26 @@ impl FirstRequest {
     }
 
     /// The slot has connected to another server.
-    pub(super) const fn on_found(&mut self) {
+    pub const fn on_found(&mut self) {
         if let Self::Seeking { is_stranded, .. } = self {
             *is_stranded = false;
         }
     }
 
     /// Whether no server of this worker can serve the Hit now.
-    pub(super) const fn is_stranded(&self) -> bool {
+    pub const fn is_stranded(&self) -> bool {
         matches!(self, Self::Seeking { is_stranded: true, .. })
     }
 
     /// Lets the next [`search`](Self::search) give up.
-    pub(super) fn end_search(&mut self) {
+    pub fn end_search(&mut self) {
         if let Self::Seeking { retry, .. } = self {
             *retry = Retry::within(Moment::ZERO, Duration::ZERO);
         }
     }
 
     /// When to [`search`](Self::search) next.
-    pub(super) const fn search_at(&self) -> Option<Moment> {
+    pub const fn search_at(&self) -> Option<Moment> {
         match self {
             Self::Seeking { retry, .. } => Some(retry.at),
             Self::Kept(_) | Self::Taken => None,

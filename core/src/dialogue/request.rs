@@ -1,0 +1,241 @@
+//! The turns of a [`Dialogue`] while its server has a request.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use humantime::format_duration;
+
+use super::{Dialogue, Late, Line, News, Phase, REST_WITHIN, during};
+use crate::frame::{self, Frame};
+use crate::protocol::message::Progress;
+use crate::protocol::time::earliest;
+use crate::protocol::{Moment, SocketFraming, Status};
+use crate::slot::{End, Next, Reply};
+
+/// The request that the server serves.
+#[derive(Debug, Default)]
+pub(super) struct Request {
+    /// The frames before the request, until they are sent. See [`Dialogue::introduce`].
+    pub(super) options: Option<Bytes>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) timeout_at: Option<Moment>,
+    pub(super) is_complete: bool,
+    /// Whether a part of the reply has arrived.
+    pub(super) has_reply_begun: bool,
+    pub(super) progress: Option<Progress>,
+    pub(super) cancel: Cancel,
+    /// How many more bytes of it the recording takes.
+    pub(super) recording_room: u64,
+    /// After the server's end: until when the rest of it may arrive, for the recording.
+    pub(super) rest_until: Option<Moment>,
+}
+
+impl Request {
+    /// The server has ended. Returns whether the client should still send the rest, because only a whole request can be replayed.
+    fn awaits_rest(&mut self, now: Moment) -> bool {
+        if self.is_complete || self.cancel != Cancel::No || self.recording_room == 0 {
+            return false;
+        }
+        self.rest_until = earliest(self.rest_until.or(Some(now + REST_WITHIN)), self.timeout_at.take());
+        self.rest_until > Some(now)
+    }
+}
+
+/// Whether a request is cancelled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Cancel {
+    #[default]
+    No,
+    /// The server learns it after the end of the request.
+    Due,
+    Sent,
+}
+
+impl Dialogue {
+    /// Returns the end of the request, if it has ended.
+    pub(super) fn turn_request(
+        &mut self,
+        now: Moment,
+        mut request: Request,
+        room: usize,
+        line: &mut impl Line,
+        output: &mut impl FnMut(Bytes),
+    ) -> Option<End> {
+        if request.cancel == Cancel::Due && request.is_complete {
+            self.cancel(now, &mut request, line);
+        }
+        let mut end = self.check_deadline(now, &mut request, line);
+        if end.is_none() {
+            end = self.read(now, &mut request, room, line, output);
+        }
+        if end.is_none() && line.has_ended() {
+            end = self.on_closed(now, &mut request, line);
+        }
+        match end.or_else(|| self.give_up_if_due(now, line).map(lost)) {
+            None => {
+                self.phase = Phase::Replying(request);
+                None
+            }
+            Some(End {
+                reply: Some(reply),
+                next: Next::Same,
+            }) => {
+                if !request.is_complete {
+                    // The server replied early, so the rest of the request is not sent. This frame ends it.
+                    line.write_now(frame::head_of_body(0, true));
+                }
+                self.finish(now, reply, line)
+            }
+            end_of_hit => end_of_hit,
+        }
+    }
+
+    /// Ends the request at its deadline. The client learns it at once. If the server replies later, that reply is dropped.
+    fn check_deadline(&mut self, now: Moment, request: &mut Request, line: &mut impl Line) -> Option<End> {
+        if request.cancel != Cancel::No || now < request.timeout_at? {
+            return None;
+        }
+        let timeout = request.timeout.unwrap_or_default();
+        request.timeout_at = self.delay(now, timeout, line);
+        if request.timeout_at.is_some() {
+            return None;
+        }
+        let note = format!("the deadline of {} passed", format_duration(timeout));
+        let note = during(&line.method(), note);
+        line.notify(News::Late(now, self.grace));
+        // The server cannot reply to a request that is not written completely.
+        request.is_complete &= line.unwritten() == 0;
+        self.cancel(now, request, line);
+        let next = if request.is_complete {
+            let since = now.before(timeout);
+            self.late.get_or_insert(Late { replies: 0, since }).replies += 1;
+            Next::Same
+        } else {
+            Next::Nothing(format!("{note} before the request was complete"))
+        };
+        Some(replied((Status::Deadline, note), next))
+    }
+
+    /// Reads the reply. Returns the end of the request, if it has ended.
+    fn read(
+        &mut self,
+        now: Moment,
+        request: &mut Request,
+        mut room: usize,
+        line: &mut impl Line,
+        output: &mut impl FnMut(Bytes),
+    ) -> Option<End> {
+        loop {
+            match self.next_current(now, room, line) {
+                Ok(None) => return None,
+                Ok(Some(Frame::Body { bytes, last })) => {
+                    room -= bytes.len();
+                    if !bytes.is_empty() {
+                        request.has_reply_begun = true;
+                        output(bytes);
+                    }
+                    if last {
+                        line.notify(News::Succeeded);
+                        return Some(replied((Status::Ok, String::new()), Next::Same));
+                    }
+                }
+                Ok(Some(Frame::Failed { code, text })) => {
+                    return Some(replied(Status::of_failure(code, &text), Next::Same));
+                }
+                Ok(Some(Frame::Progress(progress))) => request.progress = Some(progress),
+                Ok(Some(Frame::Over(over))) => {
+                    return Some(lost(line.describe(format_args!("has ended the Hit: {}", over.text))));
+                }
+                Ok(Some(_)) => {}
+                Err(why) => return Some(lost(why)),
+            }
+        }
+    }
+
+    /// The server has closed the line. Returns the end of the request, unless the Hit waits for another server.
+    fn on_closed(&self, now: Moment, request: &mut Request, line: &mut impl Line) -> Option<End> {
+        if line.has_run_nothing() {
+            if request.cancel != Cancel::Sent && line.find_other_server(now, request.is_complete) {
+                return None;
+            }
+            let next = Next::NotBegun(line.describe("has ended before it got the request"));
+            return Some(End { reply: None, next });
+        }
+        if self.framing == SocketFraming::Raw && (request.has_reply_begun || !line.is_broken()) {
+            return Some(replied((Status::Ok, String::new()), Next::Done));
+        }
+        let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
+        if (is_cut || self.has_page_left) && !line.has_process_ended() {
+            // The server has ended the Hit as it must.
+            return Some(lost("a client has disconnected in the middle of a request".to_owned()));
+        }
+        line.notify(News::LostRequest);
+        let how = line.error().map_or_else(String::new, |error| format!(" ({error})"));
+        let why = line.describe_loss(now, &format!(" before it had replied{how}"))?;
+        if self.framing == SocketFraming::Zhit && request.awaits_rest(now) {
+            return None;
+        }
+        if !line.has_replied() {
+            line.notify(News::LostLine);
+        }
+        Some(lost(why))
+    }
+
+    /// Ends the request with this reply as soon as the server has read all that was sent of it.
+    pub(super) fn finish(&mut self, now: Moment, reply: Reply, line: &mut impl Line) -> Option<End> {
+        if line.unwritten() == 0 {
+            if self.late.is_none() {
+                self.give_up_at = None;
+            }
+            return Some(replied(reply, Next::Same));
+        }
+        self.give_up_at.get_or_insert(now + self.grace);
+        let Some(why) = self.give_up_if_due(now, line) else {
+            self.phase = Phase::ReadingRest(reply);
+            return None;
+        };
+        Some(replied(reply, Next::Nothing(why)))
+    }
+
+    /// Tells the server once that the request is cancelled.
+    pub(super) fn cancel(&mut self, now: Moment, request: &mut Request, line: &mut impl Line) {
+        if std::mem::replace(&mut request.cancel, Cancel::Sent) == Cancel::Sent {
+            return;
+        }
+        let allowed = self.time_to_end(now, request, line);
+        self.give_up_at.get_or_insert(now + allowed);
+        if request.is_complete && self.framing == SocketFraming::Zhit {
+            // If the server dies with unread bytes, these may be the last ones.
+            line.stay_with_server();
+            line.write_now(frame::cancel(self.requests_sent));
+        } else {
+            // The request gets no end frame, so the server notices that it is incomplete.
+            line.close_output();
+            line.flush();
+        }
+    }
+
+    /// How long the server may go on with a request that is cancelled now.
+    pub(super) fn time_to_end(&self, now: Moment, request: &Request, line: &impl Line) -> Duration {
+        match (line.kill_after(), request.timeout) {
+            (Some(kill_after), Some(_)) => request.timeout_at.map_or(Duration::ZERO, |at| at.since(now)) + kill_after,
+            _ => self.grace,
+        }
+    }
+}
+
+/// The end of a request with this reply.
+fn replied(reply: Reply, next: Next) -> End {
+    End {
+        reply: Some(reply),
+        next,
+    }
+}
+
+/// The end of the Hit for this reason, without a reply.
+fn lost(why: String) -> End {
+    End {
+        reply: None,
+        next: Next::Nothing(why),
+    }
+}
