@@ -168,6 +168,29 @@ impl Config {
 }
 
 /// The state machine.
+///
+/// # The order of calls
+///
+/// 1. Begin with [`open`](Self::open) for a new Hit, or with [`attach`](Self::attach) for the Hit of an earlier client.
+/// 2. Repeat until there is an [`outcome`](Self::outcome):
+///    1. Pass on what has happened: [`on_message`](Self::on_message) for each message, and [`on_tick`](Self::on_tick).
+///    2. Take the replies with [`next_reply`](Self::next_reply), and report with [`consumed`](Self::consumed) what their reader has got.
+///    3. [`write`](Self::write) requests while there is [`room`](Self::room). After the last one, call [`complete`](Self::complete).
+///    4. Call [`flush`](Self::flush), and send the messages in the outbox. Return to [`on_no_route`](Self::on_no_route) what you cannot send.
+///    5. Wait for a message or for input, at most until [`next_deadline`](Self::next_deadline).
+/// 3. [`ledger`](Self::ledger) says which requests ran, and [`describe`] puts that into words. To end earlier, call
+///    [`abandon`](Self::abandon), and send the outbox.
+///
+/// Each of the three users needs a few more methods:
+///
+/// | user | when | methods |
+/// |---|---|---|
+/// | the driver, in `src/driver.rs` | around step 2.4 | for other hosts `wants_hosts`, `on_hosts`, `on_route`, `on_unreachable` and `take_farewell`; for the direct route `direct_endpoint` and `on_direct_*` |
+/// | a listener | before step 2 | `on_serving`; `on_held` if the page waits in the backlog; `add_earlier_wait` if it comes back from a slot |
+/// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit` |
+/// | a slot that serves a page | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
+///
+/// Methods with `&self` only answer questions, and may be called at any time.
 #[derive(Debug)]
 pub struct Session {
     /// The options. Another Hit of the same client can use them, too.

@@ -5,6 +5,7 @@
 //! relays the requests and replies of all other Hits.
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use tracing::warn;
 use zhit_core::backlog::{Standing, Turn};
 use zhit_core::frame::Over;
 use zhit_core::passed_page::{Action, Event};
+use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
 use zhit_core::{Exit, frame};
@@ -402,84 +404,100 @@ impl Watched for Connection {
 }
 
 impl Waiting {
-    /// Asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to relay.
+    /// Stays in the backlog, or asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to relay.
     fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> Connection {
         self.held_until.take_if(|until| *until <= now);
         if self.held_until.is_some() {
             return Connection::Waiting(self);
         }
-        if !self.driver.session.is_open() {
-            shared.brokers.turn(&mut self.driver, |_, _| {});
+        self.ask(now, shared);
+        let session = &self.driver.session;
+        if session.outcome().is_some() {
+            return self.refuse(now, shared);
         }
-        let (options, session) = (shared.options, &self.driver.session);
-        if let Some(host) = session.asked_host() {
-            shared.brokers.watch.on_asked(now, host);
-        }
-        if let Some(outcome) = session.outcome() {
-            let over = ending(session, &shared.brokers.home_socket());
-            if *outcome == Outcome::NoBroker {
-                shared.brokers.log_others();
-            }
-            if let Some(over) = &over {
-                log_loss(now, session, &over.text);
-            }
-            return Connection::refuse(now, self.fd, over.as_ref(), shared);
-        }
-        let Some(opened) = session.last_opened().filter(|_| session.is_open()) else {
+        let (true, Some(opened)) = (session.is_open(), session.last_opened()) else {
             return Connection::Waiting(self);
         };
         if session.host().is_none() {
             shared.offers.forget(opened.slot);
         }
-        if !session.is_opener() && has_left(&self.fd, options.framing) {
+        if !session.is_opener() && has_left(&self.fd, shared.options.framing) {
             return Connection::close(self.give_up(shared));
         }
         report_wait(&self.fd, &session.config, now.since(self.since));
         // The slot reads only from the connection, and must be able to hand it back.
-        if let Some(path) = session
-            .handover()
-            .filter(|_| self.read.is_empty() && shared.hears_slots)
+        if let Some(inbox) = session.handover()
+            && self.read.is_empty()
+            && shared.hears_slots
         {
             let slot = (opened, shared.workers.watch(opened.slot.worker));
-            match handover::pass(
-                path,
-                self.fd.as_fd(),
-                &passed::handover(opened, &session.config, Duration::ZERO, options),
-            ) {
-                Ok(()) => {
-                    let config = session.config.clone();
-                    return Connection::Passed(Passed::new(
-                        (self.since, now),
-                        slot,
-                        self.fd,
-                        config,
-                        self.guest,
-                        options,
-                    ));
-                }
-                // The slot has ended the Hit, or has exited. The session will hear of it, and ask for another slot.
-                Err(error) if handover::is_closed(&error) => {}
-                Err(error) => warn!(
-                    "cannot pass a connection to slot {}: {error}; relaying it",
-                    path.display()
-                ),
+            if self.pass(inbox, opened, shared.options) {
+                let config = session.config.clone();
+                let passed = Passed::new((self.since, now), slot, self.fd, config, self.guest, shared.options);
+                return Connection::Passed(passed);
             }
         }
-        if session.config.leave == Leave::Keep {
-            // The listener has written at most a few bytes, so the socket has room.
-            let key = frame::key(&session.name().map(|name| name.to_string()).unwrap_or_default());
-            if send(&self.fd, &key, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(key.len()) {
-                return Connection::close(self.give_up(shared));
-            }
-            if session.is_opener()
-                && let Some(guest) = self.guest.take()
-            {
-                shared.sessions.add(now, session, guest);
-            }
+        if session.config.leave == Leave::Keep && !self.send_key(now, shared) {
+            return Connection::close(self.give_up(shared));
         }
         self.driver.session.raise_reply_credit(now);
-        let relayed = Relayed::new(now, (self.fd, self.read), self.driver, self.guest, options);
+        let relayed = Relayed::new(now, (self.fd, self.read), self.driver, self.guest, shared.options);
         Connection::Relayed(relayed).turn(now, shared)
+    }
+
+    /// Sends the session's next question to a broker, unless the Hit is open.
+    fn ask(&mut self, now: Moment, shared: &mut Shared<'_>) {
+        if !self.driver.session.is_open() {
+            shared.brokers.turn(&mut self.driver, |_, _| {});
+        }
+        if let Some(host) = self.driver.session.asked_host() {
+            shared.brokers.watch.on_asked(now, host);
+        }
+    }
+
+    /// The Hit has ended without a slot. Tells the page and the log why.
+    fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> Connection {
+        let session = &self.driver.session;
+        let over = ending(session, &shared.brokers.home_socket());
+        if session.outcome() == Some(&Outcome::NoBroker) {
+            shared.brokers.log_others();
+        }
+        if let Some(over) = &over {
+            log_loss(now, session, &over.text);
+        }
+        Connection::refuse(now, self.fd, over.as_ref(), shared)
+    }
+
+    /// Passes the connection to the slot that has sent `opened`. Returns whether the slot has it.
+    fn pass(&self, inbox: &Path, opened: &Opened, options: &ListenOptions) -> bool {
+        let handover = passed::handover(opened, &self.driver.session.config, Duration::ZERO, options);
+        let Err(error) = handover::pass(inbox, self.fd.as_fd(), &handover) else {
+            return true;
+        };
+        // If the slot has ended the Hit, or has exited, the session will hear of it, and ask for another slot.
+        if !handover::is_closed(&error) {
+            warn!(
+                "cannot pass a connection to slot {}: {error}; relaying it",
+                inbox.display()
+            );
+        }
+        false
+    }
+
+    /// Tells the page of a kept Hit the key for the next page, and counts the Hit for its guest. Returns false if the page has left.
+    fn send_key(&mut self, now: Moment, shared: &mut Shared<'_>) -> bool {
+        let session = &self.driver.session;
+        // The listener has written at most a few bytes, so the socket has room.
+        let key = frame::key(&session.name().map(|name| name.to_string()).unwrap_or_default());
+        if send(&self.fd, &key, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(key.len()) {
+            return false;
+        }
+        if session.is_opener()
+            && let Some(guest) = self.guest.take()
+        {
+            shared.sessions.add(now, session, guest);
+        }
+        true
     }
 
     /// Leaves the Hit, and returns the connection.

@@ -557,7 +557,7 @@ mod tests {
         assert_eq!(std::iter::from_fn(|| answers.take_handed_back()).count(), count);
     }
 
-    /// A slot that gives up a lease in hand must know whether its client has come.
+    /// A slot that takes its offer back must know whether its client has come.
     #[test]
     fn a_closed_inbox_keeps_what_has_arrived_and_refuses_the_rest() {
         let dir = tempfile::tempdir().unwrap();

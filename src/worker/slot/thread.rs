@@ -22,7 +22,7 @@ use super::page_io::{PageIo, client_of};
 use super::runner::Runner;
 use super::served::Served;
 use crate::net::spin::Spin;
-use crate::net::{Interest, NetError, Poll, Sent};
+use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
 use crate::os::{HeldProcess, Waker, clock, has_ended, program_name, user_name, user_of};
 use crate::sockets::relay::{self, Relayed};
 use crate::worker::journal::HitClient;
@@ -37,6 +37,23 @@ enum Woken {
     /// A page has come, and its server has the connection now. A turn would find nothing to do.
     OnlyToLend,
     ForTurn,
+}
+
+/// The sources of events in one wait.
+struct Sources {
+    broker: Key,
+    /// The socket of the direct route.
+    router: Option<Key>,
+    /// The socket at which the connections of pages arrive.
+    inbox: Option<Key>,
+    /// The connection of a served page.
+    page: Option<Key>,
+    waker: Key,
+    opener: Option<Key>,
+    /// A connection in the inbox waits for a free descriptor. No event tells when there is one.
+    is_inbox_stuck: bool,
+    /// A message waits for room in the listener's socket.
+    waits_for_room: bool,
 }
 
 /// Whether a slot is one of its worker's slots.
@@ -577,64 +594,105 @@ impl SlotThread {
 
     /// Waits for the next event, and receives what has arrived.
     fn wait(&mut self) -> Result<Woken, NetError> {
-        let (relayed, now) = (self.start_relay(), clock::now());
+        let relayed = self.start_relay();
+        let now = clock::now();
         let timeout = self.longest_wait(now);
-        let room = self.slot.hit().map_or(0, |hit| hit.output_room());
-        let is_serving = self.slot.serving().is_some();
-        // The client may send its next request within microseconds.
-        let expects_message = match self.page {
-            Page::None | Page::Connecting(_) => is_serving && !self.slot.is_running(),
+        let expects_message = self.expects_message(relayed.is_some());
+        let mut spin = std::mem::take(&mut self.spin);
+        let (poll, sources) = self.register(now, relayed.is_some());
+        let ready = spin.wait(poll, timeout, expects_message)?;
+        self.spin = spin;
+        self.note_input(&ready, sources.page);
+        self.end_relay(relayed, ready.is_empty());
+        self.dispatch(&ready, &sources)
+    }
+
+    /// Whether the client may send its next request within microseconds. Then the slot polls before it sleeps.
+    fn expects_message(&mut self, is_relayed: bool) -> bool {
+        match self.page {
+            Page::None | Page::Connecting(_) => self.slot.serving().is_some() && !self.slot.is_running(),
             // If the page has waited, the pool is full, and its servers need the processors.
-            Page::Served(_) => relayed.is_none() && self.slot.hit().is_some_and(|hit| hit.lease().waited_ms == 0),
+            Page::Served(_) => !is_relayed && self.slot.hit().is_some_and(|hit| hit.lease().waited_ms == 0),
             Page::Lent(_) => false,
-        };
+        }
+    }
+
+    /// Lists all that can end the wait. While the relay has the connections of page and server, this thread leaves them out.
+    fn register(&mut self, now: Moment, is_relayed: bool) -> (Poll<'_>, Sources) {
+        let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let waits_for_room = self.io.listener.take_no_room();
-        let is_stuck = self.page.is_none() && self.direct.is_inbox_stuck();
+        let is_inbox_stuck = self.page.is_none() && self.direct.is_inbox_stuck();
         let mut poll = Poll::new();
         if waits_for_room {
             self.io.listener.wait_for_room(&mut poll);
         }
         let broker = self.broker.link.watch(&mut poll, true);
         let router = self.direct.router().map(|router| poll.socket(router, Interest::READ));
-        let inbox = self.direct.inbox().filter(|_| self.page.is_none());
-        let inbox = inbox.map(|inbox| poll.fd(inbox, Interest::READ.when(!is_stuck)));
-        let served = self
-            .page
-            .served()
-            .filter(|served| relayed.is_none() && !served.caller.has_left());
-        let served = served.map(|served| poll.connection(&served.caller, served.interest()));
-        if let Some((loan, _)) = self.page.loan() {
-            loan.wait_for(&mut poll);
+        let (mut inbox, mut page) = (None, None);
+        match &self.page {
+            Page::None => {
+                let interest = Interest::READ.when(!is_inbox_stuck);
+                inbox = self.direct.inbox().map(|inbox| poll.fd(inbox, interest));
+            }
+            Page::Served(served) if !is_relayed && !served.caller.has_left() => {
+                page = Some(poll.connection(&served.caller, served.interest()));
+            }
+            Page::Lent((loan, _)) => loan.wait_for(&mut poll),
+            Page::Connecting(_) | Page::Served(_) => {}
         }
         self.io.leaving.wait_for(now, &mut poll);
         let waker = poll.fd(&self.waker, Interest::READ);
         let opener = self.opener.as_ref().map(|opener| poll.fd(opener, Interest::READ));
-        if relayed.is_none() {
+        if !is_relayed {
             self.io.runner.wait_for(room, &mut poll);
         }
-        let ready = self.spin.wait(poll, timeout, expects_message)?;
-        // The next turn reads only from sockets that have something.
-        let has_input = served
-            .filter(|_| !ready.is_empty())
-            .map(|key| ready.readable(key) || ready.failed(key));
-        if let Some(page) = self.page.served_mut() {
-            page.caller.on_polled(has_input);
+        let sources = Sources {
+            broker,
+            router,
+            inbox,
+            page,
+            waker,
+            opener,
+            is_inbox_stuck,
+            waits_for_room,
+        };
+        (poll, sources)
+    }
+
+    /// Saves the next turn a read from a socket that has nothing. After a timeout, or without a served page, it reads from both.
+    fn note_input(&mut self, ready: &Ready, page: Option<Key>) {
+        let (mut from_page, mut from_server) = (None, None);
+        if let Some(page) = page
+            && !ready.is_empty()
+        {
+            let has_page_input = ready.readable(page) || ready.failed(page);
+            let is_only_page = has_page_input && ready.count() == 1;
+            from_page = Some(has_page_input);
+            // Any other event may be the server's. A needless read costs only time.
+            from_server = Some(!is_only_page);
+        }
+        if let Some(served) = self.page.served_mut() {
+            served.caller.on_polled(from_page);
         }
         if let Some(server) = self.io.runner.server() {
-            server.on_polled(has_input.map(|page| !page || ready.count() > 1));
+            server.on_polled(from_server);
         }
-        self.end_relay(relayed, ready.is_empty());
-        if ready.readable(waker) {
+    }
+
+    /// Handles the events that have ended the wait. Those of the handler and of a loan need nothing but the next turn.
+    fn dispatch(&mut self, ready: &Ready, sources: &Sources) -> Result<Woken, NetError> {
+        let is_ready = |key: Option<Key>| key.is_some_and(|key| ready.readable(key));
+        if ready.readable(sources.waker) {
             self.waker.drain();
         }
-        if ready.is_empty() && is_serving && self.broker.link.check_disconnected() {
+        if ready.is_empty() && self.slot.serving().is_some() && self.broker.link.check_disconnected() {
             // Rule A4: clients cannot reach the slot, so their silence does not count.
             self.slot.on_no_route(clock::now());
         }
-        if self.broker.link.has_connected(&ready, broker) {
+        if self.broker.link.has_connected(ready, sources.broker) {
             self.slot.register_again(clock::now());
         }
-        if let (Some(served), Some(key)) = (self.page.served_mut(), served) {
+        if let (Some(served), Some(key)) = (self.page.served_mut(), sources.page) {
             if ready.readable(key) {
                 served.begin();
             }
@@ -642,21 +700,21 @@ impl SlotThread {
                 served.on_hangup(clock::now());
             }
         }
-        let is_ready = |key: Option<_>| key.is_some_and(|key| ready.readable(key));
-        if is_ready(opener) {
+        if is_ready(sources.opener) {
             self.opener = None;
             self.on_opener_ended()?;
             self.perform()?;
         }
-        if ready.readable(broker) {
+        if ready.readable(sources.broker) {
             self.receive()?;
         }
-        if is_ready(router) {
+        if is_ready(sources.router) {
             self.receive_direct()?;
         }
-        if is_stuck || is_ready(inbox) {
+        if sources.is_inbox_stuck || is_ready(sources.inbox) {
             self.take_arrival()?;
-            if self.page.loan().is_some() && ready.count() == 1 && !is_stuck && !waits_for_room {
+            let is_only_event = ready.count() == 1 && !sources.is_inbox_stuck && !sources.waits_for_room;
+            if is_only_event && self.page.loan().is_some() {
                 return Ok(Woken::OnlyToLend);
             }
         }
