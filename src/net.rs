@@ -16,10 +16,10 @@ mod names;
 mod others;
 mod poll;
 mod polled;
-mod records;
 mod remote;
 mod socket;
 pub mod spin;
+mod srv;
 
 pub use context::Context;
 pub use gate::KeyChecker;
@@ -29,12 +29,12 @@ pub use monitor::Refusal;
 pub use names::Unresolved;
 pub use others::{HostsFile, Listing, Others, listed};
 pub use poll::{AnySocket, Interest, Key, Poll, Ready};
-pub use records::Listed;
 pub use remote::{Address, Remote};
 pub use socket::{
     DROPPED_PER_CALL_MAX, Dealer, Incoming, Received, Router, Sent, endpoint, endpoint_address, endpoint_at,
     endpoint_path,
 };
+pub use srv::Listed;
 
 pub use zmq_ext::{return_free_memory, share_one_heap};
 

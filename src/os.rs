@@ -38,7 +38,7 @@ pub use memory::{is_dumping_core, resident_bytes};
 pub use names::{program_name, user_name, user_of};
 pub use paths::{config_places, typed_path};
 pub use process::{
-    Container, HeldProcess, Life, Signalled, Stat, has_ended, is_running, moment_of, signal_process, start_ticks,
+    Container, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process, start_ticks,
     this_process, watch_child,
 };
 pub use random::random_key;

@@ -33,7 +33,7 @@ pub use dir::{RuntimeDir, RuntimePath};
 pub use files::PlacedFile;
 pub use identity::Identity;
 pub use layout_link::{layout_of_broker, link_layout};
-pub use lock::{HeldRole, HostLock, Role, broker_of, expects_broker, has_workers};
+pub use lock::{RoleLock, HostLock, Role, broker_of, expects_broker, has_workers};
 pub use log::HostLog;
 pub use presence::{Presence, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file};
 pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals, running_clusters};

@@ -2,7 +2,7 @@
 //!
 //! docs/sockets.md has the frames and their rules. [`frame`](zhit_core::frame) reads and writes frames, and is pure. [`Stream`] reads and
 //! writes a socket without waiting. [`Listening`] is the socket to which clients connect, and [`Acceptor`] accepts them. [`Caller`] connects a client to its
-//! Hit, and [`handover`] passes the client's connection to the slot. [`relay`] forwards the bytes of busy connections. [`record`] reads and
+//! Hit, and [`handover`] passes the client's connection to the slot. [`pump`] forwards the bytes of busy connections. [`recording`] reads and
 //! writes files with the frames of a Hit.
 
 mod accepting;
@@ -10,8 +10,8 @@ mod caller;
 pub mod handover;
 mod leaving;
 mod listen;
-pub mod record;
-pub mod relay;
+pub mod pump;
+pub mod recording;
 mod stream;
 
 pub use accepting::Acceptor;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 use zhit_core::broker::{Action, Config, Machine};
-use zhit_core::protocol::frame::{Command, Head};
+use zhit_core::protocol::head::{Command, Head};
 use zhit_core::protocol::mesh::LayoutDigest;
 use zhit_core::protocol::message::{AckPoint, Direction, Open, Packet, Register};
 use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Term, WorkerId};

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
-use zhit_core::protocol::frame::Head;
+use zhit_core::protocol::head::Head;
 use zhit_core::protocol::message::{AckPoint, Channel, Data, Direction, Open, Packet, Segment};
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status};
 

@@ -3,19 +3,19 @@
 //! A page takes an offer or asks the broker. Only with the broker's permit does the listener *hold* new pages: they wait here, and the first
 //! one takes the next offer. When the permit ends, all of them ask the broker. It ends if:
 //!
-//! - the broker sends RECALL, or has not renewed the permit for [`HOLD_MAX`];
+//! - the broker sends RECALL, or has not renewed the permit for [`PERMIT_LIFETIME`];
 //! - a page asks the broker, because it cannot wait any longer, or cannot take the offer that is there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::Moment;
-use crate::protocol::limits::HOLD_MAX;
+use crate::protocol::limits::PERMIT_LIFETIME;
 
 /// Where a page stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// No broker knows it.
-    Held,
+    InBacklog,
     /// It asks brokers.
     Asking {
         /// Whether it has waited, here or in the queue of a broker.
@@ -37,23 +37,23 @@ pub enum Turn {
 /// The state machine. The order of `K` is the order in which the pages have come.
 #[derive(Clone, Debug)]
 pub struct Backlog<K> {
-    held: BTreeSet<K>,
+    pages: BTreeSet<K>,
     /// The pages that ask brokers, and whether they have waited.
     asking: BTreeMap<K, bool>,
     /// How many of them have.
     queued: usize,
     /// When the permit ends.
-    holds_until: Moment,
+    permit_until: Moment,
 }
 
 impl<K> Backlog<K> {
     /// A backlog without pages and without a permit.
     pub const fn new() -> Self {
         Self {
-            held: BTreeSet::new(),
+            pages: BTreeSet::new(),
             asking: BTreeMap::new(),
             queued: 0,
-            holds_until: Moment::ZERO,
+            permit_until: Moment::ZERO,
         }
     }
 }
@@ -67,30 +67,30 @@ impl<K> Default for Backlog<K> {
 impl<K: Copy + Ord> Backlog<K> {
     /// The broker permits the listener to hold pages.
     pub fn on_permit(&mut self, now: Moment) {
-        self.holds_until = now + HOLD_MAX;
+        self.permit_until = now + PERMIT_LIFETIME;
     }
 
     /// Ends the permit.
     pub const fn on_recall(&mut self) {
-        self.holds_until = Moment::ZERO;
+        self.permit_until = Moment::ZERO;
     }
 
     /// What a new page does; `None`: it is held.
     pub fn arrival(&self, now: Moment, has_offer: bool) -> Option<Turn> {
-        let may_hold = now < self.holds_until;
+        let has_permit = now < self.permit_until;
         // With a permit, all slots have been busy. So each offer shows that the broker's queue has become empty since.
-        let is_first = self.held.is_empty() && (may_hold || self.queued == 0);
+        let is_first = self.pages.is_empty() && (has_permit || self.queued == 0);
         if has_offer && is_first {
             Some(Turn::Offer)
         } else {
-            (!may_hold && self.held.is_empty()).then_some(Turn::Ask)
+            (!has_permit && self.pages.is_empty()).then_some(Turn::Ask)
         }
     }
 
     /// The held page whose turn has come. [Set](Self::set) its new standing before the next call.
     pub fn next(&self, now: Moment, has_offer: bool) -> Option<(K, Turn)> {
-        let first = *self.held.first()?;
-        if self.holds_until <= now {
+        let first = *self.pages.first()?;
+        if self.permit_until <= now {
             Some((first, Turn::Ask))
         } else {
             has_offer.then_some((first, Turn::Offer))
@@ -99,11 +99,11 @@ impl<K: Copy + Ord> Backlog<K> {
 
     /// Notes where a page stands now.
     pub fn set(&mut self, page: K, standing: Standing) {
-        self.held.remove(&page);
+        self.pages.remove(&page);
         let before = self.asking.remove(&page);
         self.queued -= usize::from(before == Some(true));
         match standing {
-            Standing::Held => _ = self.held.insert(page),
+            Standing::InBacklog => _ = self.pages.insert(page),
             Standing::Asking { was_queued } => {
                 self.asking.insert(page, was_queued);
                 self.queued += usize::from(was_queued);
@@ -116,18 +116,18 @@ impl<K: Copy + Ord> Backlog<K> {
     }
 
     /// The held pages, the first one first.
-    pub fn held(&self) -> impl ExactSizeIterator<Item = K> {
-        self.held.iter().copied()
+    pub fn pages(&self) -> impl ExactSizeIterator<Item = K> {
+        self.pages.iter().copied()
     }
 
     /// Whether it knows nothing that a new backlog would not.
     pub fn is_idle(&self, now: Moment) -> bool {
-        self.held.is_empty() && self.asking.is_empty() && self.holds_until <= now
+        self.pages.is_empty() && self.asking.is_empty() && self.permit_until <= now
     }
 
     /// When to call [`next`](Self::next) if nothing happens.
     pub fn next_deadline(&self) -> Option<Moment> {
-        (!self.held.is_empty()).then_some(self.holds_until)
+        (!self.pages.is_empty()).then_some(self.permit_until)
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
         backlog.on_permit(NOW);
         for page in 1..=5 {
             assert_eq!(backlog.arrival(NOW, false), None);
-            backlog.set(page, Standing::Held);
+            backlog.set(page, Standing::InBacklog);
         }
         backlog
     }
@@ -188,9 +188,9 @@ mod tests {
         let mut backlog = full();
         assert_eq!(
             (asking(&mut backlog, NOW), backlog.next_deadline()),
-            (vec![], Some(NOW + HOLD_MAX))
+            (vec![], Some(NOW + PERMIT_LIFETIME))
         );
-        assert_eq!(asking(&mut backlog, NOW + HOLD_MAX), [1, 2, 3, 4, 5]);
+        assert_eq!(asking(&mut backlog, NOW + PERMIT_LIFETIME), [1, 2, 3, 4, 5]);
         let mut backlog = full();
         backlog.on_recall();
         assert_eq!(asking(&mut backlog, NOW), [1, 2, 3, 4, 5]);

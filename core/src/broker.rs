@@ -49,7 +49,7 @@ use totals::Totals;
 
 use crate::key::PublicKey;
 use crate::permissions::{Access, AccessRole, Principal};
-use crate::protocol::frame::Head;
+use crate::protocol::head::Head;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{
     BUSY_LISTED_MAX, PONG_HOSTS_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX,
@@ -254,7 +254,7 @@ impl Machine {
         let (mut workers_total, mut workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
         let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
         workers_total -= hidden.count();
-        let (busy, held) = (self.shared.backlogs.busy_slots(), self.shared.backlogs.lengths());
+        let (busy, backlogs) = (self.shared.backlogs.busy_slots(), self.shared.backlogs.lengths());
         let mut methods_left = PONG_METHODS_MAX;
         for worker in &mut workers {
             if let Some(work) = &mut worker.work {
@@ -279,7 +279,7 @@ impl Machine {
                 .or_else(|| self.shared.totals.trouble())
                 .or_else(|| self.leasing.trouble(&self.shared))
                 .unwrap_or_default(),
-            queued: held.fold(self.leasing.counts().1 as u32, |sum, queue| {
+            queued: backlogs.fold(self.leasing.counts().1 as u32, |sum, queue| {
                 sum.saturating_add(queue.waiting)
             }),
             workers_total: workers_total as u32,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::key::PublicKey;
-use crate::protocol::frame::Command;
+use crate::protocol::head::Command;
 
 /// The role of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,7 +11,7 @@
 mod broadcast;
 mod codec;
 mod fields;
-pub mod frame;
+pub mod head;
 mod hit;
 pub mod ids;
 mod leasing;

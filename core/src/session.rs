@@ -186,7 +186,7 @@ impl Config {
 /// | user | when | methods |
 /// |---|---|---|
 /// | the driver, in `src/driver.rs` | around step 2.4 | for other hosts `wants_hosts`, `on_hosts`, `on_route`, `on_unreachable` and `take_farewell`; for the direct route `direct_endpoint` and `on_direct_*` |
-/// | a listener | before step 2 | `on_serving`; `on_held` if the page waits in the backlog; `add_earlier_wait` if it comes back from a slot |
+/// | a listener | before step 2 | `on_serving`; `on_backlog` if the page waits in the backlog; `add_earlier_wait` if it comes back from a slot |
 /// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit` |
 /// | a slot that serves a page | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
 ///
@@ -288,7 +288,7 @@ impl Session {
 
     /// The client waits in its listener, so its time counts as a wait in a queue. It joins the broker's queue with its first OPEN, because
     /// the broker leases slots again right after a recall.
-    pub const fn on_held(&mut self) {
+    pub const fn on_backlog(&mut self) {
         self.selector.joins_queue = true;
         if let Phase::Asking(asking) = &mut self.phase {
             asking.was_queued = true;
@@ -605,15 +605,15 @@ impl Session {
     }
 
     /// Whether the client keeps the Hit for others.
-    pub const fn is_held(&self) -> bool {
-        matches!(self.phase, Phase::Held)
+    pub const fn is_holder(&self) -> bool {
+        matches!(self.phase, Phase::Holder)
     }
 
     /// Ends the Hit at once, because of a signal, a closed output, or the end of `--hold`.
     pub fn abandon(&mut self, out: &mut Outbox) {
         match &self.phase {
             Phase::Ended { .. } => return,
-            Phase::Held => out.push(self.close(CloseReason::Done)),
+            Phase::Holder => out.push(self.close(CloseReason::Done)),
             _ if self.is_open() => self.give_up(out),
             _ if self.sent().is_some() && self.is_opener() => {
                 out.push(self.withdrawal());
@@ -665,7 +665,7 @@ impl Session {
     /// Ends the Hit with an error, unless the client has all its replies already.
     fn lose(&mut self, why: Lost) {
         let has_all = self.is_finished() && self.answered() >= self.exchange.first_seq;
-        self.end(if has_all && !self.is_held() {
+        self.end(if has_all && !self.is_holder() {
             Outcome::Done
         } else {
             Outcome::Lost(why)
@@ -694,7 +694,7 @@ impl Session {
                     self.on_route_lost(now);
                 }
             }
-            Phase::Open(_) | Phase::Held if silent >= self.config.silence_before_loss() => {
+            Phase::Open(_) | Phase::Holder if silent >= self.config.silence_before_loss() => {
                 self.lose(Lost::Silence(self.config.silence_before_loss()));
             }
             _ => {}
@@ -740,7 +740,7 @@ impl Session {
         let due_at = match &self.phase {
             Phase::Asking(asking) => asking.waits_until(&self.config),
             Phase::Open(hit) if !hit.is_resuming && self.takes_packets() => self.exchange.replies.next_deadline(),
-            Phase::Open(_) | Phase::Held => None,
+            Phase::Open(_) | Phase::Holder => None,
             Phase::Ended { .. } => return None,
         };
         let always = self.send_at.min(self.checked_at + self.config.interval);

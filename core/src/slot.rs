@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::protocol::frame::Head;
+use crate::protocol::head::Head;
 use crate::protocol::limits::{TTL, TTL_MAX};
 use crate::protocol::message::{
     Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, Process, Register, Released,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tracing::{debug, info, warn};
 use zhit_core::broker::{Action, Config, EarlierState, Machine, Notice};
 use zhit_core::permissions::AccessRole;
-use zhit_core::protocol::frame::{Command, Frames, Head};
+use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 use zhit_core::protocol::message::Disconnect;
 use zhit_core::protocol::{Member, Message, Moment, Peer};
@@ -66,7 +66,7 @@ fn log_missing(change: &str, one: &Layout, other: &Layout) {
 }
 
 /// Whether members of the services' group may send this message. They have the rights of an operator.
-fn may_send(frames: &Frames) -> bool {
+fn may_send(frames: &Encoded) -> bool {
     let is_of_listener = |command| matches!(command, Command::Backlog | Command::Recall);
     Head::peek(&frames.header)
         .is_ok_and(|head| AccessRole::Operator.may_send(head.command) || is_of_listener(head.command))
@@ -297,7 +297,7 @@ impl Loop {
             match self.sockets.receive()? {
                 Some(Incoming {
                     peer: Some(peer),
-                    received: Received::Frames(frames),
+                    received: Received::Encoded(frames),
                     is_member,
                     ..
                 }) => {
@@ -314,7 +314,7 @@ impl Loop {
         Ok(false)
     }
 
-    fn on_frames(&mut self, from: From, frames: Frames) -> Result<(), Failure> {
+    fn on_frames(&mut self, from: From, frames: Encoded) -> Result<(), Failure> {
         let now = clock::now();
         let (client, key) = match from {
             From::Member(peer) if !may_send(&frames) => {

@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use zhit_core::broker::period_factor;
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::ids::{Peer, Side};
 use zhit_core::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 
@@ -299,7 +299,7 @@ impl Sockets {
     }
 
     /// Sends a message to the broker of another host. Its answer may arrive until `until`.
-    pub(super) fn send_to_host(&mut self, host: &str, frames: Frames, until: Moment) -> Result<(), NetError> {
+    pub(super) fn send_to_host(&mut self, host: &str, frames: Encoded, until: Moment) -> Result<(), NetError> {
         if let Some(other) = self.others.get_mut(host) {
             other.reply_until = other.reply_until.max(until);
             // Without a connection, the message is lost. The broker repeats GREET, and other senders repeat their
@@ -311,7 +311,7 @@ impl Sockets {
 
     /// Sends a message. If the receiver has disconnected, the message is lost: a slot notices that its client is
     /// silent, the broker notices the end of a worker, and other hosts repeat their questions.
-    pub(super) fn send(&mut self, to: Peer, frames: Frames) -> Result<Sent, NetError> {
+    pub(super) fn send(&mut self, to: Peer, frames: Encoded) -> Result<Sent, NetError> {
         let router = match to.side() {
             Side::Local => Some(&mut self.local),
             _ => self.public.as_mut().map(|public| &mut public.router),
@@ -325,7 +325,7 @@ impl Sockets {
     }
 
     /// Returns messages from other hosts that the last poll has found. The next poll finds the remaining ones.
-    pub(super) fn receive_from_others(&mut self, now: Moment) -> Result<Vec<(From, Frames)>, NetError> {
+    pub(super) fn receive_from_others(&mut self, now: Moment) -> Result<Vec<(From, Encoded)>, NetError> {
         let mut all = Vec::new();
         if let Some(public) = &mut self.public {
             public.update(now);
@@ -336,7 +336,7 @@ impl Sockets {
                 else {
                     break;
                 };
-                if let (Some(peer), Received::Frames(frames)) = (peer, received) {
+                if let (Some(peer), Received::Encoded(frames)) = (peer, received) {
                     all.push((From::Public(peer.public(), key), frames));
                 }
             }
@@ -352,7 +352,7 @@ impl Sockets {
             }
             for _ in 0..HOST_MESSAGES_PER_TURN_MAX {
                 match other.dealer.recv()? {
-                    Some(Received::Frames(frames)) => all.push((From::Host(host.clone()), frames)),
+                    Some(Received::Encoded(frames)) => all.push((From::Host(host.clone()), frames)),
                     Some(_) => {}
                     None => break,
                 }

@@ -11,7 +11,7 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use zhit_core::protocol::Member;
 
-use crate::os::{HeldProcess, Life};
+use crate::os::{Life, WatchedProcess};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, life_of_worker};
 
@@ -24,7 +24,7 @@ const ENDS_PER_CALL_MAX: usize = 256;
 /// All are in one epoll set. So the loop polls one descriptor, however many workers there are.
 pub(super) struct WorkerExits {
     epoll: OwnedFd,
-    held: HashMap<Member, Watched>,
+    watched: HashMap<Member, Watched>,
     /// The worker of each event number.
     members: HashMap<u64, Member>,
     /// Living workers whose processes cannot be watched.
@@ -33,7 +33,7 @@ pub(super) struct WorkerExits {
 }
 
 struct Watched {
-    process: HeldProcess,
+    process: WatchedProcess,
     number: u64,
 }
 
@@ -41,7 +41,7 @@ impl WorkerExits {
     pub(super) fn new() -> rustix::io::Result<Self> {
         Ok(Self {
             epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
-            held: HashMap::new(),
+            watched: HashMap::new(),
             members: HashMap::new(),
             unseen: HashSet::new(),
             last_number: 0,
@@ -49,7 +49,7 @@ impl WorkerExits {
     }
 
     pub(super) fn has(&self, member: Member) -> bool {
-        self.held.contains_key(&member) || self.unseen.contains(&member)
+        self.watched.contains_key(&member) || self.unseen.contains(&member)
     }
 
     /// Watches the process of a worker, which has this number and start time. The result is `Unknown` if only its locks
@@ -62,7 +62,7 @@ impl WorkerExits {
         let watched = if is_elsewhere() {
             Err(io::Error::other("it runs in another container"))
         } else {
-            HeldProcess::open_started(pid, start_ticks).and_then(|process| self.hold(member, process))
+            WatchedProcess::open_started(pid, start_ticks).and_then(|process| self.add_process(member, process))
         };
         match watched {
             Ok(()) => Life::Runs,
@@ -75,12 +75,12 @@ impl WorkerExits {
         }
     }
 
-    fn hold(&mut self, member: Member, process: HeldProcess) -> io::Result<()> {
+    fn add_process(&mut self, member: Member, process: WatchedProcess) -> io::Result<()> {
         self.last_number += 1;
         let number = self.last_number;
         let data = epoll::EventData::new_u64(number);
         epoll::add(&self.epoll, &process, data, epoll::EventFlags::IN)?;
-        self.held.insert(member, Watched { process, number });
+        self.watched.insert(member, Watched { process, number });
         self.members.insert(number, member);
         Ok(())
     }
@@ -95,7 +95,7 @@ impl WorkerExits {
 
     pub(super) fn remove(&mut self, member: Member) {
         self.unseen.remove(&member);
-        if let Some(Watched { process, number }) = self.held.remove(&member) {
+        if let Some(Watched { process, number }) = self.watched.remove(&member) {
             self.members.remove(&number);
             // Closing the descriptor is not enough if a child process has inherited it.
             let _ = epoll::delete(&self.epoll, &process);

@@ -21,7 +21,7 @@ use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
 use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place};
 use crate::net::{Others, Remote};
 use crate::ping::{PingOptions, Target, Task};
-use crate::sockets::record::{FILE_MIB_MAX, PIPE_MIB_MAX, Record};
+use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
 
 /// The variable with the default of `--hit`.
@@ -247,11 +247,11 @@ fn hit_use(args: &mut ClientArgs, place: &Place, others: &BTreeMap<String, Remot
 }
 
 /// Reads a recorded Hit whose requests can be sent again.
-fn read_record(file: &Path) -> Result<Record, String> {
+fn read_record(file: &Path) -> Result<RecordedHit, String> {
     let refuse = |why: &dyn Display| format!("cannot replay {}: {why}", file.display());
     let mib_max = if file.is_file() { FILE_MIB_MAX } else { PIPE_MIB_MAX };
     let bytes = crate::os::read_limited(file, mib_max, "a record").map_err(|error| refuse(&error))?;
-    let record = Record::parse(bytes.into()).map_err(|why| refuse(&why))?;
+    let record = RecordedHit::parse(bytes.into()).map_err(|why| refuse(&why))?;
     if record.requests.is_empty() {
         return Err(refuse(&"it has no requests"));
     }

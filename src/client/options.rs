@@ -10,7 +10,7 @@ use zhit_core::session::{Config, HitName};
 
 use crate::layout::{Handler, Place};
 use crate::net::Others;
-use crate::sockets::record::Record;
+use crate::sockets::recording::RecordedHit;
 use crate::term::{Format, Progress};
 
 /// Source of a client's requests.
@@ -23,7 +23,7 @@ pub enum Input {
     /// All of stdin is one request.
     Stdin,
     /// The requests of a recorded Hit. Its replies are compared with the new ones.
-    Replay(Record),
+    Replay(RecordedHit),
 }
 
 /// The Hit for `--close`.

@@ -11,7 +11,7 @@ use zhit_core::text::human::count;
 use zhit_core::text::one_line;
 
 use self::calls::{Answer, Handles};
-use crate::sockets::record::{Body, Record, Reply};
+use crate::sockets::recording::{Body, RecordedHit, Reply};
 
 /// How many bytes of two replies a message shows, from the first difference on.
 const SHOWN_BYTES: usize = 60;
@@ -19,7 +19,7 @@ const SHOWN_BYTES: usize = 60;
 /// The state of the comparison.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
-    record: Record,
+    record: RecordedHit,
     /// Number of complete replies, and of different ones.
     replies: usize,
     different: u64,
@@ -39,7 +39,7 @@ pub(super) struct Replay {
 
 impl Replay {
     /// Expects the replies of this record.
-    pub(super) fn new(mut record: Record) -> Self {
+    pub(super) fn new(mut record: RecordedHit) -> Self {
         let recorded = record.requests.len();
         record
             .requests
@@ -231,10 +231,10 @@ mod tests {
 
     /// The message about a request, and the result of the replay.
     fn replay(recorded: Option<Reply>, parts: &[&'static str], status: Status) -> (Option<String>, String, Exit) {
-        let record = Record {
+        let record = RecordedHit {
             requests: vec![(Body::default(), recorded)],
             over: Some(Over::new(Exit::Lost, "it crashed")),
-            ..Record::default()
+            ..RecordedHit::default()
         };
         let mut replay = Replay::new(record);
         let piece = |bytes, end| Piece {
@@ -290,9 +290,9 @@ mod tests {
 
     #[test]
     fn an_incomplete_record_proves_nothing() {
-        let record = Record {
+        let record = RecordedHit {
             is_cut: true,
-            ..Record::default()
+            ..RecordedHit::default()
         };
         let (text, exit) = Replay::new(record).result();
         assert!(

@@ -217,7 +217,7 @@ impl Client {
         }
         let (unread, ..) = session.buffered();
         let is_over = session.outcome().is_some() && unread == 0 && self.sink.is_idle();
-        if stop.stage() == 0 && !session.is_held() && !is_over {
+        if stop.stage() == 0 && !session.is_holder() && !is_over {
             return Ok(None);
         }
         self.sink.bar.finish();
@@ -230,7 +230,7 @@ impl Client {
             return Err(Ended::with(Exit::Usage, why));
         }
         let name = session.name().map_or_else(String::new, |name| name.to_string());
-        if session.is_held() {
+        if session.is_holder() {
             let started = Command::start(&self.command_words, &[(HIT_VARIABLE, name)], stop);
             if started.is_err() {
                 self.driver.abandon(&mut self.broker)?;
@@ -296,7 +296,7 @@ impl Client {
         let progress = progress.map(|progress| (progress.done, progress.total, progress.note.as_str()));
         self.sink.bar.work(progress);
         self.sink.bar.wait_for(|| report::wait_reason(session));
-        if !session.is_held() {
+        if !session.is_holder() {
             self.sink.bar.tick(clock::now());
         }
     }

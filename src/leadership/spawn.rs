@@ -10,16 +10,16 @@ use zhit_core::protocol::Timing;
 use crate::layout;
 use crate::layout::Place;
 use crate::os::family::KEEP;
-use crate::os::{HeldProcess, signals, spawn};
+use crate::os::{WatchedProcess, signals, spawn};
 use crate::runtime::{HostLog, RuntimeDir};
 use crate::term::shell;
 
 /// Starts a broker. The new process exits at once if the host already has one. The caller must collect its exit status
-/// with [`HeldProcess::exited`], or a zombie remains.
+/// with [`WatchedProcess::exited`], or a zombie remains.
 ///
 /// # Errors
 /// A text that names the cause and what to do.
-pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> Result<HeldProcess, String> {
+pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> Result<WatchedProcess, String> {
     let failed = |error: io::Error| {
         let limit = match error.raw_os_error().map(Errno::from_raw_os_error) {
             Some(Errno::MFILE | Errno::NFILE) => "open files (ulimit -n)",
@@ -62,7 +62,7 @@ pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> R
     }
     spawn::in_own_session(&mut command);
     let mut child = signals::unblocked(|| command.spawn()).map_err(failed)?;
-    HeldProcess::of_child(&child).map_err(|error| {
+    WatchedProcess::of_child(&child).map_err(|error| {
         // Without a descriptor, this worker could not collect the exit status.
         let _ = child.kill().and_then(|()| child.wait());
         failed(error)

@@ -12,9 +12,9 @@ use zhit_core::protocol::limits::GRACE;
 
 use crate::net::{Interest, Poll};
 use crate::os::signals::Stop;
-use crate::os::{HeldProcess, Waker, clock};
+use crate::os::{Waker, WatchedProcess, clock};
 use crate::runtime::state::BrokerState;
-use crate::runtime::{HeldRole, HostLock, Role, RuntimeDir, RuntimeError};
+use crate::runtime::{RoleLock, HostLock, Role, RuntimeDir, RuntimeError};
 use crate::term::exit::{Ended, Failure};
 
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.
@@ -55,7 +55,7 @@ pub fn become_broker(
     origin: Origin,
     (dir, lock): (&RuntimeDir, HostLock),
     (stop, waker): (&Stop, &Waker),
-) -> Result<Option<HeldRole>, Failure> {
+) -> Result<Option<RoleLock>, Failure> {
     if let Some(role) = lock.try_take(Role::BROKER)? {
         return Ok(Some(role));
     }
@@ -172,10 +172,10 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
 }
 
 /// Opens the process that has the broker's role.
-fn open_broker(pid: u32) -> io::Result<HeldProcess> {
+fn open_broker(pid: u32) -> io::Result<WatchedProcess> {
     match pid {
         0 => Err(io::Error::other("it runs in another container")),
-        pid => HeldProcess::open(pid),
+        pid => WatchedProcess::open(pid),
     }
 }
 

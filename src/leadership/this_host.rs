@@ -17,9 +17,9 @@ use super::spawn::start_broker;
 use super::watcher::{Host, Watcher};
 use crate::layout::Place;
 use crate::os::fault::Point;
-use crate::os::{HeldProcess, clock, fault};
+use crate::os::{WatchedProcess, clock, fault};
 use crate::runtime::state::{BrokerFile, WorkerFile};
-use crate::runtime::{HeldRole, HostLock, Presence, Role, RuntimeDir, RuntimeError, Workers};
+use crate::runtime::{HostLock, Presence, Role, RoleLock, RuntimeDir, RuntimeError, Workers};
 
 /// How long to wait until a killed process has ended. This takes longer only if the process waits for a disk.
 const KILLED_WITHIN: Duration = Duration::from_millis(100);
@@ -33,9 +33,9 @@ pub struct ThisHost {
     timing: Timing,
     me: Arc<Presence>,
     /// The broker's process, or the reason why this worker can neither watch nor kill it. `None`: there is none.
-    broker: Option<io::Result<HeldProcess>>,
+    broker: Option<io::Result<WatchedProcess>>,
     /// Brokers that this worker has started and that still run.
-    started: Vec<HeldProcess>,
+    started: Vec<WatchedProcess>,
 }
 
 /// Watches this host's broker.
@@ -48,7 +48,7 @@ impl BrokerWatcher {
         dir: &RuntimeDir,
         (place, timing): (Place, Timing),
         me: Arc<Presence>,
-        started: Vec<HeldProcess>,
+        started: Vec<WatchedProcess>,
     ) -> Result<Self, RuntimeError> {
         let worker = me.member().worker;
         let host = ThisHost {
@@ -64,7 +64,7 @@ impl BrokerWatcher {
     }
 
     /// The running brokers that this worker has started. Give them to the next watch, which collects their exit status.
-    pub fn into_started(self) -> Vec<HeldProcess> {
+    pub fn into_started(self) -> Vec<WatchedProcess> {
         self.host.started
     }
 
@@ -86,7 +86,7 @@ impl BrokerWatcher {
         let none_left = host.started.is_empty();
         let ended = host
             .broker
-            .take_if(|broker| broker.as_ref().is_ok_and(HeldProcess::has_ended))
+            .take_if(|broker| broker.as_ref().is_ok_and(WatchedProcess::has_ended))
             .and_then(|broker| Some(broker.ok()?.pid()));
         if let Some(pid) = ended {
             warn!("the broker has exited (pid {pid})");
@@ -111,7 +111,7 @@ impl ThisHost {
 }
 
 impl Host for ThisHost {
-    type Byte = HeldRole;
+    type Byte = RoleLock;
 
     fn now(&self) -> Moment {
         clock::now()
@@ -124,7 +124,7 @@ impl Host for ThisHost {
     fn open_broker(&mut self, broker: Option<u32>) {
         self.broker = broker.map(|pid| match pid {
             0 => Err(io::Error::other("it runs in another container")),
-            pid => HeldProcess::open(pid),
+            pid => WatchedProcess::open(pid),
         });
     }
 
@@ -135,7 +135,7 @@ impl Host for ThisHost {
         })
     }
 
-    fn try_starter_byte(&mut self, seconds_without: u64) -> Result<Option<HeldRole>, RuntimeError> {
+    fn try_starter_byte(&mut self, seconds_without: u64) -> Result<Option<RoleLock>, RuntimeError> {
         if self.lock.is_in_place() {
             self.lock.try_starter_byte(seconds_without)
         } else {

@@ -35,9 +35,9 @@ impl Backlogs {
 
     pub(super) fn set(&mut self, pool: String, ticket: Ticket, standing: Standing) {
         let backlog = self.pools.entry(pool).or_default();
-        let before = backlog.held().len();
+        let before = backlog.pages().len();
         backlog.set(ticket, standing);
-        self.is_changed |= backlog.held().len() != before;
+        self.is_changed |= backlog.pages().len() != before;
     }
 
     /// The broker has answered a page of this pool, and lets the listener hold the next ones.
@@ -77,18 +77,18 @@ impl Backlogs {
     pub(super) fn on_tick(&mut self, now: Moment, has_postponed: bool) {
         self.pools.retain(|_, backlog| !backlog.is_idle(now));
         // The broker forgets a report that is not repeated.
-        self.is_changed |= has_postponed || self.held().next().is_some();
+        self.is_changed |= has_postponed || self.pages().next().is_some();
     }
 
-    pub(super) fn held(&self) -> impl Iterator<Item = Id> {
-        self.pools.values().flat_map(Backlog::held).map(|(_, id)| id)
+    pub(super) fn pages(&self) -> impl Iterator<Item = Id> {
+        self.pools.values().flat_map(Backlog::pages).map(|(_, id)| id)
     }
 
     /// If a report is due, returns it without its `usage`.
     pub(super) fn take_report(&mut self, now: Moment) -> Option<BacklogReport> {
         self.report_at().filter(|at| *at <= now)?;
         (self.is_changed, self.reported_at) = (false, now);
-        let full = self.pools.iter().filter(|(_, backlog)| backlog.held().len() > 0);
+        let full = self.pools.iter().filter(|(_, backlog)| backlog.pages().len() > 0);
         Some(BacklogReport {
             full: full.map(|(pool, _)| pool.clone()).take(POOLS_COUNTED_MAX).collect(),
             waits: std::mem::take(&mut self.waits).into_values().collect(),

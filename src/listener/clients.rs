@@ -13,10 +13,10 @@ use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::backlogs;
-use super::connection::Connection;
 use super::guest::Guest;
 use super::hits::Hit;
 use super::newcomer::Newcomer;
+use super::page::Page;
 use super::passed::Passed;
 use super::shared::Shared;
 use super::table::{Id, Table};
@@ -24,7 +24,7 @@ use crate::os::clock;
 use crate::term::exit::Failure;
 
 pub(super) struct Clients<'a> {
-    pub(super) table: Table<Connection>,
+    pub(super) table: Table<Page>,
     pub(super) shared: Shared<'a>,
     /// The clients that wait because of a limit, in the order in which they have connected.
     postponed: BTreeSet<Id>,
@@ -51,8 +51,8 @@ impl<'a> Clients<'a> {
 
     /// The clients whose connections were passed to their slots.
     pub(super) fn passed(&self) -> impl Iterator<Item = (Id, &Passed)> {
-        self.table.iter().filter_map(|(id, connection)| match connection {
-            Connection::Passed(passed) => Some((id, &**passed)),
+        self.table.iter().filter_map(|(id, page)| match page {
+            Page::Passed(passed) => Some((id, &**passed)),
             _ => None,
         })
     }
@@ -60,31 +60,29 @@ impl<'a> Clients<'a> {
     /// Whether the connection of this Hit was passed to its slot.
     pub(super) fn is_passed(&self, key: HitKey) -> bool {
         let client = self.shared.hits.client_of(key).and_then(|id| self.table.get(id));
-        matches!(client, Some(Connection::Passed(_)))
+        matches!(client, Some(Page::Passed(_)))
     }
 
     /// Begins to serve a client. Its first byte has often arrived already, and then a slot gets it before it ever enters epoll.
-    pub(super) fn add(&mut self, now: Moment, fd: OwnedFd, guest: Guest) {
-        let client = Connection::New(Newcomer::new(now, fd, guest, self.shared.options));
+    pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
+        let client = Page::New(Newcomer::new(now, connection, guest, self.shared.options));
         let (id, next) = (self.table.new_id(), client.turn(now, &mut self.shared));
         self.store(id, (None, None), next);
     }
 
     /// Lets a client go to its next phase.
-    fn change(&mut self, id: Id, step: impl FnOnce(Connection, Moment, &mut Shared<'a>) -> Connection) {
-        if let Some(connection) = self.table.take(id) {
-            let ticket = connection
-                .standing()
-                .map(|(config, since, _)| (config.pool.clone(), since));
-            let (now, hit) = (clock::now(), connection.hit());
-            let next = step(connection, now, &mut self.shared);
+    fn change(&mut self, id: Id, step: impl FnOnce(Page, Moment, &mut Shared<'a>) -> Page) {
+        if let Some(page) = self.table.take(id) {
+            let ticket = page.standing().map(|(config, since, _)| (config.pool.clone(), since));
+            let (now, hit) = (clock::now(), page.hit());
+            let next = step(page, now, &mut self.shared);
             self.store(id, (hit, ticket), next);
         }
     }
 
     /// Stores a client after each change, so that no count can miss one. Before the change, it had this Hit, and had waited for this pool
     /// since this time.
-    fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: Connection) {
+    fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: Page) {
         let backlogs = &mut self.shared.backlogs;
         if let Some((config, since, standing)) = next.standing() {
             backlogs.set(config.pool.clone(), (since, id), standing);
@@ -95,20 +93,20 @@ impl<'a> Clients<'a> {
             self.shared.hits.change(id, before, next.hit());
         }
         let unread = match &next {
-            Connection::Leaving(leaving) => leaving.unread_bytes(),
+            Page::Leaving(leaving) => leaving.unread_bytes(),
             _ => 0,
         };
         self.shared.readers.set(id, unread);
         self.shared.backlogs.is_changed |= match &next {
-            Connection::New(client) if client.is_postponed() => self.postponed.insert(id),
+            Page::New(client) if client.is_postponed() => self.postponed.insert(id),
             _ => self.postponed.remove(&id),
         };
         self.table.put(id, next);
         // Only now is the connection out of epoll.
-        if let Some(Connection::Passed(passed)) = self.table.get_mut(id)
+        if let Some(Page::Passed(passed)) = self.table.get_mut(id)
             && !passed.page.keeps_copy()
         {
-            passed.copy = None;
+            passed.connection = None;
         }
     }
 
@@ -119,7 +117,7 @@ impl<'a> Clients<'a> {
             {
                 self.turns += 1;
             }
-            self.change(id, Connection::turn);
+            self.change(id, Page::turn);
         }
     }
 
@@ -154,7 +152,7 @@ impl<'a> Clients<'a> {
             return;
         }
         for id in self.ids() {
-            if let Some(driver) = self.table.get_mut(id).and_then(Connection::driver) {
+            if let Some(driver) = self.table.get_mut(id).and_then(Page::driver) {
                 let pool = driver.session.config.pool.clone();
                 driver
                     .session
@@ -167,7 +165,7 @@ impl<'a> Clients<'a> {
     /// Tells the broker which pages wait here, if that is due.
     pub(super) fn report_backlogs(&mut self, now: Moment) {
         if let Some(mut report) = self.shared.backlogs.take_report(now) {
-            let ids = self.shared.backlogs.held().chain(self.postponed.iter().copied());
+            let ids = self.shared.backlogs.pages().chain(self.postponed.iter().copied());
             let pages = ids.filter_map(|id| self.table.get(id)?.waits_for(self.shared.options));
             report.usage = backlogs::usage(now, pages.collect(), self.passed().map(|(_, one)| one.page.slot()));
             self.shared.brokers.report_backlog(report);
@@ -196,14 +194,14 @@ impl<'a> Clients<'a> {
         }
         let key = message.head().hit;
         if matches!(&message, Message::Closed(closed) if closed.reason != ClosedReason::Superseded) {
-            self.shared.hits.has_ended |= self.shared.sessions.end(key, host);
+            self.shared.hits.has_ended |= self.shared.kept_hits.end(key, host);
         }
         let id = self.shared.hits.client_of(key);
         if let Some(driver) = id.and_then(|id| self.table.get_mut(id)?.driver()) {
             // The session may have left this host in the meantime.
             if driver.session.host() == host {
                 let (session, outbox) = (&mut driver.session, &mut driver.outbox);
-                if host.is_none() && matches!(&message, Message::Placement(placement) if placement.may_hold) {
+                if host.is_none() && matches!(&message, Message::Placement(placement) if placement.has_permit) {
                     self.shared.backlogs.on_permit(clock::now(), &session.config.pool);
                     self.shared.brokers.knows_backlog = true;
                 }
@@ -244,10 +242,10 @@ impl<'a> Clients<'a> {
     }
 
     /// A slot has handed back the connection of this Hit, with the bytes that it has read.
-    pub(super) fn on_handed_back(&mut self, key: HitKey, fd: OwnedFd, read: Bytes) {
+    pub(super) fn on_handed_back(&mut self, key: HitKey, connection: OwnedFd, read: Bytes) {
         if let Some(id) = self.shared.hits.client_of(key) {
             self.change(id, |client, now, shared| {
-                client.on_passed_event(now, Event::HandedBack, Some((fd, read)), shared)
+                client.on_passed_event(now, Event::HandedBack, Some((connection, read)), shared)
             });
         }
     }
@@ -272,7 +270,7 @@ impl<'a> Clients<'a> {
             self.shared.brokers.knows_backlog = false;
         }
         for id in self.ids() {
-            if let Some(driver) = self.table.get_mut(id).and_then(Connection::driver)
+            if let Some(driver) = self.table.get_mut(id).and_then(Page::driver)
                 && driver.session.host() == host
             {
                 driver.session.on_route(now);
@@ -286,19 +284,19 @@ impl<'a> Clients<'a> {
         let ids = self.ids();
         let Shared {
             hits,
-            sessions,
+            kept_hits,
             brokers,
             offers,
             ..
         } = &mut self.shared;
-        hits.has_ended |= sessions.ask_about_all(now, brokers);
+        hits.has_ended |= kept_hits.ask_about_all(now, brokers);
         brokers.choose_watched();
         brokers.forget_gone(|host| {
             let is_there = |id: &Id| {
-                let driver = self.table.get_mut(*id).and_then(Connection::driver);
+                let driver = self.table.get_mut(*id).and_then(Page::driver);
                 driver.is_some_and(|driver| driver.session.host() == Some(host))
             };
-            sessions.has_any_on(host) || ids.iter().any(is_there)
+            kept_hits.has_any_on(host) || ids.iter().any(is_there)
         });
         offers.forget_routes();
         self.shared.backlogs.on_tick(now, !self.postponed.is_empty());
@@ -318,7 +316,7 @@ impl<'a> Clients<'a> {
     pub(super) fn disconnect_stalled(&mut self, now: Moment) {
         while self.shared.readers.is_full() {
             let is_stalled =
-                |id: &Id| matches!(self.table.get(*id), Some(Connection::Leaving(leaving)) if leaving.is_stalled(now));
+                |id: &Id| matches!(self.table.get(*id), Some(Page::Leaving(leaving)) if leaving.is_stalled(now));
             let Some(id) = self.shared.readers.ids().find(is_stalled) else {
                 return;
             };
@@ -326,10 +324,10 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Ends all Hits that this process relays, and disconnects all clients.
+    /// Ends all Hits that this process proxies, and disconnects all clients.
     pub(super) fn cut(mut self) {
         for id in self.ids() {
-            self.change(id, Connection::cut);
+            self.change(id, Page::cut);
         }
     }
 }

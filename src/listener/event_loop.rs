@@ -23,7 +23,7 @@ use crate::net::spin::Spin;
 use crate::net::{Context, Interest, NetError, Poll};
 use crate::os::{Waker, clock, flood, notify};
 use crate::runtime::RuntimeDir;
-use crate::sockets::handover::Answers;
+use crate::sockets::handover::ListenerInbox;
 use crate::sockets::{Acceptor, Listening};
 use crate::term::exit::Failure;
 
@@ -34,7 +34,7 @@ const ACCEPTS_PER_TURN_MAX: usize = 64;
 /// usually does that before.
 const ANSWERS_WAIT: Duration = Duration::from_millis(5);
 
-/// Answers wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
+/// ListenerInbox wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
 const ANSWERS_WAITING_MAX: usize = 4;
 
 /// The events of the last wait.
@@ -47,7 +47,7 @@ struct Found {
     death: bool,
     /// Connections that slots have handed back.
     handed_back: bool,
-    /// Answers of slots.
+    /// ListenerInbox of slots.
     answers: bool,
     /// A new client.
     client: bool,
@@ -62,7 +62,7 @@ pub(super) struct Listener<'a> {
     tcp: Option<TcpClients>,
     pub(super) clients: Clients<'a>,
     /// By which slots of this host answer without the broker.
-    answers: Option<Answers>,
+    answers: Option<ListenerInbox>,
     /// Whether the log has said that these sockets cannot be created again.
     has_logged_deletion: bool,
     found: Found,
@@ -81,7 +81,7 @@ impl<'a> Listener<'a> {
         socket: Listening,
         predecessor: Option<Predecessor>,
     ) -> Result<Self, Failure> {
-        let answers = Answers::new(&dir.path().join("members"))
+        let answers = ListenerInbox::new(&dir.path().join("members"))
             .inspect_err(|error| warn!("cannot receive answers from slots directly: {error}; relaying all requests"))
             .ok();
         let tcp = matches!(options.address, ServerAddress::Tcp(_)).then(|| TcpClients::start(options));
@@ -140,8 +140,8 @@ impl<'a> Listener<'a> {
         if found.answers {
             self.receive_answers();
         }
-        while let Some((fd, guest)) = self.tcp.as_ref().and_then(TcpClients::take) {
-            self.clients.add(clock::now(), fd, guest);
+        while let Some((connection, guest)) = self.tcp.as_ref().and_then(TcpClients::take) {
+            self.clients.add(clock::now(), connection, guest);
         }
         if self.acceptor.is_closing() || (found.client && found.events) {
             // Turns with events can be long.
@@ -174,7 +174,7 @@ impl<'a> Listener<'a> {
         // Rule A3: if this process was stopped, its workers may have been, too.
         let was_stopped = now.since(self.tick_at) > interval;
         self.tick_at = now + interval;
-        if self.answers.as_ref().is_some_and(Answers::is_deleted) {
+        if self.answers.as_ref().is_some_and(ListenerInbox::is_deleted) {
             self.restore_answers();
         }
         self.clients.on_tick(now, was_stopped);
@@ -184,7 +184,7 @@ impl<'a> Listener<'a> {
     fn restore_answers(&mut self) {
         self.move_clients();
         self.receive_answers();
-        let result = self.answers.as_mut().map_or(Ok(()), Answers::restore);
+        let result = self.answers.as_mut().map_or(Ok(()), ListenerInbox::restore);
         match &result {
             Ok(()) => warn!("the sockets of this listener in the runtime directory were deleted; created them again"),
             Err(_) if self.has_logged_deletion => {}
@@ -199,8 +199,8 @@ impl<'a> Listener<'a> {
 
     /// Asks for other slots for the clients whose connections were handed back, or whose workers have ended.
     fn move_clients(&mut self) {
-        while let Some((fd, (hit, read))) = self.answers.as_mut().and_then(Answers::take_handed_back) {
-            self.clients.on_handed_back(hit, fd, read);
+        while let Some((connection, (hit, read))) = self.answers.as_mut().and_then(ListenerInbox::take_handed_back) {
+            self.clients.on_handed_back(hit, connection, read);
         }
         self.clients.check_workers();
     }
@@ -217,7 +217,7 @@ impl<'a> Listener<'a> {
     fn receive_answers(&mut self) {
         let mut changed = BTreeSet::new();
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let Some(header) = self.answers.as_ref().and_then(Answers::take) else {
+            let Some(header) = self.answers.as_ref().and_then(ListenerInbox::take) else {
                 break;
             };
             if let Ok(message @ (Message::Opened(_) | Message::Closed(_) | Message::Released(_))) =
@@ -276,7 +276,7 @@ impl<'a> Listener<'a> {
         self.clients.drive(self.clients.ids());
     }
 
-    /// Ends all Hits that this process relays, and disconnects all clients.
+    /// Ends all Hits that this process proxies, and disconnects all clients.
     pub(super) fn cut(self) {
         self.clients.cut();
     }
@@ -314,12 +314,12 @@ impl<'a> Listener<'a> {
     /// Accepts a client. Returns whether there was one.
     fn accept(&mut self) -> bool {
         let (now, has_room) = (clock::now(), self.has_room());
-        let Some(fd) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
+        let Some(connection) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
             return false;
         };
         match &self.tcp {
-            Some(tcp) => tcp.accept(now, fd),
-            None => self.clients.add(now, fd, Guest::default()),
+            Some(tcp) => tcp.accept(now, connection),
+            None => self.clients.add(now, connection, Guest::default()),
         }
         true
     }

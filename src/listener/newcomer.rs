@@ -34,7 +34,7 @@ const FOUND_WITHIN: Duration = Duration::from_secs(1);
 pub(super) const EXITING: &str = "the listener is exiting; nothing ran";
 
 pub(super) struct Newcomer {
-    pub(super) fd: OwnedFd,
+    pub(super) connection: OwnedFd,
     pub(super) guest: Guest,
     phase: Phase,
 }
@@ -67,14 +67,18 @@ pub(super) enum Verdict {
 
 impl Newcomer {
     /// A client that has just connected.
-    pub(super) fn new(now: Moment, fd: OwnedFd, guest: Guest, options: &ListenOptions) -> Self {
+    pub(super) fn new(now: Moment, connection: OwnedFd, guest: Guest, options: &ListenOptions) -> Self {
         let waits_for_byte = options.framing == SocketFraming::Raw && !options.hit.server_speaks_first;
         let phase = Phase::Silent {
             greeting: Greeting::default(),
             until: guest.is_remote().then(|| now + SILENCE_MAX),
             explain_at: waits_for_byte.then(|| now + SILENCE_EXPLAINED_AFTER),
         };
-        Self { fd, guest, phase }
+        Self {
+            connection,
+            guest,
+            phase,
+        }
     }
 
     pub(super) const fn is_postponed(&self) -> bool {
@@ -104,8 +108,8 @@ impl Newcomer {
         };
         let greeted = match options.framing {
             SocketFraming::Raw if options.hit.server_speaks_first => Greeted::Begins(Options::default()),
-            SocketFraming::Raw => Greeting::wait_for_byte(&self.fd),
-            SocketFraming::Zhit => greeting.read(&self.fd),
+            SocketFraming::Raw => Greeting::wait_for_byte(&self.connection),
+            SocketFraming::Zhit => greeting.read(&self.connection),
         };
         *until = earliest(*until, shared.first_byte_until);
         match greeted {
@@ -139,10 +143,13 @@ impl Newcomer {
     }
 
     /// Whether its options name a Hit. Reads them if they have arrived.
-    pub(super) fn continues_session(&mut self) -> bool {
+    pub(super) fn continues_kept_hit(&mut self) -> bool {
         match &mut self.phase {
             Phase::Silent { greeting, .. } => {
-                matches!(greeting.read(&self.fd), Greeted::Begins(Options { hit: Some(_), .. }))
+                matches!(
+                    greeting.read(&self.connection),
+                    Greeted::Begins(Options { hit: Some(_), .. })
+                )
             }
             Phase::Postponed { requested, .. } => requested.hit.is_some(),
         }
@@ -174,7 +181,7 @@ impl Newcomer {
     /// long to wait for that, and for a slot.
     fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Verdict {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
-        let is_counted = wanted.is_some_and(|key| shared.sessions.is_of(key, &self.guest));
+        let is_counted = wanted.is_some_and(|key| shared.kept_hits.is_of(key, &self.guest));
         let (busy, why) = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
             (Busy::Other, "another client uses this Hit")
         } else if shared.is_full() {

@@ -12,7 +12,7 @@ use zhit_core::protocol::{Member, Moment, SlotId, WorkerId};
 use zhit_core::session::Config;
 
 use super::workers::WatchedWorkers;
-use crate::sockets::handover::{Handover, Outlet};
+use crate::sockets::handover::{Handover, SlotSender};
 
 /// More slots seldom wait at the same time. A slot that is forgotten here soon stops waiting.
 const OFFERS_MAX: usize = 64;
@@ -33,7 +33,7 @@ pub(super) struct Offers {
 #[derive(Debug)]
 struct Route {
     path: PathBuf,
-    outlet: Outlet,
+    sender: SlotSender,
     /// The slot's worker, if this process notices its death.
     worker: Option<Member>,
 }
@@ -117,11 +117,11 @@ impl Offers {
             Some(route) => route,
             None => Route {
                 worker: workers.watch(opened.slot.worker),
-                outlet: Outlet::to(path)?,
+                sender: SlotSender::to(path)?,
                 path: path.to_owned(),
             },
         };
-        route.outlet.pass(connection, handover)?;
+        route.sender.pass(connection, handover)?;
         let worker = route.worker;
         if self.routes.len() < OFFERS_MAX {
             self.routes.insert(opened.slot, route);

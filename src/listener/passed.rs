@@ -22,7 +22,7 @@ use crate::sockets::{Leaving, discard_input};
 pub(super) struct Passed {
     pub(super) page: PassedPage,
     /// The listener's copy of the connection, while the page [keeps it](PassedPage::keeps_copy).
-    pub(super) copy: Option<OwnedFd>,
+    pub(super) connection: Option<OwnedFd>,
     /// The options for the next Hit, if the client needs another slot.
     pub(super) config: Config,
     /// How long it has waited for this slot.
@@ -60,7 +60,7 @@ impl Passed {
     ) -> Box<Self> {
         Box::new(Self {
             page: PassedPage::new(now, opened, worker, options.framing, config.timeout, &options.timing),
-            copy: Some(connection),
+            connection: Some(connection),
             config,
             waited: now.since(since),
             guest,
@@ -69,13 +69,13 @@ impl Passed {
     }
 
     pub(super) fn on_event(&mut self, now: Moment, event: Event<'_>) -> Option<Action> {
-        let look = || look(self.copy.as_ref(), self.framing);
+        let look = || look(self.connection.as_ref(), self.framing);
         self.page.on_event(now, event, look)
     }
 
     /// Whether the client needs this process if its worker dies.
     pub(super) fn can_move(&self) -> bool {
-        self.page.can_move(|| look(self.copy.as_ref(), self.framing))
+        self.page.can_move(|| look(self.connection.as_ref(), self.framing))
     }
 
     /// Ends the Hit of a worker that does not run. Returns the connection, if the client can read the reason.
@@ -83,7 +83,7 @@ impl Passed {
         let worker = self.page.slot().worker;
         let why = format!("worker {host}/{worker} does not run, so its requests cannot end: kill -CONT or restart it");
         log_failure(now, Some(self.page.key()), &self.config.label, &why);
-        let connection = self.copy?;
+        let connection = self.connection?;
         // The worker may go on at any moment, and has the connection, too. So look at the mark only afterwards.
         discard_input(&connection);
         if has_started || handover::has_begun(&connection) {
@@ -99,9 +99,9 @@ impl Passed {
     }
 }
 
-fn look(copy: Option<&OwnedFd>, framing: SocketFraming) -> Look {
+fn look(connection: Option<&OwnedFd>, framing: SocketFraming) -> Look {
     Look {
-        has_begun: copy.is_none_or(handover::has_begun),
-        has_left: copy.is_some_and(|copy| has_left(copy, framing)),
+        has_begun: connection.is_none_or(handover::has_begun),
+        has_left: connection.is_some_and(|connection| has_left(connection, framing)),
     }
 }

@@ -10,11 +10,11 @@ use zhit_core::session::Config;
 use super::backlogs::Backlogs;
 use super::brokers::SharedBrokers;
 use super::hits::Hits;
+use super::kept_hits::KeptHits;
 use super::offers::Offers;
 use super::options::ListenOptions;
 use super::passed;
 use super::readers::Readers;
-use super::sessions::Sessions;
 use super::workers::WatchedWorkers;
 use crate::net::Context;
 use crate::os::this_process;
@@ -32,7 +32,7 @@ pub(super) struct Shared<'a> {
     pub(super) offers: Offers,
     pub(super) backlogs: Backlogs,
     pub(super) readers: Readers,
-    pub(super) sessions: Sessions,
+    pub(super) kept_hits: KeptHits,
     pub(super) workers: WatchedWorkers<'a>,
     /// Whether a slot may answer within microseconds.
     pub(super) expects_answer: bool,
@@ -56,7 +56,7 @@ impl<'a> Shared<'a> {
             offers: Offers::default(),
             backlogs: Backlogs::default(),
             readers: Readers::default(),
-            sessions: Sessions::default(),
+            kept_hits: KeptHits::default(),
             workers: WatchedWorkers::new(dir)?,
             expects_answer: false,
             first_byte_until: None,
@@ -67,14 +67,14 @@ impl<'a> Shared<'a> {
     pub(super) fn pass_by_offer(
         &mut self,
         now: Moment,
-        fd: BorrowedFd<'_>,
+        connection: BorrowedFd<'_>,
         config: &Config,
         waited: Duration,
     ) -> Option<(Opened, Option<Member>)> {
         loop {
             let opened = self.offers.take(now, config, |worker| self.hits.load_of(worker))?;
             let handover = passed::handover(&opened, config, waited, self.options);
-            if let Ok(worker) = self.offers.pass(now, &opened, fd, &handover, &mut self.workers) {
+            if let Ok(worker) = self.offers.pass(now, &opened, connection, &handover, &mut self.workers) {
                 return Some((opened, worker));
             }
         }

@@ -13,9 +13,9 @@ use zhit_core::protocol::message::{AckPoint, Message, Opened};
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
 use zhit_core::session::{Config, Session};
 
-use super::connection::Connection;
 use super::guest::Guest;
 use super::newcomer::{Newcomer, Verdict};
+use super::page::Page;
 use super::shared::Shared;
 use super::*;
 use crate::layout::{Place, ServerAddress};
@@ -73,7 +73,7 @@ fn options(path: PathBuf) -> ListenOptions {
 /// Gives each Hit a slot that accepts no connections, and reports each request. Ends when `woken` is woken.
 fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
     loop {
-        while let Some((Some(peer), Received::Frames(frames))) = router.recv().unwrap() {
+        while let Some((Some(peer), Received::Encoded(frames))) = router.recv().unwrap() {
             match Message::decode(&frames.header, frames.body).unwrap() {
                 Message::Open(open) => {
                     let opened = Opened {
@@ -130,7 +130,7 @@ fn turns_beside(others: usize) -> usize {
         client
     };
     let mut clients: Vec<UnixStream> = (0..=others).map(|_| connect()).collect();
-    let is_relayed = |(_, connection): &(_, &Connection)| matches!(connection, Connection::Relayed(_));
+    let is_relayed = |(_, connection): &(_, &Page)| matches!(connection, Page::Proxied(_));
     loop {
         listener.turn().unwrap();
         if listener.clients.table.iter().filter(is_relayed).count() > others {

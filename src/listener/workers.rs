@@ -10,7 +10,7 @@ use zhit_core::passed_page::SlotRecord;
 use zhit_core::protocol::{Member, WorkerId};
 
 use super::table::cannot_watch;
-use crate::os::{HeldProcess, Life};
+use crate::os::{Life, WatchedProcess};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{HostLock, Role, RuntimeDir, Workers, life_of_worker};
 
@@ -19,7 +19,7 @@ struct Watched {
     worker: Member,
     /// The worker's state file, which stays readable after its removal.
     file: WorkerFile,
-    process: HeldProcess,
+    process: WatchedProcess,
 }
 
 pub(super) struct WatchedWorkers<'a> {
@@ -69,13 +69,13 @@ impl<'a> WatchedWorkers<'a> {
             return None;
         }
         // This fails if no descriptor is free. The next client tries again.
-        let process = self.hold(pid, file.state(worker)?.start_ticks).ok()?;
+        let process = self.open(pid, file.state(worker)?.start_ticks).ok()?;
         self.watched.push(Watched { worker, file, process });
         Some(worker)
     }
 
-    fn hold(&self, pid: u32, start_ticks: u64) -> io::Result<HeldProcess> {
-        let process = HeldProcess::open_started(pid, start_ticks)?;
+    fn open(&self, pid: u32, start_ticks: u64) -> io::Result<WatchedProcess> {
+        let process = WatchedProcess::open_started(pid, start_ticks)?;
         epoll::add(&self.epoll, &process, EventData::new_u64(0), EventFlags::IN)?;
         Ok(process)
     }
@@ -98,11 +98,11 @@ impl<'a> WatchedWorkers<'a> {
     ///
     /// # Errors
     /// If it is unknown whether there is one.
-    fn server_of(&self, worker: Member, file: &WorkerFile) -> io::Result<Option<HeldProcess>> {
+    fn server_of(&self, worker: Member, file: &WorkerFile) -> io::Result<Option<WatchedProcess>> {
         let state = file.state(worker).ok_or(io::ErrorKind::InvalidData)?;
         let serving = state.slots.iter().filter_map(|slot| slot.group);
         for (pid, started) in serving.chain(state.groups) {
-            match self.hold(pid, started) {
+            match self.open(pid, started) {
                 Ok(process) if !process.has_ended() => return Ok(Some(process)),
                 Err(error) if Errno::from_io_error(&error) != Some(Errno::SRCH) => return Err(error),
                 _ => {}

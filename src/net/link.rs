@@ -106,7 +106,7 @@ impl Link {
 /// `at` names the receiver in the log.
 pub fn decode(received: Received, at: impl Display) -> Option<Message> {
     let decoded = match received {
-        Received::Frames(frames) => Message::decode(&frames.header, frames.body).map_err(|error| error.to_string()),
+        Received::Encoded(frames) => Message::decode(&frames.header, frames.body).map_err(|error| error.to_string()),
         malformed @ Received::Malformed { .. } => Err(format!("{malformed:?}")),
     };
     decoded
@@ -116,7 +116,7 @@ pub fn decode(received: Received, at: impl Display) -> Option<Message> {
 
 #[cfg(test)]
 mod tests {
-    use zhit_core::protocol::frame::Frames;
+    use zhit_core::protocol::head::Encoded;
     use zhit_core::protocol::message::Ping;
 
     use super::*;
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(link.send(&ping).unwrap(), Sent::Done);
         wait_for(&router, Interest::READ);
         let (peer, _) = router.recv().unwrap().unwrap();
-        let garbage = Frames {
+        let garbage = Encoded {
             header: "garbage".into(),
             body: None,
         };

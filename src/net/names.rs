@@ -11,7 +11,7 @@ use std::time::Duration;
 use zhit_core::protocol::Moment;
 
 use super::dial;
-use super::records::{self, Listed};
+use super::srv::{self, Listed};
 use crate::os::{clock, signals};
 
 /// How long a result is used before the name server is asked again.
@@ -30,7 +30,7 @@ pub(super) static ADDRESSES: Lookups<Vec<SocketAddr>> = Lookups::new(resolve);
 pub(super) static NEAREST: Lookups<SocketAddr> = Lookups::new(find_nearest);
 
 /// The hosts in the SRV records of each name.
-pub(super) static HOSTS: Lookups<Listed> = Lookups::new(records::hosts);
+pub(super) static HOSTS: Lookups<Listed> = Lookups::new(srv::hosts);
 
 /// Why the name server has told nothing about a name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

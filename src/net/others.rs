@@ -16,7 +16,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Moment;
 
 use super::names::HOSTS;
-use super::records::Listed;
+use super::srv::Listed;
 use super::{Remote, Unresolved};
 use crate::os::clock;
 use crate::runtime::{RuntimeDir, RuntimePath, broker_of, expects_broker};

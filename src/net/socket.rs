@@ -14,7 +14,7 @@ use bytes::Bytes;
 use rustix::io::Errno;
 use rustix::process::geteuid;
 use zhit_core::key::PublicKey;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{FRAME_BYTES_MAX, LINGER, RECEIVE_MESSAGES_MAX, SOCKET_PATH_BYTES_MAX};
 use zhit_core::protocol::{Moment, Peer};
 use zmq::{DONTWAIT, Error, Message, SNDMORE, Socket};
@@ -81,7 +81,7 @@ pub enum Sent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
     /// A message of one or two frames.
-    Frames(Frames),
+    Encoded(Encoded),
     /// Too many frames, or a frame that is too large. The message was dropped.
     Malformed {
         /// Number of frames, without the routing id.
@@ -245,7 +245,7 @@ impl Dealer {
     ///
     /// # Errors
     /// [`NetError::Zmq`]. Without a connection, the result is [`Sent::NoRoute`], not an error.
-    pub fn send(&mut self, frames: Frames) -> Result<Sent, NetError> {
+    pub fn send(&mut self, frames: Encoded) -> Result<Sent, NetError> {
         let sent = send_frames(&self.zmq, frames)?;
         if sent == Sent::NoRoute {
             self.dial()?;
@@ -410,7 +410,7 @@ impl Router {
     ///
     /// # Errors
     /// [`NetError::Zmq`]. If the peer has disconnected, the result is [`Sent::NoRoute`], not an error.
-    pub fn send(&mut self, to: Peer, frames: Frames) -> Result<Sent, NetError> {
+    pub fn send(&mut self, to: Peer, frames: Encoded) -> Result<Sent, NetError> {
         match try_send(|| self.zmq.send(to.routing_id(), DONTWAIT | SNDMORE))? {
             Sent::Done => send_frames(&self.zmq, frames),
             Sent::NoRoute => Ok(Sent::NoRoute),
@@ -538,8 +538,8 @@ fn prepare_tcp(zmq: &Socket, address: SocketAddr, silence_max: Duration) -> Resu
 
 /// Sends a message of one or two frames. If the first frame has a route, the second has it too. If the connection
 /// breaks in between, libzmq drops both.
-fn send_frames(zmq: &Socket, frames: Frames) -> Result<Sent, NetError> {
-    let Frames { header, body } = frames;
+fn send_frames(zmq: &Socket, frames: Encoded) -> Result<Sent, NetError> {
+    let Encoded { header, body } = frames;
     match body {
         None => send_frame(zmq, &header, 0),
         Some(body) => match send_frame(zmq, &header, SNDMORE)? {
@@ -590,7 +590,7 @@ fn recv_frames(zmq: &Socket, first: Message) -> Result<Received, NetError> {
         body = fits.then(|| zmq_ext::into_bytes(frame));
     }
     Ok(if fits {
-        Received::Frames(Frames { header, body })
+        Received::Encoded(Encoded { header, body })
     } else {
         Received::Malformed { frames, bytes }
     })

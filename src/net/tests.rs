@@ -14,7 +14,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use tempfile::TempDir;
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::Peer;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, FRAME_BYTES_MAX};
 
 use super::socket::MONITOR_AFTER;
@@ -25,8 +25,8 @@ use crate::os::{Waker, clock};
 /// The longest time that a test waits.
 const LIMIT: Duration = Duration::from_secs(20);
 
-fn frame(text: &'static str) -> Frames {
-    Frames {
+fn frame(text: &'static str) -> Encoded {
+    Encoded {
         header: Bytes::from_static(text.as_bytes()),
         body: None,
     }
@@ -105,9 +105,9 @@ fn messages_go_both_ways() {
     let mut dealer = connect(&context, &path);
     assert_eq!(dealer.send(frame("request")).unwrap(), Sent::Done);
     let (peer, received) = recv_by_router(&mut router);
-    assert_eq!(received, Received::Frames(frame("request")));
+    assert_eq!(received, Received::Encoded(frame("request")));
     assert_eq!(router.send(peer, frame("reply")).unwrap(), Sent::Done);
-    assert_eq!(recv_by_dealer(&mut dealer), Received::Frames(frame("reply")));
+    assert_eq!(recv_by_dealer(&mut dealer), Received::Encoded(frame("reply")));
     assert_eq!(dealer.recv().unwrap(), None);
     assert!(router.recv().unwrap().is_none());
 }
@@ -118,15 +118,15 @@ fn bodies_travel_as_second_frames() {
     let mut dealer = connect(&context, &path);
     for size in [0, 1, 512, 513, 8192, 8193, CHUNK_BYTES_MAX, FRAME_BYTES_MAX] {
         let body: Bytes = (0..size).map(|n| (n % 251) as u8).collect();
-        let frames = Frames {
+        let frames = Encoded {
             header: Bytes::from_static(b"data"),
             body: Some(body),
         };
         assert_eq!(dealer.send(frames.clone()).unwrap(), Sent::Done);
         let (peer, received) = recv_by_router(&mut router);
-        assert_eq!(received, Received::Frames(frames.clone()), "{size}");
+        assert_eq!(received, Received::Encoded(frames.clone()), "{size}");
         assert_eq!(router.send(peer, frames.clone()).unwrap(), Sent::Done);
-        assert_eq!(recv_by_dealer(&mut dealer), Received::Frames(frames), "{size}");
+        assert_eq!(recv_by_dealer(&mut dealer), Received::Encoded(frames), "{size}");
     }
 }
 
@@ -139,7 +139,7 @@ fn a_third_frame_makes_a_message_malformed() {
     stranger.send("next", 0).unwrap();
     let (peer, received) = recv_by_router(&mut router);
     assert_eq!(received, Received::Malformed { frames: 4, bytes: 10 });
-    assert_eq!(recv_by_router(&mut router), (peer, Received::Frames(frame("next"))));
+    assert_eq!(recv_by_router(&mut router), (peer, Received::Encoded(frame("next"))));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_peer_that_chooses_its_routing_id_is_given_another() {
     stranger.connect(&endpoint(&path).unwrap()).unwrap();
     stranger.send("hello", 0).unwrap();
     let (peer, received) = recv_by_router(&mut router);
-    assert_eq!(received, Received::Frames(frame("hello")));
+    assert_eq!(received, Received::Encoded(frame("hello")));
     assert_eq!(peer.routing_id().len(), 5, "{peer:?}");
 }
 
@@ -169,7 +169,7 @@ fn messages_without_a_connection_are_not_queued() {
     wait_for(&dealer, Interest::WRITE);
     assert!(dealer.has_route());
     assert_eq!(dealer.send(frame("now")).unwrap(), Sent::Done);
-    assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("now")));
+    assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("now")));
 
     drop(router);
     wait_until("the dealer is still connected to a dropped router", || {
@@ -191,12 +191,12 @@ fn a_disconnected_peer_has_no_route() {
     let stranger = Peer::from_routing_id(b"nobody").unwrap();
     let body = Some(Bytes::from_static(b"body"));
     assert_eq!(
-        router.send(stranger, Frames { body, ..frame("x") }).unwrap(),
+        router.send(stranger, Encoded { body, ..frame("x") }).unwrap(),
         Sent::NoRoute
     );
     let mut other = connect(&context, &path);
     assert_eq!(other.send(frame("still here")).unwrap(), Sent::Done);
-    assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("still here")));
+    assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("still here")));
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn a_huge_frame_disconnects_only_its_sender() {
         router.send(peer, frame("still there?")).unwrap() == Sent::NoRoute
     });
     assert_eq!(good.send(frame("good")).unwrap(), Sent::Done);
-    assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("good")));
+    assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("good")));
 }
 
 /// libzmq must not block other connections while it still tries to connect to a silent host.
@@ -233,7 +233,7 @@ fn dropping_a_silent_connection_does_not_block_others() {
         drop(given_up);
         let mut other = connect(&context, &path);
         assert_eq!(other.send(frame("here")).unwrap(), Sent::Done);
-        assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("here")));
+        assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("here")));
     }
 }
 
@@ -251,7 +251,7 @@ fn a_router_removes_only_its_own_socket_file() {
     assert!(path.exists(), "the socket of the next router was removed");
     let mut dealer = connect(&context, &path);
     assert_eq!(dealer.send(frame("hello")).unwrap(), Sent::Done);
-    assert_eq!(recv_by_router(&mut successor).1, Received::Frames(frame("hello")));
+    assert_eq!(recv_by_router(&mut successor).1, Received::Encoded(frame("hello")));
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn descriptors_and_sockets_are_polled_together() {
     assert!(ready.writable(keys.2) && !ready.readable(keys.2) && !ready.failed(keys.2));
 
     assert_eq!(dealer.send(frame("hello")).unwrap(), Sent::Done);
-    assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("hello")));
+    assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("hello")));
 }
 
 /// A poll remembers the events of a socket, and a use of the socket clears its signal.
@@ -431,7 +431,7 @@ fn a_connection_needs_keys_that_both_sides_know() {
     let Incoming { key, received, .. } = receive(&mut router).expect("a message");
     assert_eq!(
         (key, received),
-        (Some(client_key.public()), Received::Frames(frame("hello")))
+        (Some(client_key.public()), Received::Encoded(frame("hello")))
     );
     // A removed key stays connected, but its messages are dropped.
     admit(None);
@@ -470,5 +470,5 @@ fn a_host_is_found_by_its_name() {
     wait_until("the name was not resolved", || {
         dealer.send(frame("hello")).unwrap() == Sent::Done
     });
-    assert_eq!(recv_by_router(&mut router).1, Received::Frames(frame("hello")));
+    assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("hello")));
 }

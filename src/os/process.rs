@@ -215,14 +215,14 @@ impl Container {
 
 /// An open process: signals reach this process, and never a later one with the same number.
 #[derive(Debug)]
-pub struct HeldProcess {
+pub struct WatchedProcess {
     pid: u32,
     start_ticks: u64,
     /// A pidfd, or for some children a pipe: it becomes readable when the process ends.
     end: OwnedFd,
 }
 
-impl HeldProcess {
+impl WatchedProcess {
     /// Opens the process that has this number now.
     ///
     /// # Errors
@@ -328,7 +328,7 @@ pub struct Signalled {
     pid: u32,
     start_ticks: u64,
     /// `None`: the kernel has no pidfds, no descriptor is free, or `/proc` hides the process.
-    process: Option<HeldProcess>,
+    process: Option<WatchedProcess>,
     /// Why the kernel has refused the signal.
     pub refusal: Option<io::Error>,
 }
@@ -363,7 +363,7 @@ impl Signalled {
 /// Sends a signal to the process with this number and start time, also if the process cannot be opened. `None`: it has
 /// ended.
 pub fn signal_process(pid: u32, start_ticks: u64, signal: Signal) -> Option<Signalled> {
-    let (process, sent) = match HeldProcess::open_started(pid, start_ticks) {
+    let (process, sent) = match WatchedProcess::open_started(pid, start_ticks) {
         Ok(process) => {
             let sent = process.signal(signal);
             (Some(process), sent)
@@ -431,7 +431,7 @@ fn ends_within(pidfd: &OwnedFd, longest: Duration) -> bool {
     retry_on_intr(|| poll(&mut fds, longest.try_into().ok().as_ref())).is_ok_and(|ready| ready > 0)
 }
 
-impl AsFd for HeldProcess {
+impl AsFd for WatchedProcess {
     /// This descriptor becomes readable when the process ends.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.end.as_fd()
@@ -446,7 +446,7 @@ mod tests {
     fn a_process_has_ended_if_a_thread_has_its_number() {
         let open = || {
             let thread = nix::unistd::gettid().as_raw().cast_unsigned();
-            HeldProcess::open_started(thread, start_ticks(thread).unwrap() - 1)
+            WatchedProcess::open_started(thread, start_ticks(thread).unwrap() - 1)
         };
         let error = std::thread::spawn(open).join().unwrap().unwrap_err();
         assert_eq!(error.raw_os_error(), Some(Errno::SRCH.raw_os_error()));
@@ -468,8 +468,11 @@ mod tests {
     fn a_process_is_identified_by_its_number_and_start_time() {
         let pid = std::process::id();
         let start = start_ticks(pid).unwrap();
-        assert!(HeldProcess::open_started(pid, start).is_ok_and(|held| !held.has_ended()));
-        for gone in [HeldProcess::open_started(pid, start + 1), HeldProcess::open(u32::MAX)] {
+        assert!(WatchedProcess::open_started(pid, start).is_ok_and(|watched| !watched.has_ended()));
+        for gone in [
+            WatchedProcess::open_started(pid, start + 1),
+            WatchedProcess::open(u32::MAX),
+        ] {
             assert_eq!(gone.unwrap_err().raw_os_error(), Some(Errno::SRCH.raw_os_error()));
         }
         assert!(is_running(pid, start) && !is_running(pid, start + 1));
@@ -487,7 +490,7 @@ mod tests {
             namespace: 1,
             ..this_process().unwrap()
         };
-        assert!(HeldProcess::of(&elsewhere).is_err() && !has_ended(&elsewhere));
+        assert!(WatchedProcess::of(&elsewhere).is_err() && !has_ended(&elsewhere));
     }
     /// As on a kernel without pidfds.
     #[test]
@@ -519,14 +522,14 @@ mod tests {
             .unwrap();
         let end = watch_by_thread(Pid::from_child(&child)).unwrap();
         assert!(!ends_within(&end, Duration::ZERO));
-        let held = HeldProcess {
+        let watched = WatchedProcess {
             pid: child.id(),
             start_ticks: 0,
             end,
         };
-        held.signal(Signal::KILL).unwrap();
-        assert!(held.ends_within(Duration::from_secs(20)));
-        assert_eq!(held.exited(), Some(false));
+        watched.signal(Signal::KILL).unwrap();
+        assert!(watched.ends_within(Duration::from_secs(20)));
+        assert_eq!(watched.exited(), Some(false));
         assert!(child.wait().is_err(), "it is reaped");
     }
 }

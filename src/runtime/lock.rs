@@ -65,7 +65,7 @@ pub struct HostLock(&'static LockFile);
 
 /// A role of this process. Dropping it releases the role.
 #[derive(Debug)]
-pub struct HeldRole {
+pub struct RoleLock {
     lock: HostLock,
     byte: u32,
 }
@@ -115,7 +115,7 @@ impl HostLock {
     }
 
     /// Takes a role, unless a process already has it.
-    pub fn try_take(self, role: Role) -> Result<Option<HeldRole>, RuntimeError> {
+    pub fn try_take(self, role: Role) -> Result<Option<RoleLock>, RuntimeError> {
         let (Role(byte), mut own_bytes) = (role, self.own_bytes());
         if own_bytes.contains(&byte) {
             return Ok(None);
@@ -124,7 +124,7 @@ impl HostLock {
             Ok(_) => {
                 own_bytes.insert(byte);
                 services::has_started();
-                Ok(Some(HeldRole { lock: self, byte }))
+                Ok(Some(RoleLock { lock: self, byte }))
             }
             Err(Errno::EAGAIN | Errno::EACCES) => Ok(None),
             Err(errno) => Err(RuntimeError::io("lock", self.0.place.path())(errno)),
@@ -134,11 +134,11 @@ impl HostLock {
     /// Locks a starter's byte, so that this process may start a broker (rule L3). If there has been no broker for some
     /// seconds, the process with the first byte may have been stopped. So each second makes one more byte available
     /// (rule L4).
-    pub fn try_starter_byte(self, seconds_without: u64) -> Result<Option<HeldRole>, RuntimeError> {
+    pub fn try_starter_byte(self, seconds_without: u64) -> Result<Option<RoleLock>, RuntimeError> {
         let available = u32::try_from(seconds_without).unwrap_or(u32::MAX).saturating_add(1);
         for byte in 1..=available.min(STARTERS_MAX) {
-            if let Some(held) = self.try_take(Role(byte))? {
-                return Ok(Some(held));
+            if let Some(lock) = self.try_take(Role(byte))? {
+                return Ok(Some(lock));
             }
         }
         Ok(None)
@@ -198,7 +198,7 @@ impl HostLock {
     }
 }
 
-impl Drop for HeldRole {
+impl Drop for RoleLock {
     fn drop(&mut self) {
         let mut own_bytes = self.lock.own_bytes();
         // If this fails, the kernel releases the lock when the process ends.

@@ -12,7 +12,7 @@ use zhit_core::state::WorkerState;
 use super::RuntimeError;
 use super::dir::RuntimeDir;
 use super::files::LockedDir;
-use super::lock::{HeldRole, HostLock, Role, WORKERS_MAX};
+use super::lock::{HostLock, Role, RoleLock, WORKERS_MAX};
 use super::state::{WorkerFile, WorkerInfo, worker_name, worker_of};
 use crate::os::Life;
 use crate::os::clock::pause;
@@ -30,7 +30,7 @@ pub struct Presence {
     scratch: LockedDir,
     // This is dropped last, so another worker gets the number only when the files are gone.
     #[expect(dead_code, reason = "other processes see the lock")]
-    role: HeldRole,
+    role: RoleLock,
 }
 
 impl Presence {

@@ -197,8 +197,8 @@ impl Caller {
         (is_raw && is_quiet && !has_end).then_some(&self.stream)
     }
 
-    /// The relay has forwarded bytes until now. It could not send these to the client.
-    pub fn on_relayed(&mut self, at: Moment, unsent: Bytes) {
+    /// The pump has forwarded bytes until now. It could not send these to the client.
+    pub fn on_pumped(&mut self, at: Moment, unsent: Bytes) {
         self.active_at = at;
         self.stream.write(unsent);
     }

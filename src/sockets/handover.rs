@@ -144,9 +144,9 @@ pub fn pass(path: &Path, connection: BorrowedFd<'_>, handover: &Handover) -> io:
 
 /// A connection to one [`Inbox`], for many clients. The kernel need not look for the path each time.
 #[derive(Debug)]
-pub struct Outlet(UnixDatagram);
+pub struct SlotSender(UnixDatagram);
 
-impl Outlet {
+impl SlotSender {
     /// Connects to the inbox at `path`.
     pub fn to(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
@@ -348,7 +348,7 @@ impl Drop for Inbox {
 /// The socket at which a listener receives answers directly from slots, without the broker. So a page gets its slot in two
 /// thirds of the time. The broker delivers the same answers later.
 #[derive(Debug)]
-pub struct Answers {
+pub struct ListenerInbox {
     inbox: Inbox,
     /// Where slots hand connections back.
     handed_back: Inbox,
@@ -363,7 +363,7 @@ const HANDED_BACK: &str = ".back";
 /// Most bytes of a request that come with a connection that is handed back. The kernel's own limit for a message is higher.
 pub const HANDED_BACK_BYTES_MAX: usize = 192 * 1024;
 
-impl Answers {
+impl ListenerInbox {
     /// Creates the socket of this process in the `members` directory of its host, and removes the sockets of dead processes.
     ///
     /// # Errors
@@ -428,21 +428,21 @@ impl Answers {
     }
 }
 
-impl AsFd for Answers {
+impl AsFd for ListenerInbox {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.inbox.as_fd()
     }
 }
 
-/// Sends messages to the [`Answers`] of listeners.
+/// Sends messages to the [`ListenerInbox`] of listeners.
 #[derive(Debug, Default)]
-pub struct Teller {
+pub struct ListenerSender {
     socket: Option<UnixDatagram>,
     /// The process with which the socket is connected.
     pid: Option<u32>,
 }
 
-impl Teller {
+impl ListenerSender {
     /// Sends a message to the process with this number, if it listens and has room.
     /// Returns false if it has no room, so that another attempt is useful.
     pub fn tell(&mut self, members: &Path, pid: u32, header: &[u8]) -> bool {
@@ -534,18 +534,18 @@ mod tests {
     #[test]
     fn a_listener_leaves_the_socket_of_another_one_with_its_process_id() {
         let dir = tempfile::tempdir().unwrap();
-        let first = Answers::new(dir.path()).unwrap();
-        Answers::new(dir.path()).unwrap_err();
+        let first = ListenerInbox::new(dir.path()).unwrap();
+        ListenerInbox::new(dir.path()).unwrap_err();
         let (_ours, theirs) = UnixStream::pair().unwrap();
         hand_back(dir.path(), std::process::id(), theirs.as_fd(), HitKey::default(), &[]).unwrap();
         drop(first);
-        Answers::new(dir.path()).unwrap();
+        ListenerInbox::new(dir.path()).unwrap();
     }
 
     #[test]
     fn a_slot_waits_for_room_in_the_socket_of_its_listener() {
         let dir = tempfile::tempdir().unwrap();
-        let mut answers = Answers::new(dir.path()).unwrap();
+        let mut answers = ListenerInbox::new(dir.path()).unwrap();
         let (_ours, theirs) = UnixStream::pair().unwrap();
         let send = || hand_back(dir.path(), std::process::id(), theirs.as_fd(), HitKey::default(), &[]);
         let started_at = clock::now();

@@ -25,7 +25,7 @@ const PIECES_PER_WRITE_MAX: usize = 16;
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about the socket")]
 pub struct Stream {
-    /// Shared with the [relay](super::relay) while that forwards the bytes.
+    /// Shared with the [pump](super::pump) while that forwards the bytes.
     fd: Arc<OwnedFd>,
     buffer: ReadBuffer,
     output: VecDeque<Bytes>,

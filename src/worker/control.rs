@@ -20,7 +20,7 @@ use super::shared::{Order, Worker};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
-use crate::os::{HeldProcess, Waker, clock, flood, notify};
+use crate::os::{Waker, WatchedProcess, clock, flood, notify};
 use crate::term::shell;
 use crate::worker::{OnBroadcast, WorkerOptions};
 
@@ -309,7 +309,7 @@ impl Control {
 
     /// Stops watching the broker, because the worker's newer entry does so. Returns the brokers that this worker has
     /// started.
-    pub(super) fn stop_watching_broker(&mut self) -> Vec<HeldProcess> {
+    pub(super) fn stop_watching_broker(&mut self) -> Vec<WatchedProcess> {
         self.watch.take().map_or_else(Vec::new, BrokerWatcher::into_started)
     }
 

@@ -5,7 +5,7 @@ mod background;
 pub(super) mod gaps;
 mod hit;
 mod journals;
-pub(super) mod records;
+pub(super) mod recorder;
 mod tape;
 
 pub(super) use hit::{HitClient, Journal};

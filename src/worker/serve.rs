@@ -20,7 +20,7 @@ use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
-use crate::os::{HeldProcess, Waker, clock, family, notify, raise_descriptor_limit, signals};
+use crate::os::{Waker, WatchedProcess, clock, family, notify, raise_descriptor_limit, signals};
 use crate::runtime::state::WorkerInfo;
 use crate::runtime::{Presence, RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
@@ -63,7 +63,7 @@ pub fn serve(
     let mut options = Arc::new(options.clone());
     // The scope waits for the Hits of earlier entries, even if this function fails.
     thread::scope(|scope| {
-        let (permits, mut brokers, mut earlier_entries) = (SlotPermits::default(), Vec::new(), Vec::new());
+        let (tickets, mut brokers, mut earlier_entries) = (SlotTickets::default(), Vec::new(), Vec::new());
         let mut serve = || {
             loop {
                 let entered = open(&options.place).map_err(Failure::from);
@@ -83,7 +83,7 @@ pub fn serve(
                     Err(_) if !earlier_entries.is_empty() => return Ok(()),
                     entered => entered?,
                 };
-                let served = entry.serve(&permits, &reload, stop);
+                let served = entry.serve(&tickets, &reload, stop);
                 if !matches!(served, Ok(true)) {
                     let left = entry.leave(stop, false);
                     return served.and(left).and_then(|()| entry.failure());
@@ -107,13 +107,13 @@ pub fn serve(
     })
 }
 
-/// Limits the slots of all entries of this worker to the number in its options. Each slot holds a permit until it has
+/// Limits the slots of all entries of this worker to the number in its options. Each slot holds a ticket until it has
 /// deregistered.
 #[derive(Default)]
-struct SlotPermits(Arc<()>);
+struct SlotTickets(Arc<()>);
 
-impl SlotPermits {
-    /// A permit for one of `all` slots, valid until it is dropped; `None` if all are taken.
+impl SlotTickets {
+    /// A ticket for one of `all` slots, valid until it is dropped; `None` if all are taken.
     fn take(&self, all: u32) -> Option<Arc<()>> {
         let taken = Arc::strong_count(&self.0) - 1;
         (taken < all as usize).then(|| Arc::clone(&self.0))
@@ -136,7 +136,7 @@ impl Entry {
         dir: RuntimeDir,
         context: &Context,
         stop: &Stop,
-        started_brokers: &mut Vec<HeldProcess>,
+        started_brokers: &mut Vec<WatchedProcess>,
     ) -> Result<Self, Failure> {
         if let Some((remote, _)) = &options.direct {
             // This starts the lookup of a name. The slots need the address when their first Hits begin.
@@ -217,7 +217,7 @@ impl Entry {
     /// host has another name.
     fn serve(
         &mut self,
-        permits: &SlotPermits,
+        tickets: &SlotTickets,
         reload: impl Fn() -> Result<WorkerOptions, String>,
         stop: &Stop,
     ) -> Result<bool, Failure> {
@@ -227,7 +227,7 @@ impl Entry {
         place.record(self.dir.place());
         let (mut check_files_at, mut may_change_host) = (clock::now() + interval, true);
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
-            self.start_slots(permits)?;
+            self.start_slots(tickets)?;
             self.control.turn(interval)?;
             if let Some(why) = worker.starting().and_then(|_| worker.servers.failure()) {
                 return Err(why.into());
@@ -267,19 +267,19 @@ impl Entry {
         Ok(false)
     }
 
-    /// Starts the slots' threads. Slots of an earlier entry keep their permits while they serve a Hit, so the worker
+    /// Starts the slots' threads. Slots of an earlier entry keep their tickets while they serve a Hit, so the worker
     /// never has more slots than its options say.
-    fn start_slots(&mut self, permits: &SlotPermits) -> Result<(), Failure> {
+    fn start_slots(&mut self, tickets: &SlotTickets) -> Result<(), Failure> {
         let control = &mut self.control;
         let all = control.worker.options.slots;
         while control.slots.len() < all as usize
-            && let Some(permit) = permits.take(all)
+            && let Some(ticket) = tickets.take(all)
         {
             let number = control.slots.len() as u32 + 1;
             let waker = Waker::new()?;
             let me = control.worker.registration_of(number);
             let socket = self.dir.slot_socket(me.slot);
-            let slot = SlotThread::new(me, Arc::clone(&control.worker), socket, waker.clone(), permit)?;
+            let slot = SlotThread::new(me, Arc::clone(&control.worker), socket, waker.clone(), ticket)?;
             let (worker, control_waker) = (Arc::clone(&control.worker), self.control_waker.clone());
             let thread = signals::spawn(&format!("slot {number}"), move || {
                 if let Err(error) = slot.run() {

@@ -7,7 +7,7 @@
 //! | `supervisor` | starts and watches the servers, on the worker's control thread |
 //! | `restart`, `attempt` | start them again after a change of their files, and keep the result, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
-//! | `process`, `record`, `socket` | a server process, what all threads know about it, and its socket |
+//! | `process`, `info`, `socket` | a server process, what all threads know about it, and its socket |
 //! | `output` | passes on what a server process prints |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
@@ -19,7 +19,7 @@
 //!
 //! [`zhit_core::diagnosis`] decides what to do about a server that fails, and [`zhit_core::fleet`] when servers start and end.
 //!
-//! A crash takes this way: `supervisor` notices the exit, `crashes` writes the report, the `record` keeps the sentence about it, and the
+//! A crash takes this way: `supervisor` notices the exit, `crashes` writes the report, the `info` keeps the sentence about it, and the
 //! `claim` of each Hit passes this sentence to its page.
 
 mod attempt;
@@ -32,12 +32,12 @@ mod debugger;
 mod dial;
 mod entry;
 mod history;
+mod info;
 mod line;
 pub mod loan;
 mod output;
 mod probe;
 mod process;
-mod record;
 mod registry;
 mod restart;
 mod servers;
@@ -48,7 +48,7 @@ mod supervisor;
 pub(super) use self::broadcast::ServerBroadcast;
 pub use self::calls::Call;
 pub use self::claim::{Claim, Connecting};
-pub use self::connection::Connection;
+pub use self::connection::ServerConnection;
 pub use self::loan::Loan;
 pub use self::servers::{Readiness, Servers};
 pub use self::socket::REFUSAL_BYTES;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use minicbor::{Decoder, Encoder};
-use zhit_core::protocol::frame::{Command, FrameError, Frames, HEAD_BYTES, Head};
+use zhit_core::protocol::head::{Command, Encoded, HEAD_BYTES, Head, MessageError};
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, INLINE_BYTES_MAX, NOTE_BYTES_MAX};
 use zhit_core::protocol::message::{
     Channel, Closed, ClosedReason, Direction, Hint, Message, Opened, Packet, Segment, Withdraw,
@@ -15,7 +15,7 @@ fn all_samples() -> Vec<Sample> {
     samples().into_iter().chain(large_samples()).collect()
 }
 
-fn decode(frames: &Frames) -> Result<Message, FrameError> {
+fn decode(frames: &Encoded) -> Result<Message, MessageError> {
     Message::decode(&frames.header, frames.body.clone())
 }
 
@@ -44,8 +44,8 @@ fn end_of_fields(header: &[u8]) -> usize {
 const FIELDS_MAX: usize = 32;
 
 /// Encodes a message, lets `change` edit the list of its encoded fields, and decodes the result.
-fn with_fields(message: &Message, change: impl FnOnce(&mut Vec<&[u8]>)) -> Result<Message, FrameError> {
-    let Frames { header, body } = message.encode();
+fn with_fields(message: &Message, change: impl FnOnce(&mut Vec<&[u8]>)) -> Result<Message, MessageError> {
+    let Encoded { header, body } = message.encode();
     let mut decoder = Decoder::new(&header);
     decoder.set_position(HEAD_BYTES);
     let count = decoder.array().expect("cannot decode the fields");
@@ -91,7 +91,7 @@ fn every_command_has_a_sample_of_its_name() {
 #[test]
 fn incomplete_fields_are_refused() {
     for Sample { name, message } in all_samples() {
-        let Frames { header, body } = message.encode();
+        let Encoded { header, body } = message.encode();
         for length in positions(end_of_fields(&header)) {
             let prefix = Message::decode(&header.slice(..length), body.clone());
             assert!(prefix.is_err(), "{name} cut to {length}");
@@ -180,7 +180,7 @@ fn a_list_that_is_longer_than_its_frame_is_refused() {
 #[test]
 fn a_message_with_a_changed_byte_is_refused_or_round_trips() {
     for Sample { name, message } in all_samples() {
-        let Frames { header, body } = message.encode();
+        let Encoded { header, body } = message.encode();
         // Each kind of message has a short sample, too. For that one, every change is tried.
         let (places, changes) = if header.len() > 1000 { (16, 127) } else { (1, 1) };
         for at in positions(header.len()).step_by(places) {
@@ -299,7 +299,7 @@ fn a_small_body_may_come_as_a_second_frame() {
         (&header, "Hello!", "the segments do not match the body"),
     ] {
         let refused = Message::decode(header, Some(Bytes::from_static(second.as_bytes())));
-        assert_eq!(refused, Err(FrameError::Bad(Command::Data, what.to_owned())));
+        assert_eq!(refused, Err(MessageError::Bad(Command::Data, what.to_owned())));
     }
 }
 

@@ -12,7 +12,7 @@ use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent, endpoint_path};
 use zhit::os::{Stat, clock};
 use zhit::runtime::Workers;
 use zhit::runtime::state::WorkerFile;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{FIRST_CREDIT_BYTES, WINDOW_BYTES};
 use zhit_core::protocol::message::{
     AckPoint, Channel, Close, CloseReason, Data, Direction, Disconnect, KeepAlive, Open, Opened, Packet, Ping,
@@ -381,7 +381,7 @@ fn receive(dealer: &mut Dealer) -> Message {
     poll.socket(&*dealer, Interest::READ);
     poll.wait(Some(ANSWER_WAIT)).expect("a result of poll");
     match dealer.recv().expect("a socket") {
-        Some(Received::Frames(frames)) => Message::decode(&frames.header, frames.body).expect("a message"),
+        Some(Received::Encoded(frames)) => Message::decode(&frames.header, frames.body).expect("a message"),
         other => panic!("no answer: {other:?}"),
     }
 }
@@ -557,11 +557,11 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
     send(&mut client, &open(key));
     assert!(matches!(receive(&mut client), Message::Opened(_)));
     let with_command = |message: Message, command: u8| {
-        let Frames { header, body } = message.encode();
+        let Encoded { header, body } = message.encode();
         let mut header = header.to_vec();
         header[3] = command;
         let header = header.into();
-        Frames { header, body }
+        Encoded { header, body }
     };
     let relay = |within| {
         let relay = mesh::Relay {

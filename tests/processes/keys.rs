@@ -313,7 +313,7 @@ impl Peer {
         let mut answers = Vec::new();
         loop {
             let next = eventually("an answer", || self.dealer.recv().expect("libzmq"));
-            let Received::Frames(frames) = next else {
+            let Received::Encoded(frames) = next else {
                 panic!("{next:?}")
             };
             match Message::decode(&frames.header, frames.body).expect("a message") {

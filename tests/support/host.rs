@@ -259,7 +259,7 @@ impl Host {
         poll.socket(&dealer, Interest::READ);
         poll.wait(Some(PONG_WAIT)).ok()?;
         match dealer.recv().ok()?? {
-            Received::Frames(frames) => match Message::decode(&frames.header, frames.body).ok()? {
+            Received::Encoded(frames) => match Message::decode(&frames.header, frames.body).ok()? {
                 Message::Pong(pong) => Some(pong),
                 _ => None,
             },

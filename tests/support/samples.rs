@@ -306,7 +306,7 @@ fn answers() -> Vec<Sample> {
                 ahead: Some(1),
                 slots: 4,
                 busy: 3,
-                may_hold: true,
+                has_permit: true,
                 trouble: "the server exited soon after its start (exit 1)".into(),
                 ..placement.clone()
             }),

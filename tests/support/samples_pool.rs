@@ -1,7 +1,7 @@
 //! Sample messages that concern more than one Hit: probes, broadcasts, and messages between hosts.
 
 use bytes::Bytes;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay, Room, Want};
@@ -272,7 +272,7 @@ fn relay(path: ReturnPath, message: &Message) -> Message {
     })
 }
 
-fn relayed(note: &str, within: Option<Frames>) -> Relay {
+fn relayed(note: &str, within: Option<Encoded>) -> Relay {
     Relay {
         host: "beta".to_owned(),
         path: path(),

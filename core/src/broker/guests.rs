@@ -4,7 +4,7 @@ use super::Shared;
 use super::leasing::Leasing;
 use super::registry::Registry;
 use crate::permissions::{Access, AccessRole, Principal};
-use crate::protocol::frame::Command;
+use crate::protocol::head::Command;
 use crate::protocol::message::{Message, Open, RefusalReason};
 use crate::protocol::{Attach, HitKey};
 

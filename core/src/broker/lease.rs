@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::owners::Owners;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
-use crate::protocol::frame::{Command, Head};
+use crate::protocol::head::{Command, Head};
 use crate::protocol::message::{LastHit, Open};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};

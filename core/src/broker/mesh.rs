@@ -13,7 +13,7 @@ use std::time::Duration;
 use callers::Callers;
 
 use super::{Action, Config, Shared};
-use crate::protocol::frame::FrameError;
+use crate::protocol::head::MessageError;
 use crate::protocol::ids::{Incarnation, Peer, ReturnPath, Side, Term};
 use crate::protocol::limits::{MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
 use crate::protocol::mesh::{Greeting, LayoutDigest, News, PoolNews, Relay};
@@ -49,12 +49,12 @@ pub enum Notice {
     /// This broker can connect to the host, but the host cannot connect to this one.
     CannotConnect,
     /// The host has forwarded a message that does not decode.
-    Dropped(FrameError),
+    Dropped(MessageError),
 }
 
 impl Notice {
     /// Logs that a message of this peer was dropped.
-    pub(super) fn dropped(from: Peer, error: FrameError) -> Action {
+    pub(super) fn dropped(from: Peer, error: MessageError) -> Action {
         Action::Log(format!("{from:?}"), Self::Dropped(error))
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Shared;
-use crate::protocol::limits::{HOLD_MAX, RECALLS_PER_INTERVAL};
+use crate::protocol::limits::{PERMIT_LIFETIME, RECALLS_PER_INTERVAL};
 use crate::protocol::message::{Message, Recall};
 use crate::protocol::{Moment, Peer};
 
@@ -31,7 +31,7 @@ impl Permits {
                 listener,
                 is_recalled: false,
                 // The listener counts from the time when it reads the message.
-                until: now + HOLD_MAX * 2,
+                until: now + PERMIT_LIFETIME * 2,
             };
             self.0.insert(pool.to_owned(), permit);
         }

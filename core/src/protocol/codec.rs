@@ -1,6 +1,6 @@
 //! Encodes and decodes messages. The macro `messages!` generates this from the table in `message.rs`.
 //!
-//! A message has a [`Head`](super::frame::Head), its fields as one CBOR value, and perhaps a body. A short body follows
+//! A message has a [`Head`](super::head::Head), its fields as one CBOR value, and perhaps a body. A short body follows
 //! the fields in the same frame; a longer one is a second frame. Only short bodies are copied.
 //!
 //! Hosts of a cluster are upgraded one by one, so readers ignore fields that they do not know. Add a new field at the
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use minicbor::encode::Write;
 use minicbor::{Decode, Decoder, Encode};
 
-use super::frame::{Command, FrameError, Frames, HEAD_BYTES, Head};
+use super::head::{Command, Encoded, HEAD_BYTES, Head, MessageError};
 use super::limits::{FRAME_BYTES_MAX, INLINE_BYTES_MAX};
 
 /// Enough for the fields of most messages.
@@ -67,7 +67,7 @@ impl Write for Header {
 }
 
 /// Encodes a message.
-pub(super) fn write(head: &Head, fields: &impl Encode<()>, payload: Option<&dyn Payload>) -> Frames {
+pub(super) fn write(head: &Head, fields: &impl Encode<()>, payload: Option<&dyn Payload>) -> Encoded {
     let (inline, second) = payload.map_or((&[][..], None), Payload::split);
     let mut header = Header(Vec::with_capacity(HEAD_BYTES + USUAL_BYTES + inline.len()));
     header.0.extend_from_slice(&head.to_bytes());
@@ -75,7 +75,7 @@ pub(super) fn write(head: &Head, fields: &impl Encode<()>, payload: Option<&dyn 
     let mut out = header.0;
     out.extend_from_slice(inline);
     assert!(out.len() <= FRAME_BYTES_MAX, "the header frame has {} bytes", out.len());
-    Frames {
+    Encoded {
         header: out.into(),
         body: second.cloned(),
     }
@@ -91,12 +91,12 @@ pub(super) fn inline_body(header: &Bytes, at: usize) -> Bytes {
 }
 
 /// Decodes the fields of a message. Returns them, and the position behind them.
-pub(super) fn read<'a, T: Decode<'a, ()>>(command: Command, header: &'a [u8]) -> Result<(T, usize), FrameError> {
+pub(super) fn read<'a, T: Decode<'a, ()>>(command: Command, header: &'a [u8]) -> Result<(T, usize), MessageError> {
     let mut decoder = Decoder::new(header);
     decoder.set_position(HEAD_BYTES);
     let fields = decoder
         .decode()
-        .map_err(|error| FrameError::Bad(command, error.to_string()))?;
+        .map_err(|error| MessageError::Bad(command, error.to_string()))?;
     Ok((fields, decoder.position()))
 }
 
@@ -165,7 +165,7 @@ macro_rules! messages {
             ///
             /// # Panics
             /// In debug builds, if the message exceeds a limit of the protocol. This is an error in zhit.
-            pub fn encode(&self) -> Frames {
+            pub fn encode(&self) -> Encoded {
                 let head = self.head();
                 let frames = match self {
                     $(Self::$name(fields) => codec::write(&head, fields, None$(.or(Some(&fields.$payload)))?),)+
@@ -178,11 +178,11 @@ macro_rules! messages {
             /// Decodes a message. `second` is the second frame. The body is a slice of one of the frames.
             ///
             /// # Errors
-            /// [`FrameError`] if the frames are invalid, or this release does not know the command.
+            /// [`MessageError`] if the frames are invalid, or this release does not know the command.
             #[allow(unused_mut, reason = "only messages with a body or a Hit are changed")]
-            pub fn decode(header: &Bytes, second: Option<Bytes>) -> Result<Self, FrameError> {
+            pub fn decode(header: &Bytes, second: Option<Bytes>) -> Result<Self, MessageError> {
                 let head = Head::peek(header)?;
-                let bad = |what: &str| FrameError::Bad(head.command, what.to_owned());
+                let bad = |what: &str| MessageError::Bad(head.command, what.to_owned());
                 match head.command {
                     $(Command::$name => {
                         let (mut fields, _end) = codec::read::<$fields>(head.command, header)?;
@@ -190,7 +190,7 @@ macro_rules! messages {
                         $(fields.$payload.join(codec::inline_body(header, _end), second).map_err(bad)?;)?
                         Ok(Self::$name(fields))
                     })+
-                    Command::Unknown(number) => Err(FrameError::UnknownCommand(number)),
+                    Command::Unknown(number) => Err(MessageError::UnknownCommand(number)),
                 }
             }
         }

@@ -170,9 +170,9 @@ pub struct Placement {
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
     /// To a listener: only its pages wait for this pool, and no slot has room. It may hold its next pages until RECALL, for
-    /// [`HOLD_MAX`](super::limits::HOLD_MAX) at most (rule O7).
+    /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) at most (rule O7).
     #[cbor(n(6), skip_if = "fields::is_default")]
-    pub may_hold: bool,
+    pub has_permit: bool,
 }
 
 wire_enum! {

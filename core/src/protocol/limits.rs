@@ -298,7 +298,7 @@ pub const OFFER_MAX: Duration = Duration::from_secs(1);
 
 /// A listener may hold pages for so long after the broker has permitted it. No offer expires in this time, and the next answer of the
 /// broker repairs what a lost message has caused.
-pub const HOLD_MAX: Duration = OFFER_MAX;
+pub const PERMIT_LIFETIME: Duration = OFFER_MAX;
 
 /// A leased slot waits so long for the connection of a page. Then it serves others, and the page asks again when its listener goes on.
 pub const PASSED_WITHIN: Duration = Duration::from_millis(500);

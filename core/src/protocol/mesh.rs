@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 
 use super::codec::Payload;
 use super::fields;
-use super::frame::{Command, FrameError, Frames, Head};
+use super::head::{Command, Encoded, Head, MessageError};
 use super::ids::{Incarnation, ReturnPath, Term};
 use super::limits::{FRAME_BYTES_MAX, POOLS_LISTED_MAX};
 use super::message::Message;
@@ -112,7 +112,7 @@ pub struct Relay {
     pub note: String,
     /// The message; `None` if `note` tells why it was not delivered.
     #[cbor(skip)]
-    pub within: Option<Frames>,
+    pub within: Option<Encoded>,
 }
 
 impl Relay {
@@ -127,18 +127,18 @@ impl Relay {
 
     /// Whether the message is at most 4 KiB long.
     pub fn is_short(&self) -> bool {
-        let is_short = |frames: &Frames| frames.body.is_none() && frames.header.len() <= 4096;
+        let is_short = |frames: &Encoded| frames.body.is_none() && frames.header.len() <= 4096;
         self.within.as_ref().is_none_or(is_short)
     }
 
     /// The command of the message, if there is one.
-    pub fn command(&self) -> Option<Result<Command, FrameError>> {
+    pub fn command(&self) -> Option<Result<Command, MessageError>> {
         let frames = self.within.as_ref()?;
         Some(Head::peek(&frames.header).and_then(|head| head.command.known()))
     }
 
     /// Decodes the message, if there is one.
-    pub fn message(&self) -> Option<Result<Message, FrameError>> {
+    pub fn message(&self) -> Option<Result<Message, MessageError>> {
         let frames = self.within.clone()?;
         Some(Message::decode(&frames.header, frames.body))
     }
@@ -147,7 +147,7 @@ impl Relay {
 /// Room for the head, the names and the return path that a broker adds when it forwards a message.
 const RELAY_BYTES: usize = 8192;
 
-impl Payload for Option<Frames> {
+impl Payload for Option<Encoded> {
     fn split(&self) -> (&[u8], Option<&Bytes>) {
         let frames = self.as_ref();
         frames.map_or((&[], None), |frames| (&frames.header, frames.body.as_ref()))
@@ -157,7 +157,7 @@ impl Payload for Option<Frames> {
         if header.len() > FRAME_BYTES_MAX - RELAY_BYTES {
             return Err("the relayed message is too long");
         }
-        *self = (!header.is_empty()).then_some(Frames { header, body });
+        *self = (!header.is_empty()).then_some(Encoded { header, body });
         Ok(())
     }
 }

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 
 use super::codec::{self, Payload, messages};
-use super::frame::{FrameError, Frames, Head};
+use super::head::{Encoded, Head, MessageError};
 use super::mesh::{Greeting, News, Relay, Room, Want};
 
 pub use super::broadcast::*;

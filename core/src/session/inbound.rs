@@ -81,7 +81,7 @@ impl Session {
         // The slot may have answered a newer attempt already.
         let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
         let is_given_up = self.given_up.is_some_and(|(_, attempt)| opened.attempt <= attempt);
-        if !is_mine || is_old || is_given_up || self.is_held() {
+        if !is_mine || is_old || is_given_up || self.is_holder() {
             return;
         }
         if self.config.server_speaks_first && !opened.server_speaks_first && !self.is_open() {
@@ -164,7 +164,7 @@ impl Session {
             return;
         }
         self.on_slot_message(now);
-        if self.is_held() {
+        if self.is_holder() {
             // The requests belong to other clients.
         } else if let Err(violation) = self.exchange.requests.on_ack(now, working.ack, false) {
             self.end_by_violation(&violation);

@@ -32,7 +32,7 @@ impl Session {
                 self.keep_alive(now, out);
                 self.update_direct(now, out);
             }
-            Phase::Held => self.keep_alive(now, out),
+            Phase::Holder => self.keep_alive(now, out),
             Phase::Ended { .. } => {}
         }
     }
@@ -235,7 +235,7 @@ impl Session {
             return;
         }
         // After liveness × interval of silence, other clients may take over the Hit (rule O8).
-        let is_idle = !self.is_outstanding() && !self.is_held();
+        let is_idle = !self.is_outstanding() && !self.is_holder();
         let intervals = if is_idle { self.config.liveness - 1 } else { 1 };
         self.send_at = now + (self.config.interval * intervals).min(self.config.ttl / 3);
         let (hit, attach, ack) = (self.key, self.attach, self.exchange.replies.ack());
@@ -250,7 +250,7 @@ impl Session {
         };
         out.push(self.close(reason));
         if self.config.leave == Leave::Hold {
-            (self.phase, self.attach, self.silent_since) = (Phase::Held, Attach(0), now);
+            (self.phase, self.attach, self.silent_since) = (Phase::Holder, Attach(0), now);
             // At once, so that the broker knows the holder.
             self.send_at = now;
             self.keep_alive(now, out);

@@ -426,7 +426,7 @@ fn a_held_page_joins_the_queue_with_its_first_open() {
         Session::open(Moment::ZERO, HitKey::from_bytes([1; 16]), config),
         Outbox::new(),
     );
-    session.on_held();
+    session.on_backlog();
     session.flush(Moment::ZERO, &mut out);
     assert!(
         matches!(&out[..], [(_, Message::Open(open))] if open.queue && open.was_queued),

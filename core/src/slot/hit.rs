@@ -184,7 +184,7 @@ pub struct Hit {
     answered: u64,
     /// When the next request arrived, if it has waited during a loan.
     asked_at: Option<Moment>,
-    /// Whether a listener will pass the client's connection to this slot, or relay it. Until then, a reply would go to the
+    /// Whether a listener will pass the client's connection to this slot, or proxy it. Until then, a reply would go to the
     /// wrong process.
     pub(super) awaits_connection: bool,
     /// The slot itself has offered the Hit (rule O7), and must report it to the broker at this time. `None`: the broker knows the Hit.
@@ -386,8 +386,8 @@ impl Hit {
         self.is_running() && !self.has_input() && !self.replies.has_unsent()
     }
 
-    /// The relay has forwarded so many bytes of the running request, and of its reply.
-    pub fn on_relayed(&mut self, [bytes_in, bytes_out]: [u64; 2]) {
+    /// The pump has forwarded so many bytes of the running request, and of its reply.
+    pub fn on_pumped(&mut self, [bytes_in, bytes_out]: [u64; 2]) {
         if let Some(Request { report, .. }) = self.phase.request_mut() {
             report.bytes_in += bytes_in;
             report.bytes_out += bytes_out;

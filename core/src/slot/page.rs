@@ -34,7 +34,7 @@ pub enum Page<I: Io> {
     #[default]
     None,
     /// The connection has arrived, and waits until the slot has connected to a server.
-    Connecting(I::Arrival),
+    Connecting(I::Connection),
     /// The slot's thread reads and writes the connection.
     Served(I::Served),
     /// The server's thread reads and writes the connection.
@@ -57,7 +57,7 @@ pub enum Reserved {
 /// What a slot can do with the connection of a page.
 pub trait Io {
     /// A connection that a listener has passed.
-    type Arrival;
+    type Connection;
     /// A connection that the slot's thread serves.
     type Served;
     /// A lent connection.
@@ -66,16 +66,16 @@ pub trait Io {
     type Returned;
 
     /// The Hit of a connection, and its client.
-    fn describe(arrival: &Self::Arrival) -> (HitKey, PassedClient<'_>);
+    fn describe(connection: &Self::Connection) -> (HitKey, PassedClient<'_>);
 
     /// Connects to a server, if the Hit needs one and has none.
     fn reserve_server(&mut self) -> Reserved;
 
     /// Lends the connection to the server. Returns it if the server takes no loans.
-    fn lend(&mut self, hit: &Hit, arrival: Self::Arrival) -> Result<Self::Loan, Self::Arrival>;
+    fn lend(&mut self, hit: &Hit, connection: Self::Connection) -> Result<Self::Loan, Self::Connection>;
 
     /// Begins to serve the connection on the slot's thread.
-    fn serve(&mut self, hit: &Hit, arrival: Self::Arrival) -> Self::Served;
+    fn serve(&mut self, hit: &Hit, connection: Self::Connection) -> Self::Served;
 
     /// Looks at a loan, and ends it if necessary. `take_back`: it must end now, for this reason.
     fn turn_loan(
@@ -92,7 +92,7 @@ pub trait Io {
     fn serve_after_loan(&mut self, hit: &Hit, returned: Self::Returned) -> Self::Served;
 
     /// Hands a connection back to its listener. If that fails, tells the page that nothing ran.
-    fn turn_away(&mut self, arrival: Self::Arrival);
+    fn turn_away(&mut self, connection: Self::Connection);
 
     /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has it.
     fn hand_back(&mut self, served: &Self::Served) -> bool;
@@ -104,46 +104,53 @@ pub trait Io {
 
 impl<I: Io> Page<I> {
     /// A listener has passed a connection. Perform the actions, and then call [`connect`](Self::connect).
-    pub fn on_arrival(&mut self, now: Moment, arrival: I::Arrival, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
-        let (key, client) = I::describe(&arrival);
+    pub fn on_connection(
+        &mut self,
+        now: Moment,
+        connection: I::Connection,
+        slot: &mut Slot,
+        io: &mut I,
+        out: &mut Vec<Action>,
+    ) {
+        let (key, client) = I::describe(&connection);
         if self.is_none() && slot.on_client_came(now, key, client.waited_ms > 0, out).is_some() {
-            *self = Self::Connecting(arrival);
+            *self = Self::Connecting(connection);
         } else {
-            io.turn_away(arrival);
+            io.turn_away(connection);
         }
     }
 
     /// Gives a connection that waits to its server, or serves it here. Returns whether that has happened now.
     pub fn connect(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) -> bool {
-        let arrival = match std::mem::take(self) {
-            Self::Connecting(arrival) => arrival,
+        let connection = match std::mem::take(self) {
+            Self::Connecting(connection) => connection,
             other => {
                 *self = other;
                 return false;
             }
         };
-        let (key, client) = I::describe(&arrival);
+        let (key, client) = I::describe(&connection);
         let Some(hit) = slot.open_hit(key) else {
-            io.turn_away(arrival);
+            io.turn_away(connection);
             return false;
         };
         match io.reserve_server() {
             Reserved::Server => hit.on_handler_ready(),
             Reserved::NotNeeded => {}
             Reserved::Later => {
-                *self = Self::Connecting(arrival);
+                *self = Self::Connecting(connection);
                 return false;
             }
             Reserved::No => {
-                io.turn_away(arrival);
+                io.turn_away(connection);
                 end_unbegun(now, hit, out);
                 return false;
             }
         }
         hit.on_client_passed(client);
-        *self = match io.lend(hit, arrival) {
+        *self = match io.lend(hit, connection) {
             Ok(loan) => Self::Lent(loan),
-            Err(arrival) => Self::Served(io.serve(hit, arrival)),
+            Err(connection) => Self::Served(io.serve(hit, connection)),
         };
         true
     }

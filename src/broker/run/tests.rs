@@ -69,7 +69,7 @@ fn a_death_is_noticed_while_every_turn_reads_the_most_messages() {
     let mut send_each = |count: usize| {
         for dealer in &mut others {
             for _ in 0..count {
-                let invalid = Frames {
+                let invalid = Encoded {
                     header: Bytes::from_static(b"x"),
                     body: None,
                 };

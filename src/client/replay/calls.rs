@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zhit_core::text::{one_line, shortened};
 
 use super::scalars::{Scalar, replaced, scalars};
-use crate::sockets::record::{Body, Record, Reply};
+use crate::sockets::recording::{Body, RecordedHit, Reply};
 
 /// A handle or generator in a reply.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub(super) fn is_call(request: &[u8]) -> bool {
 
 /// The request that ends a page, if the server of this record has failed after its last reply and may not have got one. Without it, the
 /// replay would not notice a crash in a destructor.
-pub(super) fn missing_close(record: &Record) -> Option<Body> {
+pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
     let (last, Some(Reply::Answer(reply))) = record.requests.last()? else {
         return None;
     };

@@ -10,7 +10,7 @@ use zhit_core::state::LeaseRecord;
 use super::{Shape, StateFile, WorkerFile, head};
 use crate::os::{Life, Words, clock};
 use crate::runtime::presence::{Workers, life_of_worker};
-use crate::runtime::{HeldRole, RuntimeDir, RuntimeError};
+use crate::runtime::{RoleLock, RuntimeDir, RuntimeError};
 
 const FILE: &str = "broker.state";
 
@@ -58,7 +58,7 @@ pub struct BrokerFile(StateFile);
 impl BrokerFile {
     /// Takes over the file of the previous broker. If it is missing, damaged or from an earlier boot, this creates a
     /// new one.
-    pub fn take(dir: &RuntimeDir, _role: &HeldRole) -> Result<Self, RuntimeError> {
+    pub fn take(dir: &RuntimeDir, _role: &RoleLock) -> Result<Self, RuntimeError> {
         let found = open(dir)?;
         if let Some(file) = found.filter(|file| file.shape == SHAPE) {
             return Ok(Self(file));

@@ -170,8 +170,8 @@ impl RunningHandler for BuiltinRun {
         }
         let reply = self.result.take().or_else(|| self.reply(now, room, done));
         // As long as `echo` has bytes without room, it reads no more.
-        let is_held = matches!(self.work, Work::Echo) && reply.is_none();
-        let taken = self.fed - if is_held { self.pending.len() as u64 } else { 0 };
+        let is_pending = matches!(self.work, Work::Echo) && reply.is_none();
+        let taken = self.fed - if is_pending { self.pending.len() as u64 } else { 0 };
         done.taken += taken - std::mem::replace(&mut self.taken, taken);
         done.end = reply.map(End::replied);
     }

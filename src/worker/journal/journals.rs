@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zhit_core::protocol::message::Work;
 
 use super::access_log::AccessLog;
-use super::records::Recorder;
+use super::recorder::Recorder;
 use crate::worker::options::WorkerOptions;
 
 /// The counts, the access log and the recorder of a worker.

@@ -9,10 +9,10 @@ use zhit_core::slot::{End, Hit, Next};
 use zhit_core::{Exit, frame};
 
 use super::gaps::Gap;
-use super::records::{Job, Recorder, name_of};
+use super::recorder::{Job, Recorder, name_of};
 use crate::layout::Kept;
 use crate::runtime::state::SlotFile;
-use crate::sockets::record::Body;
+use crate::sockets::recording::Body;
 use crate::worker::kept;
 
 /// A long request goes to the disk in parts of this size. By then, its Hit can no longer move to another slot.
@@ -185,7 +185,7 @@ mod tests {
 
     use super::*;
     use crate::runtime::state::{WorkerFile, WorkerInfo};
-    use crate::sockets::record::Record;
+    use crate::sockets::recording::RecordedHit;
 
     #[test]
     fn a_record_says_if_the_disk_was_too_slow_for_the_rest() {
@@ -219,7 +219,7 @@ mod tests {
                 Job::End { slot, .. } => ended.push(slot),
             }
         }
-        let record = Record::parse(file.into()).unwrap();
+        let record = RecordedHit::parse(file.into()).unwrap();
         assert_eq!((record.requests.len(), record.is_cut), (1, true));
         assert_eq!(ended, [7, 1], "a Hit that began too late has no record");
         assert_eq!(

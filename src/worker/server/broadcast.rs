@@ -19,8 +19,8 @@ use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::{End, Next, Reply};
 
 use super::claim::Claim;
-use super::connection::Connection;
-use super::record::ProcessRecord;
+use super::connection::ServerConnection;
+use super::info::ProcessInfo;
 use super::servers::Servers;
 use crate::net::Poll;
 use crate::sockets::Stream;
@@ -80,7 +80,7 @@ struct Asked {
     /// 0: it is not a process of this worker.
     pid: u32,
     /// The process that has the request.
-    record: Option<Arc<ProcessRecord>>,
+    info: Option<Arc<ProcessInfo>>,
     phase: Phase,
     reply: Vec<u8>,
     progress: Option<Progress>,
@@ -92,7 +92,7 @@ enum Phase {
     /// The process cannot take the broadcast yet.
     Waiting(Claim),
     /// The process has the request.
-    Answering(Box<Connection>),
+    Answering(Box<ServerConnection>),
     /// The process has answered or failed.
     Over(Reply),
     /// The process has not answered in time, as this text says. `Held`: because of a debugger.
@@ -116,7 +116,7 @@ impl ServerBroadcast {
             id: claim.id,
             name: claim.name(),
             pid: claim.process().0,
-            record: None,
+            info: None,
             phase: Phase::Waiting(claim),
             reply: Vec::new(),
             progress: None,
@@ -214,7 +214,7 @@ impl Asked {
         };
         let connected = entry.connect_broadcast();
         // The process may have failed and started again since.
-        claim.record.clone_from(&entry.process);
+        claim.info.clone_from(&entry.process);
         drop(state);
         let patience = question.patience();
         let socket = match connected {
@@ -227,17 +227,17 @@ impl Asked {
                 return self.late(claim.is_held(false), why, patience);
             }
         };
-        (self.name, self.record, self.active_at) = (claim.name(), claim.record.clone(), now);
+        (self.name, self.info, self.active_at) = (claim.name(), claim.info.clone(), now);
         self.pid = claim.process().0;
         // This hangs before the connection itself would report a hang, which replaces the server.
-        let mut connection = Connection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
+        let mut connection = ServerConnection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
         connection.feed(question.request.clone(), true);
         self.read(now, Box::new(connection), question)
     }
 
     /// Reads the answer.
-    fn read(&mut self, now: Moment, mut connection: Box<Connection>, question: &Question) -> Phase {
+    fn read(&mut self, now: Moment, mut connection: Box<ServerConnection>, question: &Question) -> Phase {
         let mut done = TurnResult::default();
         connection.turn(now, BROADCAST_BYTES_MAX, &mut done);
         if !done.output.is_empty() || connection.progress() != self.progress.as_ref() {
@@ -270,7 +270,7 @@ impl Asked {
 
     /// The process has closed the connection without an answer, for this reason. It may have ended.
     fn closed(&self, why: String) -> Phase {
-        let end = self.record.as_ref().and_then(|process| process.end.get());
+        let end = self.info.as_ref().and_then(|process| process.end.get());
         let status = end.map_or(Status::Refused, |(status, _)| *status);
         // It should have answered before it exited.
         Phase::Over((if status.is_ok() { Status::Exit(0) } else { status }, why))

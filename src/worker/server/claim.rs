@@ -15,8 +15,8 @@ use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
 use super::calls::SlotCalls;
 use super::debugger::Debugger;
+use super::info::ProcessInfo;
 use super::loan::Memory;
-use super::record::ProcessRecord;
 use super::registry::Registry;
 use super::silence::Asker;
 use super::{dial, probe};
@@ -67,7 +67,7 @@ impl Connecting {
             kill_after: state.fleet.policy().belongs_to_hit.then_some(kill_after),
             silence: entry.silence.asker(),
             has_lost: Cell::new(false),
-            record: entry.process.clone(),
+            info: entry.process.clone(),
         };
         // Dropping the claim locks the state again.
         drop(guard);
@@ -145,7 +145,7 @@ pub struct Claim {
     /// Whether the server has lost its request.
     pub(super) has_lost: Cell<bool>,
     /// The process that has the connection; `None`: the server is not a process of this worker.
-    pub(super) record: Option<Arc<ProcessRecord>>,
+    pub(super) info: Option<Arc<ProcessInfo>>,
 }
 
 impl Claim {
@@ -156,7 +156,7 @@ impl Claim {
         let claim = |id| {
             let entry = state.entries.get(&id)?;
             let mut claim = Self::without_hit(id, Arc::clone(&entry.server));
-            (claim.servers, claim.record) = (Some(Arc::clone(servers)), entry.process.clone());
+            (claim.servers, claim.info) = (Some(Arc::clone(servers)), entry.process.clone());
             Some(claim)
         };
         ids.filter_map(claim).collect()
@@ -172,7 +172,7 @@ impl Claim {
             kill_after: None,
             silence: Asker::default(),
             has_lost: Cell::new(false),
-            record: None,
+            info: None,
         }
     }
 
@@ -202,14 +202,14 @@ impl Claim {
 
     /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
     pub fn process(&self) -> (u32, u64) {
-        self.record
+        self.info
             .as_ref()
             .map_or((0, 0), |process| (process.pid, process.start_ticks))
     }
 
     /// What debuggers do with the server; `None`: it is not a process of this worker.
     fn debugger(&self) -> Option<&Debugger> {
-        Some(&self.record.as_ref()?.debugger)
+        Some(&self.info.as_ref()?.debugger)
     }
 
     /// When a debugger last held the server; `None`: never, or the worker exits and waits for no debugger. This takes
@@ -242,7 +242,7 @@ impl Claim {
 
     /// The memory for lending connections to the server; `None`: it is not a process of this worker.
     pub fn memory(&self) -> Option<&Memory> {
-        self.record.as_ref()?.memory.as_ref()
+        self.info.as_ref()?.memory.as_ref()
     }
 
     /// The memory in which the server names the methods of this Hit.
@@ -278,10 +278,7 @@ impl Claim {
 
     /// Lets a later report about the process name this Hit, although its slot goes on. Returns the Hit's id.
     fn keep_for_report(&self) -> Option<HitId> {
-        self.servers
-            .as_ref()?
-            .reports
-            .on_left(self.record.as_ref()?, self.slot?)
+        self.servers.as_ref()?.reports.on_left(self.info.as_ref()?, self.slot?)
     }
 
     /// Whether a signal has stopped the server. A debugger stops it in another way.
@@ -343,18 +340,18 @@ impl Claim {
 
     /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
     pub fn is_being_read(&self) -> bool {
-        self.record.as_ref().is_some_and(|process| process.is_being_read())
+        self.info.as_ref().is_some_and(|process| process.is_being_read())
     }
 
     /// How the process has ended, for people; `None`: it has not, or the supervisor does not know yet.
     fn how_ended(&self) -> Option<&String> {
-        Some(&self.record.as_ref()?.end.get()?.1)
+        Some(&self.info.as_ref()?.end.get()?.1)
     }
 
     /// Whether the process that served the connection has ended or is ending.
     pub fn has_ended(&self) -> bool {
-        let is_ending = |process: &Arc<ProcessRecord>| Stat::of(process.pid).is_none_or(|stat| stat.is_exiting);
-        self.record.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
+        let is_ending = |process: &Arc<ProcessInfo>| Stat::of(process.pid).is_none_or(|stat| stat.is_exiting);
+        self.info.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
     }
 
     /// Describes to the client that the server has closed the connection. If the server has crashed, the text says where the
@@ -403,7 +400,7 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        if let (Some(process), Some(slot)) = (&self.record, self.slot) {
+        if let (Some(process), Some(slot)) = (&self.info, self.slot) {
             process.slots().remove(&slot);
         }
         if let Some(servers) = &self.servers {

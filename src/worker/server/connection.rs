@@ -22,14 +22,14 @@ use crate::sockets::handover::HANDED_BACK_BYTES_MAX;
 use crate::worker::handler::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 
 /// A connection to a server.
-pub struct Connection {
+pub struct ServerConnection {
     pub(super) dialogue: Dialogue,
     pub(super) line: SocketLine,
     /// Bytes of the request that the socket has not taken yet.
     unwritten_bytes: u64,
 }
 
-impl Connection {
+impl ServerConnection {
     /// The handler of a Hit that has connected to its server. So many bytes of each request are recorded.
     pub fn of(connecting: Connecting, grace: Duration, recorded_bytes: u64) -> Self {
         let (stream, claim) = connecting.into_parts();
@@ -123,9 +123,9 @@ impl Connection {
         self.line.stream.on_polled(has_input);
     }
 
-    /// The relay has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
+    /// The pump has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
     /// server.
-    pub fn on_relayed(&mut self, output_at: Option<Moment>, unsent: Bytes) {
+    pub fn on_pumped(&mut self, output_at: Option<Moment>, unsent: Bytes) {
         if let Some(at) = output_at {
             self.line.on_output(at);
         }
@@ -142,7 +142,7 @@ impl Connection {
     }
 }
 
-impl RunningHandler for Connection {
+impl RunningHandler for ServerConnection {
     fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
         let asker = match context.broadcast {
             Some(id) => Asker::Broadcast(id),
@@ -218,7 +218,7 @@ impl RunningHandler for Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for ServerConnection {
     fn drop(&mut self) {
         if let Some(until) = self.dialogue.busy_until(clock::now(), &self.line) {
             self.line.claim.keep_place(self.line.stream.share(), until);

@@ -33,14 +33,14 @@ use zhit_core::text::one_line;
 pub(super) use self::head::{cause_of_kill, signal_name};
 use self::head::{describe, is_crash};
 use self::stacks::Subject;
-use super::record::ProcessRecord;
+use super::info::ProcessInfo;
 use crate::os::spawn::allow_debuggers;
 use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::term::shell;
 use crate::worker::handler::Exit;
-use crate::worker::journal::records::Recorder;
+use crate::worker::journal::recorder::Recorder;
 
 /// A server that crashes at each start must not fill the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -161,7 +161,7 @@ impl CrashReports {
     /// path. `cause`: why it was probably killed.
     pub(super) fn on_end(
         self: &Arc<Self>,
-        process: &Arc<ProcessRecord>,
+        process: &Arc<ProcessInfo>,
         exit: Exit,
         program: &Program,
         ending: Ending,
@@ -221,8 +221,8 @@ impl CrashReports {
     }
 
     /// A server hangs. Begins a report, unless there is a new one, and returns its path.
-    pub(super) fn on_hang(self: &Arc<Self>, process: &Arc<ProcessRecord>) -> Option<PathBuf> {
-        let ProcessRecord { pid, start_ticks, .. } = **process;
+    pub(super) fn on_hang(self: &Arc<Self>, process: &Arc<ProcessInfo>) -> Option<PathBuf> {
+        let ProcessInfo { pid, start_ticks, .. } = **process;
         if !begin_reading(&mut process.read_until(), clock::now()) {
             return Some(self.path_of(pid));
         }
@@ -234,7 +234,7 @@ impl CrashReports {
         )
     }
 
-    fn stop_reading(&self, process: &ProcessRecord) {
+    fn stop_reading(&self, process: &ProcessInfo) {
         *process.read_until() = Some(clock::now());
         self.waker.wake();
     }
@@ -248,7 +248,7 @@ impl CrashReports {
     }
 
     /// A slot gives up its Hit, which the process has not ended. Keeps the Hit for a report, and returns its id.
-    pub(super) fn on_left(&self, process: &ProcessRecord, slot: u32) -> Option<HitId> {
+    pub(super) fn on_left(&self, process: &ProcessInfo, slot: u32) -> Option<HitId> {
         let hit = with_thread(process, slot, self.file.slot(slot).newest()?);
         let (id, mut left) = (hit.hit, process.left());
         if !is_listed(&left, id) {
@@ -258,12 +258,12 @@ impl CrashReports {
     }
 
     /// The slot of a process that belongs to its Hit.
-    pub(super) fn slot_of(&self, process: &ProcessRecord) -> Option<SlotId> {
+    pub(super) fn slot_of(&self, process: &ProcessInfo) -> Option<SlotId> {
         self.hits_of(process).first().map(|(slot, _)| *slot)
     }
 
     /// The Hits that a process serves now. A slot writes into the file only after its Hit has moved there.
-    fn hits_of(&self, process: &ProcessRecord) -> Vec<(SlotId, ServedHit)> {
+    fn hits_of(&self, process: &ProcessInfo) -> Vec<(SlotId, ServedHit)> {
         let (slots, mut hits) = (process.slots().clone(), process.left().clone());
         for (number, hit) in self.file.served() {
             if (hit.group == process.pid || slots.contains(&number)) && !is_listed(&hits, hit.hit) {
@@ -283,12 +283,12 @@ impl CrashReports {
     /// Writes a report on a thread, and returns its path. `add_stacks` returns the reason if there are none.
     fn write(
         self: &Arc<Self>,
-        process: &Arc<ProcessRecord>,
+        process: &Arc<ProcessInfo>,
         head: impl FnOnce() -> String + Send + 'static,
         add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
     ) -> Option<PathBuf> {
         let pid = process.pid;
-        let (reports, record, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
+        let (reports, info, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
         let write = move || {
             let head = head();
             let written = reports.archive.append(&name).and_then(|mut report| {
@@ -313,7 +313,7 @@ impl CrashReports {
                 let hits = head.lines().take_while(|line| !line.is_empty());
                 hits.for_each(|line| warn!("{line}"));
             }
-            reports.stop_reading(&record);
+            reports.stop_reading(&info);
             reports.archive.prune(&BTreeSet::new());
         };
         match signals::spawn("crash report", write) {
@@ -332,7 +332,7 @@ fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {
 }
 
 /// Adds what only the process knows about the Hit of a slot: its thread, its method, and the request on a lent connection.
-fn with_thread(process: &ProcessRecord, slot: u32, mut hit: ServedHit) -> ServedHit {
+fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHit {
     let Some(memory) = &process.memory else { return hit };
     hit.thread = memory.thread_of(slot);
     hit.method = memory.calls.of_slot(slot).running();
@@ -404,7 +404,7 @@ mod tests {
             });
         }
         let reports = reports(dir.path(), file);
-        let process = ProcessRecord::new(4711, None);
+        let process = ProcessInfo::new(4711, None);
         process.slots().insert(3);
         let slots = reports.hits_of(&process).into_iter().map(|(slot, _)| slot.number);
         assert_eq!(slots.collect::<Vec<_>>(), [1, 3]);
@@ -428,7 +428,7 @@ mod tests {
             has_core_file: true,
         };
         let reading = Arc::clone(&reports.core_file);
-        let process = |pid| Arc::new(ProcessRecord::new(pid, None));
+        let process = |pid| Arc::new(ProcessInfo::new(pid, None));
         let report = reports
             .on_end(&process(4711), exit, &program, Ending::No, None)
             .unwrap();

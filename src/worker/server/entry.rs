@@ -8,7 +8,7 @@ use std::time::Duration;
 use zhit_core::protocol::{HitId, Moment};
 
 use super::dial;
-use super::record::ProcessRecord;
+use super::info::ProcessInfo;
 use super::silence::Silence;
 use super::socket::{Refusal, ServerSocket};
 use crate::layout::{Server, ServerAddress};
@@ -21,7 +21,7 @@ pub(super) struct Entry {
     /// `None` for an address.
     pub(super) socket: Option<ServerSocket>,
     /// Its newest process; `None` for an address.
-    pub(super) process: Option<Arc<ProcessRecord>>,
+    pub(super) process: Option<Arc<ProcessInfo>>,
     /// Whether it has closed the connection of a Hit without a reply. It may not work any more.
     pub(super) is_doubted: bool,
     /// Number of connections to the socket so far.

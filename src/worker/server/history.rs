@@ -7,7 +7,7 @@ use zhit_core::protocol::message::{Crash, ServerHistory};
 use zhit_core::protocol::{Moment, Status};
 
 use super::crashes::{Ending, signal_name};
-use super::record::ProcessRecord;
+use super::info::ProcessInfo;
 
 #[derive(Default)]
 pub(super) struct History {
@@ -22,7 +22,7 @@ impl History {
     }
 
     /// A server hangs. Each process counts once.
-    pub(super) fn on_hang(&mut self, now: Moment, process: Option<&ProcessRecord>, report: Option<&Path>) {
+    pub(super) fn on_hang(&mut self, now: Moment, process: Option<&ProcessInfo>, report: Option<&Path>) {
         self.totals.hangs += u64::from(process.is_none_or(|process| !process.has_hung.swap(true, Ordering::Relaxed)));
         self.set_last(now, "hang".to_owned(), report);
     }
@@ -31,7 +31,7 @@ impl History {
     pub(super) fn on_end(
         &mut self,
         now: Moment,
-        process: &ProcessRecord,
+        process: &ProcessInfo,
         status: Status,
         ending: Ending,
         report: Option<&Path>,
@@ -85,7 +85,7 @@ mod tests {
             (Status::Signal(9), Ending::Killed, None, None),
         ] {
             let mut history = History::default();
-            history.on_end(NOW, &ProcessRecord::new(7, None), status, ending, report);
+            history.on_end(NOW, &ProcessInfo::new(7, None), status, ending, report);
             let ServerHistory { crashes, last, .. } = history.describe(NOW);
             assert_eq!(crashes, u64::from(how.is_some()), "{status}");
             assert_eq!(last.map(|last| last.how).as_deref(), how);
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_hung_process_counts_once_and_its_abort_is_no_crash() {
-        let (mut history, process) = (History::default(), ProcessRecord::new(7, None));
+        let (mut history, process) = (History::default(), ProcessInfo::new(7, None));
         history.on_hang(NOW, Some(&process), None);
         history.on_hang(NOW, Some(&process), None);
         history.on_end(

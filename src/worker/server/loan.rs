@@ -29,7 +29,7 @@ pub use self::answered::{Answered, AnsweredRequest};
 pub use self::memory::Memory;
 use self::memory::SlotMemory;
 use super::claim::Claim;
-use super::connection::Connection;
+use super::connection::ServerConnection;
 use crate::net::{Interest, Poll};
 use crate::sockets::copy_first_bytes;
 use crate::worker::handler::RunningHandler as _;
@@ -38,17 +38,17 @@ use crate::worker::handler::RunningHandler as _;
 pub struct Loan {
     /// The page's side.
     pub page: LentPage,
-    server: Box<Connection>,
+    server: Box<ServerConnection>,
 }
 
 impl Loan {
     /// Lends a page's connection to the server. Returns both connections if the server takes no loans.
     pub fn begin(
         now: Moment,
-        mut server: Box<Connection>,
+        mut server: Box<ServerConnection>,
         connection: OwnedFd,
         terms: Terms<'_>,
-    ) -> Result<Self, (Box<Connection>, OwnedFd)> {
+    ) -> Result<Self, (Box<ServerConnection>, OwnedFd)> {
         let line = &server.line;
         let lent = match line.claim.memory().filter(|_| server.takes_loan()) {
             Some(memory) => LentPage::begin(now, &line.stream, memory, connection, terms),
@@ -65,7 +65,7 @@ impl Loan {
 
     /// Looks at the loan, and ends it if necessary. If it goes on, also returns the requests that the server has answered since the last
     /// look.
-    pub fn turn(self, now: Moment) -> ControlFlow<(Returned, Box<Connection>), (Self, Answered)> {
+    pub fn turn(self, now: Moment) -> ControlFlow<(Returned, Box<ServerConnection>), (Self, Answered)> {
         let Self { page, mut server } = self;
         let line = &mut server.line;
         line.begin_turn();
@@ -96,12 +96,12 @@ impl Loan {
     }
 
     /// Ends the loan at once, because the worker needs the Hit.
-    pub fn take_back(self, now: Moment) -> (Returned, Box<Connection>) {
+    pub fn take_back(self, now: Moment) -> (Returned, Box<ServerConnection>) {
         after_loan(self.page.take_back(now), self.server)
     }
 
     /// The connection to the server.
-    pub fn server(&self) -> &Connection {
+    pub fn server(&self) -> &ServerConnection {
         &self.server
     }
 
@@ -128,7 +128,7 @@ impl Loan {
     }
 }
 
-fn add_methods(answered: &mut Answered, server: &Connection) {
+fn add_methods(answered: &mut Answered, server: &ServerConnection) {
     for request in &mut answered.lines {
         request.call = server.line.call(request.seq);
     }
@@ -138,7 +138,7 @@ fn add_methods(answered: &mut Answered, server: &Connection) {
 }
 
 /// Prepares the connection to the server for the rest of the Hit.
-fn after_loan(mut returned: Returned, mut server: Box<Connection>) -> (Returned, Box<Connection>) {
+fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Returned, Box<ServerConnection>) {
     server.dialogue.after_loan(returned.end, &returned.resume);
     let line = &mut server.line;
     if returned.end.was_taken() {

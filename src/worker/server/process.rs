@@ -11,9 +11,9 @@ use std::sync::{Arc, OnceLock};
 use zhit_core::protocol::Moment;
 
 use super::crashes::{Ending, Program};
+use super::info::ProcessInfo;
 use super::loan::Memory;
 use super::output::ServerOutput;
-use super::record::ProcessRecord;
 use super::registry::Context;
 use crate::layout::Handler;
 use crate::os::spawn::LENDING_VARIABLE;
@@ -30,7 +30,7 @@ pub(super) struct Process {
     pub(super) ending: Ending,
     /// Its resident memory at the last measurement.
     pub(super) memory_bytes: u64,
-    pub(super) record: Arc<ProcessRecord>,
+    pub(super) info: Arc<ProcessInfo>,
     /// Whether it has exited in order to stop, and processes of its group still do so.
     pub(super) lingers: bool,
     /// Since when a debugger has held it while Hits wait for it.
@@ -122,7 +122,7 @@ impl Process {
         program.update(leader.pid());
         output.pid = leader.pid();
         Ok(Self {
-            record: Arc::new(ProcessRecord::new(leader.pid(), memory)),
+            info: Arc::new(ProcessInfo::new(leader.pid(), memory)),
             lingers: false,
             held_since: None,
             start_lines: None,

@@ -200,8 +200,8 @@ impl Supervisor {
             }
             (Action::Abort(_), Some(process)) => {
                 process.ending = Ending::Aborted;
-                let slot = servers.reports.slot_of(&process.record);
-                if !process.record.debugger.abort_below_tool(slot, clock::now()) {
+                let slot = servers.reports.slot_of(&process.info);
+                if !process.info.debugger.abort_below_tool(slot, clock::now()) {
                     process.leader.abort();
                 }
             }
@@ -226,16 +226,16 @@ impl Supervisor {
     /// now, or reports its abort. An exiting worker waits for no debugger, except for its own one, which reads the stacks of a
     /// hung server.
     fn must_not_end(&self, id: ServerId) -> bool {
-        let Some(Process { record, .. }) = self.process(id) else {
+        let Some(Process { info, .. }) = self.process(id) else {
             return false;
         };
-        let is_debugged = || match record.debugger.look(clock::now()) {
-            _ if record.debugger.is_reporting(clock::now()) => true,
+        let is_debugged = || match info.debugger.look(clock::now()) {
+            _ if info.debugger.is_reporting(clock::now()) => true,
             Debugged::No => false,
-            Debugged::Attached => !record.debugger.is_tool(),
+            Debugged::Attached => !info.debugger.is_tool(),
             Debugged::Held => true,
         };
-        record.is_being_read() || is_dumping_core(record.pid) || (!self.servers.is_exiting() && is_debugged())
+        info.is_being_read() || is_dumping_core(info.pid) || (!self.servers.is_exiting() && is_debugged())
     }
 
     /// Starts a server, or connects to its address, and begins to probe it.
@@ -317,14 +317,14 @@ impl Supervisor {
         info!(
             "server {} started (pid {})",
             handler::name_of(program),
-            process.record.pid
+            process.info.pid
         );
         let mut state = self.servers.lock();
         process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
         state.attempt.on_start();
         state.history.on_start();
         if let Some(entry) = state.entries.get_mut(&id) {
-            entry.process = Some(Arc::clone(&process.record));
+            entry.process = Some(Arc::clone(&process.info));
             entry.waiting_since = (now, entry.connected);
             entry.silence = Silence::default();
             entry.unended.clear();
@@ -360,10 +360,10 @@ impl Supervisor {
                 output,
                 program,
                 start_lines,
-                record,
+                info,
                 ..
             } = process;
-            let pid = record.pid;
+            let pid = info.pid;
             program.update(pid);
             output.pass_on(exit.is_some(), |line| {
                 let is_new = start_lines.is_none_or(|index| servers.lock().attempt.is_new_line(index, line));
@@ -376,9 +376,9 @@ impl Supervisor {
                 let cause = is_killed.then(|| cause_of_kill(process.memory_bytes));
                 let report = servers
                     .reports
-                    .on_end(record, exit, program, process.ending, cause.as_deref());
+                    .on_end(info, exit, program, process.ending, cause.as_deref());
                 let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-                (servers.lock().history).on_end(clock::now(), record, exit.status, process.ending, report.as_deref());
+                (servers.lock().history).on_end(clock::now(), info, exit.status, process.ending, report.as_deref());
                 let how = match process.ending {
                     Ending::Aborted => {
                         format!("the server (pid {pid}) was killed, because it did not end its Hit in time")
@@ -391,7 +391,7 @@ impl Supervisor {
                 } else {
                     info!("{how}");
                 }
-                record.end.get_or_init(|| (exit.status, how));
+                info.end.get_or_init(|| (exit.status, how));
                 let pipe = output.outlet.fd();
                 leader.kill_group_and_reap(pipe.as_slice());
                 ended.push((id, exit.status));
@@ -489,7 +489,7 @@ impl Supervisor {
                     self.watched.entry(id).or_default().probe = Some(probe);
                     // A look takes milliseconds, and most servers start within the patience.
                     let slow = self.process(id).filter(|_| waited >= context.timing.patience);
-                    let is_held = slow.is_some_and(|process| process.record.debugger.look(now) == Debugged::Held);
+                    let is_held = slow.is_some_and(|process| process.info.debugger.look(now) == Debugged::Held);
                     Symptom::ProbeWaits {
                         waited,
                         must_close,
@@ -518,7 +518,7 @@ impl Supervisor {
     /// A probe has found that a server works, and has left this connection open.
     fn on_works(&mut self, now: Moment, id: ServerId, connection: Option<OwnedFd>) {
         let bytes = self.process_mut(id).map_or(0, |process| {
-            process.record.debugger.on_works();
+            process.info.debugger.on_works();
             (process.start_lines, process.memory_bytes) = (None, process.leader.resident_bytes());
             process.memory_bytes
         });
@@ -572,8 +572,8 @@ impl Supervisor {
     /// Notices processes that take no connections.
     fn check_queues(&mut self, now: Moment) {
         let servers = &self.servers;
-        for (id, Process { record, held_since, .. }) in processes(&mut self.watched) {
-            let debugger = &record.debugger;
+        for (id, Process { info, held_since, .. }) in processes(&mut self.watched) {
+            let debugger = &info.debugger;
             let waited = {
                 let mut state = servers.lock();
                 let is_starting = state.fleet.position(id).is_starting(id);

@@ -115,7 +115,7 @@ impl DirectSockets {
     }
 
     /// The next connection that a listener has passed.
-    pub(super) fn take_arrival(&mut self) -> Option<(OwnedFd, Handover)> {
+    pub(super) fn take_connection(&mut self) -> Option<(OwnedFd, Handover)> {
         self.inbox.as_mut()?.take()
     }
 
@@ -181,7 +181,7 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
 #[cfg(test)]
 mod tests {
     use zhit_core::protocol::WorkerId;
-    use zhit_core::protocol::frame::Frames;
+    use zhit_core::protocol::head::Encoded;
     use zhit_core::protocol::message::Ping;
 
     use super::*;
@@ -199,7 +199,7 @@ mod tests {
         let mut dealer = Dealer::new(&context).unwrap();
         dealer.connect(&listener.path).unwrap();
         wait_for(&dealer, Interest::WRITE);
-        let garbage = Frames {
+        let garbage = Encoded {
             header: "garbage".into(),
             body: None,
         };

@@ -9,8 +9,8 @@ use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::{Offering, Slot};
 
 use crate::net::{Interest, Poll};
-use crate::os::{HeldProcess, clock, random_key};
-use crate::sockets::handover::{self, Teller};
+use crate::os::{WatchedProcess, clock, random_key};
+use crate::sockets::handover::{self, ListenerSender};
 
 /// How many ends of Hits to remember for listeners that do not read. Usually, such a listener is stopped.
 const UNTOLD_MAX: usize = 64;
@@ -22,12 +22,12 @@ const END_WAITS_FOR: Duration = Duration::from_millis(5);
 pub(super) struct ListenerLink {
     /// The process that opened the last Hit, or passed the current page. Its next Hit may come soon, and opening a pidfd takes longer than
     /// a small request.
-    process: Option<HeldProcess>,
+    process: Option<WatchedProcess>,
     /// The next offer to this process.
     pub(super) offering: Offering,
     /// The directory with the sockets of all listeners.
     members: PathBuf,
-    teller: Teller,
+    sender: ListenerSender,
     /// Ends of Hits that their listeners do not know yet.
     untold: Vec<(u32, Message)>,
     /// Until when they wait for the next offer.
@@ -43,7 +43,7 @@ impl ListenerLink {
             process: None,
             offering: Offering::No,
             members: socket.parent().unwrap_or(socket).to_owned(),
-            teller: Teller::default(),
+            sender: ListenerSender::default(),
             untold: Vec::new(),
             ends_wait_until: None,
             had_no_room: false,
@@ -51,12 +51,12 @@ impl ListenerLink {
     }
 
     /// Keeps the process that has opened a Hit, if it is known.
-    pub(super) fn remember(&mut self, opener: Option<HeldProcess>) {
+    pub(super) fn remember(&mut self, opener: Option<WatchedProcess>) {
         self.process = opener.or(self.process.take());
     }
 
     /// Forgets the last process, and returns it if it has opened the next Hit, too.
-    pub(super) fn take_if_it_is(&mut self, opener: &Process) -> Option<HeldProcess> {
+    pub(super) fn take_if_it_is(&mut self, opener: &Process) -> Option<WatchedProcess> {
         self.process
             .take()
             .filter(|known| known.is(opener.pid, opener.start_ticks))
@@ -64,7 +64,7 @@ impl ListenerLink {
 
     /// Offers the slot if that is due and it `has_room` for another page, and reports the ends of Hits.
     pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, has_room: bool) {
-        let (mut offering, pid) = (self.offering, self.process.as_ref().map(HeldProcess::pid));
+        let (mut offering, pid) = (self.offering, self.process.as_ref().map(WatchedProcess::pid));
         let send = |offer| pid.is_none_or(|pid| self.offer(pid, offer));
         let is_made = !has_room || offering.make(now, slot, || random_key().ok(), send);
         self.ends_wait_until
@@ -83,7 +83,7 @@ impl ListenerLink {
     /// Sends a message. If the process does not listen, it gets the same message from the broker. Returns false if the process must
     /// first read others.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
-        self.had_no_room = !self.teller.tell(&self.members, pid, &message.encode().header);
+        self.had_no_room = !self.sender.tell(&self.members, pid, &message.encode().header);
         !self.had_no_room
     }
 
@@ -132,7 +132,7 @@ impl ListenerLink {
 
     /// Ends the wait when the listener of the last message has room.
     pub(super) fn wait_for_room<'a>(&'a self, poll: &mut Poll<'a>) {
-        if let Some(socket) = self.teller.socket() {
+        if let Some(socket) = self.sender.socket() {
             poll.fd(socket, Interest::WRITE);
         }
     }
@@ -140,7 +140,7 @@ impl ListenerLink {
     /// Hands a page's connection back, with all that was read from it. Returns whether the listener has got it.
     pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
         let hand_back =
-            |process: &HeldProcess| handover::hand_back(&self.members, process.pid(), connection, hit, read).is_ok();
+            |process: &WatchedProcess| handover::hand_back(&self.members, process.pid(), connection, hit, read).is_ok();
         self.process.as_ref().is_some_and(hand_back)
     }
 }
@@ -150,7 +150,7 @@ mod tests {
     use zhit_core::protocol::message::Offer;
 
     use super::*;
-    use crate::sockets::handover::Answers;
+    use crate::sockets::handover::ListenerInbox;
 
     #[test]
     fn an_offer_reports_the_last_end_as_soon_as_the_listener_has_room() {
@@ -159,7 +159,7 @@ mod tests {
             std::process::id(),
             HitKey::from_bytes([7; 16]),
         );
-        let answers = Answers::new(dir.path()).unwrap();
+        let answers = ListenerInbox::new(dir.path()).unwrap();
         let mut listeners = ListenerLink::beside(&dir.path().join("slot"));
         let offer = |ended| {
             let offer = Offer {

@@ -77,12 +77,12 @@ impl PageIo {
 }
 
 impl Io for PageIo {
-    type Arrival = (OwnedFd, Handover);
+    type Connection = (OwnedFd, Handover);
     type Served = Served;
     type Loan = (Loan, Handover);
     type Returned = (Returned, Handover);
 
-    fn describe((_, handover): &Self::Arrival) -> (HitKey, PassedClient<'_>) {
+    fn describe((_, handover): &Self::Connection) -> (HitKey, PassedClient<'_>) {
         let client = PassedClient {
             label: &handover.label,
             trace: handover.trace,
@@ -96,7 +96,7 @@ impl Io for PageIo {
         self.runner.reserve()
     }
 
-    fn lend(&mut self, hit: &Hit, (connection, handover): Self::Arrival) -> Result<Self::Loan, Self::Arrival> {
+    fn lend(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> Result<Self::Loan, Self::Connection> {
         if handover.framing == SocketFraming::Raw {
             return Err((connection, handover));
         }
@@ -109,7 +109,7 @@ impl Io for PageIo {
         }
     }
 
-    fn serve(&mut self, hit: &Hit, (connection, handover): Self::Arrival) -> Served {
+    fn serve(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> Served {
         Served::new(clock::now(), connection, &handover, self.timing, hit)
     }
 
@@ -146,7 +146,7 @@ impl Io for PageIo {
         Served::after_loan(clock::now(), returned, &handover, self.timing, hit)
     }
 
-    fn turn_away(&mut self, (connection, handover): Self::Arrival) {
+    fn turn_away(&mut self, (connection, handover): Self::Connection) {
         if self.hand_back_unread(connection.as_fd(), handover.hit) {
             return;
         }

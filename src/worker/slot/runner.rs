@@ -25,7 +25,7 @@ use crate::worker::journal::{HitClient, Journal};
 use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
-use crate::worker::server::{Connecting, Connection, Loan};
+use crate::worker::server::{Connecting, Loan, ServerConnection};
 use crate::worker::shared::{Order, Worker};
 
 /// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
@@ -40,7 +40,7 @@ enum HitHandler {
     /// The slot connects to a server.
     Connecting(Connecting),
     /// A connection to a server, for the whole Hit.
-    Server(Box<Connection>),
+    Server(Box<ServerConnection>),
     /// A program, a co-process or a builtin.
     Own(Box<dyn RunningHandler>),
 }
@@ -62,7 +62,7 @@ impl HitHandler {
         }
     }
 
-    const fn server(&self) -> Option<&Connection> {
+    const fn server(&self) -> Option<&ServerConnection> {
         match self {
             Self::Server(connection) => Some(connection),
             _ => None,
@@ -183,7 +183,8 @@ impl Runner {
                 // Rule O9: if this worker dies, the broker ends the server's remaining processes.
                 self.file.set_group(pid, started_at);
                 let recorded = self.worker.options.record.as_ref().map_or(0, Recording::request_bytes);
-                self.handler = HitHandler::Server(Box::new(Connection::of(connecting, self.options.grace, recorded)));
+                self.handler =
+                    HitHandler::Server(Box::new(ServerConnection::of(connecting, self.options.grace, recorded)));
                 Reserved::Server
             }
             Some(false) => {
@@ -236,19 +237,19 @@ impl Runner {
     }
 
     /// A loan has ended, so the Hit's requests use this connection to the server.
-    pub(super) fn after_loan(&mut self, connection: Box<Connection>) {
+    pub(super) fn after_loan(&mut self, connection: Box<ServerConnection>) {
         self.handler = HitHandler::Server(connection);
     }
 
     /// The connection to the server, unless it is lent or has ended its request.
-    pub(super) fn server(&mut self) -> Option<&mut Connection> {
+    pub(super) fn server(&mut self) -> Option<&mut ServerConnection> {
         match &mut self.handler {
             HitHandler::Server(connection) if self.result.end.is_none() => Some(connection),
             _ => None,
         }
     }
 
-    /// The connection to the server, if the relay may forward its bytes. A recorder needs all bytes.
+    /// The connection to the server, if the pump may forward its bytes. A recorder needs all bytes.
     pub(super) fn quiet_stream(&self) -> Option<&Stream> {
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
         self.handler.server().filter(|_| !is_recording)?.quiet_stream()
@@ -327,7 +328,7 @@ impl Runner {
     pub(super) fn turn(&mut self, hit: &mut Hit, out: &mut Vec<Action>) -> Option<usize> {
         self.remains
             .turn(clock::now(), self.worker.has_order(Order::Abandon), hit);
-        if !hit.is_running_for_client() && self.handler.server().is_some_and(Connection::is_cancel_due) {
+        if !hit.is_running_for_client() && self.handler.server().is_some_and(ServerConnection::is_cancel_due) {
             // The rest of the cancelled request will not arrive any more.
             self.stop(false);
         }
@@ -363,7 +364,7 @@ impl Runner {
                 moved = true;
             }
             handler.turn(clock::now(), room, &mut self.result);
-            let late = self.handler.server().and_then(Connection::late);
+            let late = self.handler.server().and_then(ServerConnection::late);
             self.file.set_late(late.map_or(0, |late| late.replies));
             if let HitHandler::Server(connection) = &mut self.handler
                 && let Some((pid, started_at)) = connection.take_move()
@@ -382,7 +383,11 @@ impl Runner {
         self.hang_check.on_request_end(now);
         self.file.set_hung(false);
         if let Some(journal) = &mut self.journal {
-            let call = self.handler.server().map(Connection::last_call).unwrap_or_default();
+            let call = self
+                .handler
+                .server()
+                .map(ServerConnection::last_call)
+                .unwrap_or_default();
             journal.on_end(now, hit, &end, call);
         }
         let has_frames =
@@ -429,12 +434,12 @@ impl Runner {
     /// runs a request whose deadline has passed, or has got requests over a lent connection.
     pub(super) fn describe(&self, now: Moment, loan: Option<&Loan>, state: &mut State) {
         let server = loan.map(Loan::server).or_else(|| self.handler.server());
-        let pid = server.map_or_else(|| self.handler.get()?.pid(), Connection::pid);
+        let pid = server.map_or_else(|| self.handler.get()?.pid(), ServerConnection::pid);
         let thread = server.and_then(|server| server.thread_of(self.slot));
         (state.pid, state.thread) =
             thread.unwrap_or_else(|| (pid.or_else(|| self.worker.servers.pid()).unwrap_or(0), 0));
-        state.method = server.map(Connection::method).unwrap_or_default();
-        if let (Some(late), Some(served)) = (server.and_then(Connection::late), self.file.served()) {
+        state.method = server.map(ServerConnection::method).unwrap_or_default();
+        if let (Some(late), Some(served)) = (server.and_then(ServerConnection::late), self.file.served()) {
             state.seq = served.request;
             state.elapsed_ms = now.since(late.since).as_millis() as u64;
             if state.state == WorkState::Idle {

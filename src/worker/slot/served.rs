@@ -19,8 +19,8 @@ use crate::sockets::{Caller, Stream, copy_first_bytes};
 use crate::worker::journal::Journal;
 use crate::worker::server::loan::Returned;
 
-/// After so many waits in a row that did not time out, the relay forwards the bytes.
-const RELAY_AFTER: u32 = 8;
+/// After so many waits in a row that did not time out, the pump forwards the bytes.
+const PUMP_AFTER: u32 = 8;
 
 /// The connection, and the page's state machine.
 pub(super) struct Served {
@@ -154,9 +154,9 @@ impl Served {
         self.session.on_message(now, Route::Direct, message, &mut self.messages);
     }
 
-    /// The connection, if the relay should forward its bytes.
+    /// The connection, if the pump should forward its bytes.
     pub(super) fn busy_stream(&self) -> Option<&Stream> {
-        let is_busy = self.busy_waits >= RELAY_AFTER;
+        let is_busy = self.busy_waits >= PUMP_AFTER;
         self.caller.quiet_stream(&self.session).filter(|_| is_busy)
     }
 

@@ -23,8 +23,8 @@ use super::runner::Runner;
 use super::served::Served;
 use crate::net::spin::Spin;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
-use crate::os::{HeldProcess, Waker, clock, has_ended, program_name, user_name, user_of};
-use crate::sockets::relay::{self, Relayed};
+use crate::os::{Waker, WatchedProcess, clock, has_ended, program_name, user_name, user_of};
+use crate::sockets::pump::{self, Pumping};
 use crate::worker::journal::HitClient;
 use crate::worker::shared::{Order, Worker};
 
@@ -59,7 +59,7 @@ struct Sources {
 /// Whether a slot is one of its worker's slots.
 enum Membership {
     /// The worker counts the copies of this value.
-    Counted { _permit: Arc<()> },
+    Counted { _ticket: Arc<()> },
     /// The slot has deregistered. At this time it disconnects pages that still read their last replies.
     LeftUntil(Moment),
 }
@@ -75,7 +75,7 @@ pub(in crate::worker) struct SlotThread {
     broker: BrokerLink,
     direct: DirectSockets,
     /// The process that opened the Hit, until the Hit ends or the connection of its page arrives.
-    opener: Option<HeldProcess>,
+    opener: Option<WatchedProcess>,
     /// A lease that waits for the connection to the server.
     waiting_open: Option<Open>,
     waker: Waker,
@@ -90,7 +90,7 @@ impl SlotThread {
         worker: Arc<Worker>,
         socket: PathBuf,
         waker: Waker,
-        permit: Arc<()>,
+        ticket: Arc<()>,
     ) -> Result<Self, NetError> {
         let timing = worker.options.timing;
         Ok(Self {
@@ -109,7 +109,7 @@ impl SlotThread {
             waiting_open: None,
             waker,
             spin: Spin::default(),
-            membership: Membership::Counted { _permit: permit },
+            membership: Membership::Counted { _ticket: ticket },
             worker,
         })
     }
@@ -297,7 +297,7 @@ impl SlotThread {
             .io
             .listener
             .take_if_it_is(&process)
-            .or_else(|| HeldProcess::of(&process).ok());
+            .or_else(|| WatchedProcess::of(&process).ok());
         if self.opener.is_some() {
             self.slot.hit().map(Hit::on_process_watched);
         } else if has_ended(&process) {
@@ -309,7 +309,7 @@ impl SlotThread {
 
     fn on_opener_ended(&mut self) -> Result<(), NetError> {
         // A listener may have passed a connection before it exited.
-        self.take_arrivals()?;
+        self.take_connections()?;
         if !self.direct.is_inbox_stuck() {
             self.page.on_opener_ended(&mut self.slot, &mut self.actions);
         }
@@ -345,9 +345,9 @@ impl SlotThread {
     // The page.
 
     /// Takes all connections that listeners have passed to this slot.
-    fn take_arrivals(&mut self) -> Result<(), NetError> {
+    fn take_connections(&mut self) -> Result<(), NetError> {
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            if !self.take_arrival()? {
+            if !self.take_connection()? {
                 break;
             }
         }
@@ -355,12 +355,17 @@ impl SlotThread {
     }
 
     /// Takes one such connection. Returns whether there was one.
-    fn take_arrival(&mut self) -> Result<bool, NetError> {
-        let Some(arrival) = self.direct.take_arrival() else {
+    fn take_connection(&mut self) -> Result<bool, NetError> {
+        let Some(connection) = self.direct.take_connection() else {
             return Ok(false);
         };
-        self.page
-            .on_arrival(clock::now(), arrival, &mut self.slot, &mut self.io, &mut self.actions);
+        self.page.on_connection(
+            clock::now(),
+            connection,
+            &mut self.slot,
+            &mut self.io,
+            &mut self.actions,
+        );
         self.perform()?;
         self.connect_page()?;
         Ok(true)
@@ -423,7 +428,7 @@ impl SlotThread {
     /// gets an error, and asks for another slot. Returns false if a connection waits for a free file descriptor.
     fn renew_inbox(&mut self) -> Result<bool, NetError> {
         self.direct.close_inbox();
-        self.take_arrivals()?;
+        self.take_connections()?;
         if self.direct.is_inbox_stuck() {
             return Ok(false);
         }
@@ -442,7 +447,7 @@ impl SlotThread {
             Page::Served(served) => client_of(served.caller.as_fd()),
             Page::Lent((loan, _)) => client_of(loan.page.connection().as_fd()),
             Page::None => HitClient {
-                pid: self.opener.as_ref().map_or(0, HeldProcess::pid),
+                pid: self.opener.as_ref().map_or(0, WatchedProcess::pid),
                 ..HitClient::default()
             },
         }
@@ -594,31 +599,31 @@ impl SlotThread {
 
     /// Waits for the next event, and receives what has arrived.
     fn wait(&mut self) -> Result<Woken, NetError> {
-        let relayed = self.start_relay();
+        let pumping = self.start_pump();
         let now = clock::now();
         let timeout = self.longest_wait(now);
-        let expects_message = self.expects_message(relayed.is_some());
+        let expects_message = self.expects_message(pumping.is_some());
         let mut spin = std::mem::take(&mut self.spin);
-        let (poll, sources) = self.register(now, relayed.is_some());
+        let (poll, sources) = self.register(now, pumping.is_some());
         let ready = spin.wait(poll, timeout, expects_message)?;
         self.spin = spin;
         self.note_input(&ready, sources.page);
-        self.end_relay(relayed, ready.is_empty());
+        self.end_pump(pumping, ready.is_empty());
         self.dispatch(&ready, &sources)
     }
 
     /// Whether the client may send its next request within microseconds. Then the slot polls before it sleeps.
-    fn expects_message(&mut self, is_relayed: bool) -> bool {
+    fn expects_message(&mut self, is_pumped: bool) -> bool {
         match self.page {
             Page::None | Page::Connecting(_) => self.slot.serving().is_some() && !self.slot.is_running(),
             // If the page has waited, the pool is full, and its servers need the processors.
-            Page::Served(_) => !is_relayed && self.slot.hit().is_some_and(|hit| hit.lease().waited_ms == 0),
+            Page::Served(_) => !is_pumped && self.slot.hit().is_some_and(|hit| hit.lease().waited_ms == 0),
             Page::Lent(_) => false,
         }
     }
 
-    /// Lists all that can end the wait. While the relay has the connections of page and server, this thread leaves them out.
-    fn register(&mut self, now: Moment, is_relayed: bool) -> (Poll<'_>, Sources) {
+    /// Lists all that can end the wait. While the pump has the connections of page and server, this thread leaves them out.
+    fn register(&mut self, now: Moment, is_pumped: bool) -> (Poll<'_>, Sources) {
         let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let waits_for_room = self.io.listener.take_no_room();
         let is_inbox_stuck = self.page.is_none() && self.direct.is_inbox_stuck();
@@ -634,7 +639,7 @@ impl SlotThread {
                 let interest = Interest::READ.when(!is_inbox_stuck);
                 inbox = self.direct.inbox().map(|inbox| poll.fd(inbox, interest));
             }
-            Page::Served(served) if !is_relayed && !served.caller.has_left() => {
+            Page::Served(served) if !is_pumped && !served.caller.has_left() => {
                 page = Some(poll.connection(&served.caller, served.interest()));
             }
             Page::Lent((loan, _)) => loan.wait_for(&mut poll),
@@ -643,7 +648,7 @@ impl SlotThread {
         self.io.leaving.wait_for(now, &mut poll);
         let waker = poll.fd(&self.waker, Interest::READ);
         let opener = self.opener.as_ref().map(|opener| poll.fd(opener, Interest::READ));
-        if !is_relayed {
+        if !is_pumped {
             self.io.runner.wait_for(room, &mut poll);
         }
         let sources = Sources {
@@ -712,7 +717,7 @@ impl SlotThread {
             self.receive_direct()?;
         }
         if sources.is_inbox_stuck || is_ready(sources.inbox) {
-            self.take_arrival()?;
+            self.take_connection()?;
             let is_only_event = ready.count() == 1 && !sources.is_inbox_stuck && !sources.waits_for_room;
             if is_only_event && self.page.loan().is_some() {
                 return Ok(Woken::OnlyToLend);
@@ -721,28 +726,28 @@ impl SlotThread {
         Ok(Woken::ForTurn)
     }
 
-    /// Lets the relay forward the bytes while this thread waits, if page and server are busy.
-    fn start_relay(&mut self) -> Option<Relayed> {
+    /// Lets the pump forward the bytes while this thread waits, if page and server are busy.
+    fn start_pump(&mut self) -> Option<Pumping> {
         let page = self.page.served()?.busy_stream()?;
         let server = self.io.runner.quiet_stream()?;
         self.slot.hit().filter(|hit| hit.is_quiet())?;
-        relay::start([page, server], &self.waker)
+        pump::start([page, server], &self.waker)
     }
 
-    /// The wait is over. Takes the connections back from the relay.
-    fn end_relay(&mut self, relayed: Option<Relayed>, has_timed_out: bool) {
-        let moved = relayed.map(Relayed::end);
+    /// The wait is over. Takes the connections back from the pump.
+    fn end_pump(&mut self, pumping: Option<Pumping>, has_timed_out: bool) {
+        let moved = pumping.map(Pumping::end);
         let Some(served) = self.page.served_mut() else { return };
         let Some(moved) = moved else {
             return served.on_waited(!has_timed_out);
         };
         served.on_waited(moved.at.is_some() && moved.unsent.iter().all(Bytes::is_empty));
         if let (Some(at), [to_server, to_page]) = (moved.at, moved.unsent) {
-            served.caller.on_relayed(at, to_page);
+            served.caller.on_pumped(at, to_page);
             if let Some(server) = self.io.runner.server() {
-                server.on_relayed(Some(at).filter(|_| moved.bytes[1] > 0), to_server);
+                server.on_pumped(Some(at).filter(|_| moved.bytes[1] > 0), to_server);
             }
-            self.slot.hit().into_iter().for_each(|hit| hit.on_relayed(moved.bytes));
+            self.slot.hit().into_iter().for_each(|hit| hit.on_pumped(moved.bytes));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zhit_core::protocol::Peer;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::message::Message;
 
 use super::plan::{DirectOutage, Node};
@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    pub(crate) fn direct_message_arrives(&mut self, connection: u32, to_slot: bool, frames: &Frames) -> Verdict {
+    pub(crate) fn direct_message_arrives(&mut self, connection: u32, to_slot: bool, frames: &Encoded) -> Verdict {
         let node = self.receiver_of(connection, to_slot);
         let DirectConnection { client, slot, is_up } = self.direct_connections[connection as usize - 1];
         let number = message_hash(&frames.header);

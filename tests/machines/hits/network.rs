@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::frame::Frames;
+use zhit_core::protocol::head::Encoded;
 
 use super::plan::{Cut, Network, Node, Plan, Stall};
 use super::slow_links::Lane;
@@ -51,7 +51,7 @@ impl Links {
     }
 
     /// Sends a client's message over the slow link, if there is one. Returns when it arrives.
-    pub(crate) fn cross_wire(&mut self, now: Moment, to_slot: bool, frames: &Frames) -> Option<Moment> {
+    pub(crate) fn cross_wire(&mut self, now: Moment, to_slot: bool, frames: &Encoded) -> Option<Moment> {
         let bytes = frames.header.len() + frames.body.as_ref().map_or(0, Bytes::len);
         let lane = &mut self.lanes[usize::from(to_slot)];
         self.plan.wire.map(|wire| lane.pass(now, wire, bytes as u64))

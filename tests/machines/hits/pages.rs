@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use zhit_core::backlog::{Backlog, Standing, Turn};
 use zhit_core::lender::LoanEnd;
-use zhit_core::protocol::frame::Frames;
-use zhit_core::protocol::limits::{HOLD_MAX, INTERVAL, LIVENESS, OFFER_MAX};
+use zhit_core::protocol::head::Encoded;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX, PERMIT_LIFETIME};
 use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
@@ -55,12 +55,12 @@ pub(crate) struct Connections {
 }
 
 impl Io for Connections {
-    type Arrival = (usize, HitKey);
+    type Connection = (usize, HitKey);
     type Served = (usize, HitKey);
     type Loan = Infallible;
     type Returned = Infallible;
 
-    fn describe((_, key): &Self::Arrival) -> (HitKey, PassedClient<'_>) {
+    fn describe((_, key): &Self::Connection) -> (HitKey, PassedClient<'_>) {
         (*key, PassedClient::default())
     }
 
@@ -72,13 +72,13 @@ impl Io for Connections {
         }
     }
 
-    fn lend(&mut self, _: &Hit, arrival: Self::Arrival) -> Result<Infallible, Self::Arrival> {
-        Err(arrival)
+    fn lend(&mut self, _: &Hit, connection: Self::Connection) -> Result<Infallible, Self::Connection> {
+        Err(connection)
     }
 
-    fn serve(&mut self, hit: &Hit, arrival: Self::Arrival) -> Self::Served {
+    fn serve(&mut self, hit: &Hit, connection: Self::Connection) -> Self::Served {
         self.served = Some(hit.as_opened().clone());
-        arrival
+        connection
     }
 
     fn turn_loan(
@@ -98,7 +98,7 @@ impl Io for Connections {
         match ended {}
     }
 
-    fn turn_away(&mut self, _: Self::Arrival) {
+    fn turn_away(&mut self, _: Self::Connection) {
         self.is_turned_away = true;
     }
 
@@ -115,7 +115,7 @@ impl World {
     /// A client connects to the listener.
     pub(crate) fn page_comes(&mut self, client: usize) -> Verdict {
         let (now, ticket, plan) = (self.now, (self.now, client), &self.clients[client].plan);
-        let held_until = now + plan.wait.saturating_sub(ASKS_BEFORE);
+        let in_backlog_until = now + plan.wait.saturating_sub(ASKS_BEFORE);
         let has_offer = self.listener.offers.iter().any(|(.., pool)| *pool == plan.pool);
         let turn = self
             .listener
@@ -129,10 +129,10 @@ impl World {
         self.clients[client].address = self.connect(Node::Client(client));
         self.clients[client].start(now);
         if turn.is_none() {
-            self.clients[client].machine.iter_mut().for_each(Session::on_held);
-            self.listener.waiting.insert(ticket, Some(held_until));
-            self.set_standing(ticket, Standing::Held);
-            self.push(held_until, Event::ListenerWakes);
+            self.clients[client].machine.iter_mut().for_each(Session::on_backlog);
+            self.listener.waiting.insert(ticket, Some(in_backlog_until));
+            self.set_standing(ticket, Standing::InBacklog);
+            self.push(in_backlog_until, Event::ListenerWakes);
             return Ok(());
         }
         self.ask_broker(ticket)
@@ -155,9 +155,9 @@ impl World {
 
     /// Notes where the pages stand after an event, and gives their turn to those that are held.
     pub(crate) fn turn_listener(&mut self) -> Verdict {
-        for (ticket, held_until) in self.listener.waiting.clone() {
+        for (ticket, in_backlog_until) in self.listener.waiting.clone() {
             let page = &self.clients[ticket.1];
-            let standing = match (&page.machine, page.slot, held_until) {
+            let standing = match (&page.machine, page.slot, in_backlog_until) {
                 _ if page.is_finished() => Standing::Gone,
                 (_, Some(slot), _) => {
                     self.listener.offers.retain(|(of, ..)| *of != slot);
@@ -170,7 +170,7 @@ impl World {
                 (Some(session), _, None) => Standing::Asking {
                     was_queued: session.was_queued(),
                 },
-                _ => Standing::Held,
+                _ => Standing::InBacklog,
             };
             self.set_standing(ticket, standing);
         }
@@ -194,9 +194,9 @@ impl World {
         let pool = self.clients[client].plan.pool;
         let backlog = self.listener.backlogs.entry(pool).or_default();
         match message {
-            Message::Placement(placement) if placement.may_hold => {
+            Message::Placement(placement) if placement.has_permit => {
                 backlog.on_permit(self.now);
-                self.listener.permits.insert(pool, self.now + HOLD_MAX);
+                self.listener.permits.insert(pool, self.now + PERMIT_LIFETIME);
             }
             Message::Recall(_) => {
                 backlog.on_recall();
@@ -235,11 +235,11 @@ impl World {
         let pool = self.clients[ticket.1].plan.pool;
         // With a permit, an offer shows that the broker has leased slots to the pages in its queue.
         let has_permit = self.listener.permits.get(&pool).is_some_and(|until| self.now < *until);
-        let is_overtaken = |((_, earlier), held_until): &(&Ticket, &Option<Moment>)| {
+        let is_overtaken = |((_, earlier), in_backlog_until): &(&Ticket, &Option<Moment>)| {
             let page = &self.clients[*earlier];
             let why = page.machine.as_ref().and_then(Session::wait_reason);
             let is_queued = matches!(why, Some(NoSlot::Queued { slots: 1.., .. })) && !has_permit;
-            page.plan.pool == pool && (held_until.is_some() || is_queued)
+            page.plan.pool == pool && (in_backlog_until.is_some() || is_queued)
         };
         let overtaken = self.listener.waiting.range(..ticket).find(is_overtaken);
         require(
@@ -306,7 +306,7 @@ impl World {
             let serving = node.machine.serving().map(|(key, _)| key);
             node.page.release_if(|(_, key)| Some(*key) != serving);
             node.page
-                .on_arrival(now, (client, key), &mut node.machine, &mut io, &mut out);
+                .on_connection(now, (client, key), &mut node.machine, &mut io, &mut out);
             if node.page.connect(now, &mut node.machine, &mut io, &mut out) {
                 node.offering = Offering::Due;
             }
@@ -355,7 +355,7 @@ impl World {
         (self.slots[slot].machine.serving()?.0 == *key).then_some(*client)
     }
 
-    pub(crate) fn arrives_in_thread(&mut self, client: usize, to_slot: bool, frames: &Frames) -> Verdict {
+    pub(crate) fn arrives_in_thread(&mut self, client: usize, to_slot: bool, frames: &Encoded) -> Verdict {
         let message = decode(frames)?;
         self.note(|| format!("client {client}, to slot {to_slot}: {}", message_text(&message)));
         self.credit.on_received(&message);

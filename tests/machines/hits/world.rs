@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
 use zhit_core::broker;
-use zhit_core::protocol::frame::{Command, Frames, Head};
+use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::route::{Route, Routing};
@@ -32,11 +32,11 @@ pub(crate) enum Event {
     ToBroker {
         from: u32,
         generation: u32,
-        frames: Frames,
+        frames: Encoded,
     },
     ToPeer {
         to: u32,
-        frames: Frames,
+        frames: Encoded,
     },
     /// A state machine's next deadline has come.
     Tick(Node),
@@ -65,7 +65,7 @@ pub(crate) enum Event {
     DirectMessage {
         connection: u32,
         to_slot: bool,
-        frames: Frames,
+        frames: Encoded,
     },
     /// Connections of a listener's clients arrive at this slot.
     ClientsPassed(usize),
@@ -77,7 +77,7 @@ pub(crate) enum Event {
     InThread {
         client: usize,
         to_slot: bool,
-        frames: Frames,
+        frames: Encoded,
     },
     DirectBreaks(usize),
     /// The client notices that its direct connection has closed.
@@ -584,7 +584,7 @@ impl World {
         self.links.is_cut(self.now, node)
     }
 
-    fn count_delivery(&mut self, frames: &Frames) {
+    fn count_delivery(&mut self, frames: &Encoded) {
         if let Ok(head) = Head::peek(&frames.header) {
             self.delivered
                 .entry(head.command.number())
@@ -624,7 +624,7 @@ impl World {
     }
 
     /// Sends a message from the broker to this connection.
-    pub(crate) fn send_to_peer(&mut self, peer: Peer, frames: &Frames) {
+    pub(crate) fn send_to_peer(&mut self, peer: Peer, frames: &Encoded) {
         let to = address_of(peer);
         let Some(node) = self.addresses.get(to as usize - 1).map(|(node, _)| *node) else {
             return;
@@ -632,11 +632,11 @@ impl World {
         self.transmit(node, (to, false), frames, |frames| Event::ToPeer { to, frames });
     }
 
-    pub(crate) fn count_in_flight(&mut self, frames: &Frames) {
+    pub(crate) fn count_in_flight(&mut self, frames: &Encoded) {
         self.in_flight += u32::from(is_waited_for(frames));
     }
 
-    fn transmit(&mut self, node: Node, link: (u32, bool), frames: &Frames, event: impl Fn(Frames) -> Event) {
+    fn transmit(&mut self, node: Node, link: (u32, bool), frames: &Encoded, event: impl Fn(Encoded) -> Event) {
         let client = match node {
             Node::Client(index) => Some(index),
             _ => None,
@@ -656,7 +656,7 @@ impl World {
         }
     }
 
-    fn broker_receives(&mut self, from: u32, generation: u32, frames: &Frames) -> Verdict {
+    fn broker_receives(&mut self, from: u32, generation: u32, frames: &Encoded) -> Verdict {
         let node = self.addresses[from as usize - 1].0;
         let number = message_hash(&frames.header);
         // Slots and workers use a Unix socket. After they have connected again, their old connection delivers nothing.
@@ -685,7 +685,7 @@ impl World {
         Ok(())
     }
 
-    fn peer_receives(&mut self, to: u32, frames: &Frames) -> Verdict {
+    fn peer_receives(&mut self, to: u32, frames: &Encoded) -> Verdict {
         let node = self.addresses[to as usize - 1].0;
         let number = message_hash(&frames.header);
         if self.address_of(node) != to {
@@ -748,19 +748,19 @@ impl World {
 
 /// Whether the simulation must wait for this message before it ends. It does not wait for heartbeats, because they
 /// never stop.
-pub(crate) fn is_waited_for(frames: &Frames) -> bool {
+pub(crate) fn is_waited_for(frames: &Encoded) -> bool {
     let is_heartbeat = |head: Head| matches!(head.command, Command::Register | Command::Registered);
     Head::peek(&frames.header).is_ok_and(|head| !is_heartbeat(head))
 }
 
-pub(crate) fn decode(frames: &Frames) -> Result<Message, BrokenPromise> {
+pub(crate) fn decode(frames: &Encoded) -> Result<Message, BrokenPromise> {
     Message::decode(&frames.header, frames.body.clone()).map_err(|error| BrokenPromise {
         invariant: "sent messages decode",
         detail: error.to_string(),
     })
 }
 
-pub(crate) fn frames_text(frames: &Frames) -> String {
+pub(crate) fn frames_text(frames: &Encoded) -> String {
     decode(frames).map_or_else(|broken| broken.detail, |message| message_text(&message))
 }
 

@@ -91,7 +91,7 @@ impl World {
         self.hits.insert(key, client);
         let mut session = Session::open(self.ticket(client).0, key, config);
         if self.clients[client].held_ms.is_some() {
-            session.on_held();
+            session.on_backlog();
         }
         self.clients[client].session = Some(session);
     }

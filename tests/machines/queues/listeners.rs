@@ -31,7 +31,7 @@ impl World {
         if let Some(turn) = node.backlog.arrival(self.now, has_offer) {
             self.take_turn(listener, page, turn)?;
         } else {
-            node.backlog.set(ticket, Standing::Held);
+            node.backlog.set(ticket, Standing::InBacklog);
             self.note(page, "pages held");
         }
         self.serve_backlog(listener)
@@ -54,7 +54,7 @@ impl World {
             }
             message => {
                 if let Some(&page) = self.hits.get(&message.head().hit) {
-                    let is_permit = matches!(&message, Message::Placement(placement) if placement.may_hold);
+                    let is_permit = matches!(&message, Message::Placement(placement) if placement.has_permit);
                     if is_permit && self.clients[page].session.is_some() {
                         node.backlog.on_permit(self.now);
                     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Leasing;
 use crate::broker::Shared;
 use crate::broker::ended_hits::{End, Outcome};
-use crate::protocol::frame::{Command, Head};
+use crate::protocol::head::{Command, Head};
 use crate::protocol::limits::TTL;
 use crate::protocol::message::{self, ClosedReason, Message};
 use crate::protocol::{Attach, HitKey, Peer};

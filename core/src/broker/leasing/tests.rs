@@ -4,7 +4,7 @@ use crate::broker::testing::{INTERVAL, config, peer};
 use crate::broker::{Action, EarlierState, Machine, testing};
 use crate::key::PublicKey;
 use crate::permissions::{AccessRole, Principal};
-use crate::protocol::frame::{Command, Head};
+use crate::protocol::head::{Command, Head};
 use crate::protocol::limits::ENDED_KEYS_MAX;
 use crate::protocol::message::{
     self, AckPoint, DeclineReason, Declined, Direction, Disconnect, LastHit, Packet, Register, Released, Withdraw,

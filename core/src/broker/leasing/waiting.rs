@@ -105,7 +105,7 @@ impl Leasing {
             } else {
                 String::new()
             },
-            may_hold: is_alone && self.permits.grant(shared.now, pool, (*listener, pending.client)),
+            has_permit: is_alone && self.permits.grant(shared.now, pool, (*listener, pending.client)),
             ..Placement::default()
         };
         shared.send(pending.client, Message::Placement(placement));

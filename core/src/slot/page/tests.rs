@@ -32,7 +32,7 @@ struct Script {
 }
 
 impl Io for Script {
-    type Arrival = HitKey;
+    type Connection = HitKey;
     type Served = ();
     type Loan = ();
     type Returned = ();
@@ -134,7 +134,7 @@ impl Bench {
 
     fn arrive(&mut self, key: HitKey) -> Vec<&'static str> {
         self.page
-            .on_arrival(NOW, key, &mut self.slot, &mut self.io, &mut self.out);
+            .on_connection(NOW, key, &mut self.slot, &mut self.io, &mut self.out);
         self.connect()
     }
 

@@ -11,7 +11,7 @@ use zhit_core::protocol::message::Progress;
 use super::*;
 use crate::layout::ServerAddress;
 use crate::sockets::Stream;
-use crate::worker::server::{Claim, Connection};
+use crate::worker::server::{Claim, ServerConnection};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(4);
@@ -23,20 +23,20 @@ fn replies(bodies: &[&[u8]]) -> Vec<u8> {
     frames.collect::<Vec<_>>().concat()
 }
 
-fn connected() -> (Connection, UnixStream) {
+fn connected() -> (ServerConnection, UnixStream) {
     let (ours, server) = UnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     let claim = Claim::elsewhere(ServerAddress::Path("/run/server".into()));
-    let connection = Connection::new(Stream::new(ours.into()), SocketFraming::Zhit, claim, GRACE);
+    let connection = ServerConnection::new(Stream::new(ours.into()), SocketFraming::Zhit, claim, GRACE);
     (connection, server)
 }
 
-fn ask(connection: &mut Connection, now: Moment, body: Bytes) {
+fn ask(connection: &mut ServerConnection, now: Moment, body: Bytes) {
     begin(connection, now);
     connection.feed(body, true);
 }
 
-fn begin(connection: &mut Connection, now: Moment) {
+fn begin(connection: &mut ServerConnection, now: Moment) {
     let room = TestDir::new();
     let scratch = Arc::new(Scratch::new(&room.0, SLOT, "", &HIT));
     let limits = Limits {
@@ -46,7 +46,7 @@ fn begin(connection: &mut Connection, now: Moment) {
     connection.begin(&context(&scratch, &limits), now);
 }
 
-fn turn(connection: &mut Connection, now: Moment, room: usize) -> TurnResult {
+fn turn(connection: &mut ServerConnection, now: Moment, room: usize) -> TurnResult {
     let mut done = TurnResult::default();
     connection.turn(now, room, &mut done);
     done
@@ -164,7 +164,7 @@ fn one_turn_reads_only_a_few_frames() {
     };
     let frames: Vec<u8> = (1..=FRAMES as u64).flat_map(progress).collect();
     server.write_all(&frames).unwrap();
-    let received = |connection: &Connection| connection.progress().map_or(0, |progress| progress.done);
+    let received = |connection: &ServerConnection| connection.progress().map_or(0, |progress| progress.done);
     let mut turns = 0;
     while received(&connection) < FRAMES as u64 {
         assert_eq!(turn(&mut connection, now, ROOM).end, None);

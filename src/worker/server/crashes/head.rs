@@ -14,7 +14,7 @@ use super::culprit;
 use crate::os::{clock, kills_for_memory};
 use crate::runtime::state::{HitStage, ServedHit};
 use crate::term::shell;
-use crate::worker::journal::records::{self, Recorder};
+use crate::worker::journal::recorder::{self, Recorder};
 use crate::worker::kept;
 
 /// Signals by which the kernel or the library itself ends a program after an error (signal(7), "Core").
@@ -87,7 +87,7 @@ pub(super) fn describe(
         if let Some(records) = records.filter(|_| hit.stage != HitStage::Ended) {
             let line = replay(
                 records,
-                &records::name_of(*slot, hit.hit),
+                &recorder::name_of(*slot, hit.hit),
                 wait_until.since(clock::now()),
             );
             let _ = writeln!(text, "    {line}");

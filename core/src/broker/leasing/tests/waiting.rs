@@ -25,7 +25,7 @@ impl Bench {
             Action::Send(_, Message::Open(open)) if !open.resume => Some(format!("lease {}", open.hit.as_bytes()[0])),
             Action::Send(_, Message::Placement(placement)) => Some(match placement.hints.first() {
                 Some(hint) => format!("{} to {} ({} idle)", placement.hit.as_bytes()[0], hint.host, hint.idle),
-                None if placement.may_hold => "permit".to_owned(),
+                None if placement.has_permit => "permit".to_owned(),
                 None => "queued".to_owned(),
             }),
             Action::Send(_, Message::Recall(_)) => Some("recall".to_owned()),

@@ -14,7 +14,7 @@ fn bytes() -> Vec<u8> {
     head().to_bytes().to_vec()
 }
 
-fn with_byte(at: usize, value: u8) -> Result<Head, FrameError> {
+fn with_byte(at: usize, value: u8) -> Result<Head, MessageError> {
     let mut bytes = bytes();
     bytes[at] = value;
     Head::peek(&bytes)
@@ -29,16 +29,16 @@ fn a_written_head_parses() {
 #[test]
 fn a_part_of_a_head_is_too_short() {
     for length in 0..HEAD_BYTES {
-        assert_eq!(Head::peek(&bytes()[..length]), Err(FrameError::Short(length)));
+        assert_eq!(Head::peek(&bytes()[..length]), Err(MessageError::Short(length)));
     }
 }
 
 #[test]
 fn foreign_and_oversized_frames_are_refused() {
-    assert_eq!(with_byte(0, b'X'), Err(FrameError::Magic(*b"XH")));
-    assert_eq!(with_byte(2, 1), Err(FrameError::Version(1)));
+    assert_eq!(with_byte(0, b'X'), Err(MessageError::Magic(*b"XH")));
+    assert_eq!(with_byte(2, 1), Err(MessageError::Version(1)));
     let large = vec![0; FRAME_BYTES_MAX + 1];
-    assert_eq!(Head::peek(&large), Err(FrameError::TooLarge(large.len())));
+    assert_eq!(Head::peek(&large), Err(MessageError::TooLarge(large.len())));
 }
 
 #[test]

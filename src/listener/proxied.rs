@@ -14,7 +14,7 @@ use crate::driver::Driver;
 use crate::sockets::Caller;
 
 /// A Hit whose slot is on another host, or cannot take the connection.
-pub(super) struct Relayed {
+pub(super) struct Proxied {
     pub(super) caller: Caller,
     pub(super) driver: Driver,
     _guest: Counted,
@@ -22,16 +22,16 @@ pub(super) struct Relayed {
     has_input: bool,
 }
 
-impl Relayed {
-    /// Begins to relay for a client. `read`: what was read from its connection after the options.
+impl Proxied {
+    /// Begins to proxy for a client. `read`: what was read from its connection after the options.
     pub(super) fn new(
         now: Moment,
-        (fd, read): (OwnedFd, Bytes),
+        (connection, read): (OwnedFd, Bytes),
         driver: Driver,
         guest: Counted,
         options: &ListenOptions,
     ) -> Box<Self> {
-        let mut caller = Caller::new(now, fd, options.framing, options.idle).after_loan(read, true);
+        let mut caller = Caller::new(now, connection, options.framing, options.idle).after_loan(read, true);
         if !driver.session.config.origin.is_empty() {
             caller.expect_request_within(FIRST_REQUEST_SILENCE_MAX);
         }

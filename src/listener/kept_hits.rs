@@ -1,4 +1,4 @@
-//! Counts the sessions of guests that have a limit (`hits`). A session holds its slot also while no client is connected.
+//! Counts the kept Hits ("sessions" in the manual) of guests that have a limit (`hits`). A kept Hit has its slot also while no client is connected.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -21,9 +21,9 @@ struct Kept {
 
 /// The sessions that guests have opened through this listener, until their brokers report the end.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(HashMap<HitKey, Kept>);
+pub(super) struct KeptHits(HashMap<HitKey, Kept>);
 
-impl Sessions {
+impl KeptHits {
     /// Counts a session that has got its slot.
     pub(super) fn add(&mut self, now: Moment, session: &Session, guest: Counted) {
         let kept = Kept {
@@ -73,11 +73,11 @@ mod tests {
 
     #[test]
     fn only_the_host_of_a_session_can_report_its_end() {
-        let (key, mut sessions) = (HitKey::from_bytes([7; 16]), Sessions::default());
+        let (key, mut kept_hits) = (HitKey::from_bytes([7; 16]), KeptHits::default());
         let session = Session::open(Moment::ZERO, key, Config::default());
-        sessions.add(Moment::ZERO, &session, Guest::default().count());
+        kept_hits.add(Moment::ZERO, &session, Guest::default().count());
         assert_eq!(
-            [Some("beta"), None, None].map(|host| sessions.end(key, host)),
+            [Some("beta"), None, None].map(|host| kept_hits.end(key, host)),
             [false, true, false]
         );
     }

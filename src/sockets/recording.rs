@@ -64,7 +64,7 @@ pub enum Reply {
 
 /// A recorded Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
+pub struct RecordedHit {
     /// Facts about the Hit, such as `pool` and `label`.
     pub facts: BTreeMap<String, String>,
     /// Its requests. The last one can lack a reply.
@@ -75,7 +75,7 @@ pub struct Record {
     pub is_cut: bool,
 }
 
-impl Record {
+impl RecordedHit {
     /// Reads a file. If it ends in the middle of a frame, the rest counts as missing.
     ///
     /// # Errors
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_file_has_requests_replies_and_the_end_of_the_hit() {
-        let record = Record::parse(file().into()).unwrap();
+        let record = RecordedHit::parse(file().into()).unwrap();
         assert_eq!(record.facts["label"], "/a=b");
         assert_eq!(
             record.requests,
@@ -188,7 +188,7 @@ mod tests {
         long.write(&mut file);
         long.write(&mut file);
         file.extend(frame::cut(0));
-        let record = Record::parse(file.into()).unwrap();
+        let record = RecordedHit::parse(file.into()).unwrap();
         assert_eq!(record.requests, [(long.clone(), Some(Reply::Answer(long)))]);
         assert!(record.is_cut);
     }
@@ -197,9 +197,9 @@ mod tests {
     #[test]
     fn an_incomplete_file_keeps_its_complete_requests() {
         let file = file();
-        let whole = Record::parse(file.clone().into()).unwrap();
+        let whole = RecordedHit::parse(file.clone().into()).unwrap();
         for length in frame::options("pool=tcl\nlabel=/a=b").len()..file.len() {
-            let record = Record::parse(file[..length].to_vec().into()).unwrap();
+            let record = RecordedHit::parse(file[..length].to_vec().into()).unwrap();
             let count = record.requests.len();
             assert!(whole.requests.starts_with(&record.requests[..count.saturating_sub(1)]));
             assert!(record.over.is_none());
@@ -215,7 +215,7 @@ mod tests {
             b"E\0\0\0\x01x",
             b"H\0\0\0\0F\0\0\0\x04\0\0\0\x01",
         ] {
-            assert!(Record::parse(Bytes::from_static(file)).is_err(), "{file:?}");
+            assert!(RecordedHit::parse(Bytes::from_static(file)).is_err(), "{file:?}");
         }
     }
 
@@ -223,7 +223,7 @@ mod tests {
     fn damaged_marks_never_make_a_request_complete() {
         let parse = |marks: &[u8]| {
             let file = [&frame::options("")[..], b"D\0\0\0\x04part", marks, b"E\0\0\0\0"].concat();
-            Record::parse(file.into())
+            RecordedHit::parse(file.into())
         };
         for lengths in [&[1 << 63, 1 << 63][..], &[u64::MAX, 1], &[0]] {
             let marks: Vec<u8> = lengths.iter().flat_map(|length| frame::cut(*length)).collect();

@@ -11,7 +11,7 @@ use super::loan::Memory;
 use crate::os::{clock, start_ticks};
 use crate::runtime::state::ServedHit;
 
-pub(super) struct ProcessRecord {
+pub(super) struct ProcessInfo {
     pub(super) pid: u32,
     pub(super) start_ticks: u64,
     pub(super) debugger: Debugger,
@@ -29,7 +29,7 @@ pub(super) struct ProcessRecord {
     pub(super) end: OnceLock<(Status, String)>,
 }
 
-impl ProcessRecord {
+impl ProcessInfo {
     pub(super) fn new(pid: u32, memory: Option<Memory>) -> Self {
         Self {
             pid,

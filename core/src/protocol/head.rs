@@ -32,7 +32,7 @@ pub const MAGIC: [u8; 2] = *b"ZH";
 /// Why a frame cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the error messages describe the variants")]
-pub enum FrameError {
+pub enum MessageError {
     #[error("the message has only {0} bytes")]
     Short(usize),
     #[error("the frame of {0} bytes is too long")]
@@ -57,9 +57,9 @@ impl Command {
     }
 
     /// Returns an error if this release does not know the command.
-    pub const fn known(self) -> Result<Self, FrameError> {
+    pub const fn known(self) -> Result<Self, MessageError> {
         match self {
-            Self::Unknown(number) => Err(FrameError::UnknownCommand(number)),
+            Self::Unknown(number) => Err(MessageError::UnknownCommand(number)),
             _ => Ok(self),
         }
     }
@@ -99,21 +99,21 @@ impl Head {
     /// Reads the head of a header frame. The command may be unknown.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is too short or too long, or has another magic or version.
+    /// [`MessageError`] if the frame is too short or too long, or has another magic or version.
     #[inline(never)] // Inlined, it needs a fifth more instructions.
-    pub fn peek(frame: &[u8]) -> Result<Self, FrameError> {
+    pub fn peek(frame: &[u8]) -> Result<Self, MessageError> {
         if frame.len() > FRAME_BYTES_MAX {
-            return Err(FrameError::TooLarge(frame.len()));
+            return Err(MessageError::TooLarge(frame.len()));
         }
         let Some((head, _)) = frame.split_first_chunk::<HEAD_BYTES>() else {
-            return Err(FrameError::Short(frame.len()));
+            return Err(MessageError::Short(frame.len()));
         };
         let [m0, m1, version, number, direction, _, _, _, rest @ ..] = *head;
         if [m0, m1] != MAGIC {
-            return Err(FrameError::Magic([m0, m1]));
+            return Err(MessageError::Magic([m0, m1]));
         }
         if version != PROTOCOL_VERSION {
-            return Err(FrameError::Version(version));
+            return Err(MessageError::Version(version));
         }
         let command = Command::from_number(number);
         let [hit @ .., a0, a1, a2, a3, n0, n1, n2, n3] = rest;
@@ -128,7 +128,7 @@ impl Head {
             attempt: Attempt(u32::from_be_bytes([n0, n1, n2, n3])),
         };
         if matches!(number, 0x10..0x40) && head.hit.is_none() {
-            return Err(FrameError::Bad(command, "the Hit has no key".to_owned()));
+            return Err(MessageError::Bad(command, "the Hit has no key".to_owned()));
         }
         Ok(head)
     }
@@ -146,7 +146,7 @@ impl Head {
 
 /// A message as it travels.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frames {
+pub struct Encoded {
     /// The head, the other fields, and a short body.
     pub header: Bytes,
     /// A longer body.

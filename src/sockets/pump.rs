@@ -47,7 +47,7 @@ pub struct Moved {
 
 /// The pairs of this process.
 #[derive(Debug)]
-struct Relay {
+struct Pump {
     epoll: OwnedFd,
     pairs: Mutex<Pairs>,
 }
@@ -59,64 +59,64 @@ struct Pairs {
 }
 
 /// `None`: the system has no descriptor or thread for it.
-static RELAY: LazyLock<Option<Relay>> = LazyLock::new(|| {
+static PUMP: LazyLock<Option<Pump>> = LazyLock::new(|| {
     let epoll = epoll::create(CreateFlags::CLOEXEC).ok()?;
     signals::spawn("relay", run).ok()?;
     let pairs = Mutex::default();
-    Some(Relay { epoll, pairs })
+    Some(Pump { epoll, pairs })
 });
 
-/// Two streams whose bytes the relay forwards.
+/// Two streams whose bytes the pump forwards.
 #[derive(Debug)]
-pub struct Relayed {
-    relay: &'static Relay,
+pub struct Pumping {
+    pump: &'static Pump,
     id: u64,
 }
 
-/// Forwards all bytes between these streams until [`Relayed::end`]. Wakes the owner if one of them ends or is full: the relay
+/// Forwards all bytes between these streams until [`Pumping::end`]. Wakes the owner if one of them ends or is full: the pump
 /// then leaves both alone. Returns `None` if the owner must forward the bytes itself.
-pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Relayed> {
-    let relay = RELAY.as_ref()?;
+pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
+    let pump = PUMP.as_ref()?;
     let ends = streams.map(Stream::share);
     let id = {
-        let mut pairs = relay.pairs();
+        let mut pairs = pump.pairs();
         pairs.last_id += 1;
         let (id, moved, owner) = (pairs.last_id, Moved::default(), owner.clone());
         let ends = ends.clone();
         pairs.by_id.insert(id, Pair { ends, moved, owner });
         id
     };
-    let relayed = Relayed { relay, id };
+    let pumping = Pumping { pump, id };
     for (end, data) in ends.iter().zip([id * 2, id * 2 + 1]) {
         let events = EventFlags::IN | EventFlags::RDHUP;
-        if epoll::add(&relay.epoll, end, EventData::new_u64(data), events).is_err() {
-            // The owner takes the streams back, with what the relay may have read meanwhile.
+        if epoll::add(&pump.epoll, end, EventData::new_u64(data), events).is_err() {
+            // The owner takes the streams back, with what the pump may have read meanwhile.
             owner.wake();
         }
     }
-    Some(relayed)
+    Some(pumping)
 }
 
-impl Relayed {
-    /// Stops the relay. The streams belong to the caller alone again.
+impl Pumping {
+    /// Stops the pump. The streams belong to the caller alone again.
     pub fn end(self) -> Moved {
         self.take().unwrap_or_default()
     }
 
     fn take(&self) -> Option<Moved> {
-        let pair = self.relay.pairs().by_id.remove(&self.id)?;
-        self.relay.leave(&pair);
+        let pair = self.pump.pairs().by_id.remove(&self.id)?;
+        self.pump.leave(&pair);
         Some(pair.moved)
     }
 }
 
-impl Drop for Relayed {
+impl Drop for Pumping {
     fn drop(&mut self) {
         self.take();
     }
 }
 
-impl Relay {
+impl Pump {
     fn pairs(&self) -> MutexGuard<'_, Pairs> {
         self.pairs.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -156,8 +156,8 @@ impl Relay {
 }
 
 fn run() {
-    if let Some(relay) = &*RELAY {
-        relay.serve();
+    if let Some(pump) = &*PUMP {
+        pump.serve();
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
     fn it_forwards_both_directions_until_its_end() {
         let [(mut client, one), (mut server, other)] = connected();
         let waker = Waker::new().unwrap();
-        let relayed = start([&one, &other], &waker).unwrap();
+        let pumping = start([&one, &other], &waker).unwrap();
         let mut bytes = [0; 5];
         client.write_all(b"hello").unwrap();
         server.read_exact(&mut bytes).unwrap();
@@ -213,7 +213,7 @@ mod tests {
         server.write_all(b"you").unwrap();
         client.read_exact(&mut bytes[..3]).unwrap();
         assert_eq!(&bytes[..3], b"you");
-        let moved = relayed.end();
+        let moved = pumping.end();
         assert_eq!((moved.bytes, moved.unsent), ([5, 3], [Bytes::new(), Bytes::new()]));
         assert!(moved.at.is_some());
     }
@@ -222,13 +222,13 @@ mod tests {
     fn it_returns_the_bytes_that_the_other_side_does_not_take() {
         let [(mut client, one), (mut server, other)] = connected();
         let waker = Waker::new().unwrap();
-        let relayed = start([&one, &other], &waker).unwrap();
+        let pumping = start([&one, &other], &waker).unwrap();
         let body: Vec<u8> = (0..2_000_000_u32).map(|number| (number % 251) as u8).collect();
         let sent = body.clone();
         // This fails at the end of the test.
         std::thread::spawn(move || client.write_all(&sent));
         wait_for(&waker);
-        let moved = relayed.end();
+        let moved = pumping.end();
         let mut passed = vec![0; moved.bytes[0] as usize - moved.unsent[0].len()];
         server.read_exact(&mut passed).unwrap();
         passed.extend_from_slice(&moved.unsent[0]);
@@ -241,9 +241,9 @@ mod tests {
         client.write_all(b"bye").unwrap();
         drop(client);
         let waker = Waker::new().unwrap();
-        let relayed = start([&one, &other], &waker).unwrap();
+        let pumping = start([&one, &other], &waker).unwrap();
         wait_for(&waker);
-        assert_eq!(relayed.end().bytes, [0, 0]);
+        assert_eq!(pumping.end().bytes, [0, 0]);
         assert_eq!(one.read(100).unwrap(), "bye");
     }
 }

@@ -2,7 +2,7 @@
 //! each other.
 //!
 //! If the slot is on this host, it gets the connection itself, and the Hit no longer needs the listener. The listener
-//! relays the requests and replies of all other Hits.
+//! proxies the requests and replies of all other Hits.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -25,7 +25,7 @@ use super::hits::{Hit, log_failure};
 use super::newcomer::{EXITING, Newcomer, Verdict};
 use super::options::ListenOptions;
 use super::passed::{self, Passed};
-use super::relayed::Relayed;
+use super::proxied::Proxied;
 use super::shared::Shared;
 use super::table::{Descriptor, Watched, events};
 use crate::driver::{Driver, WAIT_MIN};
@@ -33,15 +33,15 @@ use crate::os::random_key;
 use crate::sockets::{Leaving, ending, handover};
 
 /// The phases of a client.
-pub(super) enum Connection {
+pub(super) enum Page {
     /// It has no Hit yet.
     New(Newcomer),
     /// Its Hit waits for a slot. Nothing is read meanwhile, because the slot may get the connection itself.
     Waiting(Box<Waiting>),
     /// Its slot has the connection.
     Passed(Box<Passed>),
-    /// The listener relays its requests and replies.
-    Relayed(Box<Relayed>),
+    /// The listener proxies its requests and replies.
+    Proxied(Box<Proxied>),
     /// Its Hit is over. It may still read its last reply.
     Leaving(Leaving),
     /// The listener is done with it. The connection stays open until it is out of epoll.
@@ -49,14 +49,14 @@ pub(super) enum Connection {
 }
 
 pub(super) struct Waiting {
-    fd: OwnedFd,
+    connection: OwnedFd,
     /// Bytes that an earlier slot has read, before its server ended.
     read: Bytes,
     driver: Driver,
     guest: Counted,
     since: Moment,
     /// No broker knows of the page until its turn in the [backlog](zhit_core::backlog) comes, or until this time.
-    held_until: Option<Moment>,
+    in_backlog_until: Option<Moment>,
 }
 
 /// How a client begins to wait for a slot.
@@ -65,31 +65,31 @@ enum Start {
     /// It asks the broker for a new Hit, or for the Hit with this key.
     Asks(Option<HitKey>),
     /// It waits in the backlog.
-    Held,
+    InBacklog,
     /// It has waited so long for a slot that could not serve it, and asks for another one.
     Moves(Duration),
 }
 
-impl Connection {
+impl Page {
     /// Does what is possible now. Returns the next phase.
     pub(super) fn turn(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         match self {
-            Self::New(mut client) => match client.turn(now, shared) {
-                Verdict::Stays => Self::New(client),
-                Verdict::Gone => Self::close(client.fd),
-                Verdict::Refused(over) => Self::refuse(now, client.fd, Some(&over), shared),
-                Verdict::Begins(config, wanted) => Self::begin(now, client, *config, wanted, shared),
+            Self::New(mut page) => match page.turn(now, shared) {
+                Verdict::Stays => Self::New(page),
+                Verdict::Gone => Self::close(page.connection),
+                Verdict::Refused(over) => Self::refuse(now, page.connection, Some(&over), shared),
+                Verdict::Begins(config, wanted) => Self::begin(now, page, *config, wanted, shared),
             },
             Self::Waiting(waiting) => waiting.turn(now, shared),
-            Self::Relayed(mut relayed) => {
-                relayed.turn(now, &mut shared.brokers);
-                if !relayed.caller.is_over() {
-                    return Self::Relayed(relayed);
+            Self::Proxied(mut proxied) => {
+                proxied.turn(now, &mut shared.brokers);
+                if !proxied.caller.is_over() {
+                    return Self::Proxied(proxied);
                 }
-                if let Some(why) = relayed.caller.loss(&relayed.driver.session) {
-                    log_loss(now, &relayed.driver.session, &why);
+                if let Some(why) = proxied.caller.loss(&proxied.driver.session) {
+                    log_loss(now, &proxied.driver.session, &why);
                 }
-                Self::finish(now, relayed.caller.leave(now))
+                Self::finish(now, proxied.caller.leave(now))
             }
             Self::Leaving(leaving) => Self::finish(now, leaving),
             Self::Passed(_) | Self::Closed(_) => self,
@@ -110,21 +110,15 @@ impl Connection {
     }
 
     /// Tells a client why it gets no slot.
-    fn refuse(now: Moment, fd: OwnedFd, over: Option<&Over>, shared: &Shared<'_>) -> Self {
-        Self::finish(now, Leaving::refused(now, fd, shared.options.framing, over))
+    fn refuse(now: Moment, connection: OwnedFd, over: Option<&Over>, shared: &Shared<'_>) -> Self {
+        Self::finish(now, Leaving::refused(now, connection, shared.options.framing, over))
     }
 
     /// Passes a new client to a slot that waits for it, or lets it wait. `wanted`: the Hit that the client continues.
-    fn begin(
-        now: Moment,
-        client: Newcomer,
-        mut config: Config,
-        wanted: Option<HitKey>,
-        shared: &mut Shared<'_>,
-    ) -> Self {
-        let (fd, guest) = (client.fd, client.guest.count());
+    fn begin(now: Moment, page: Newcomer, mut config: Config, wanted: Option<HitKey>, shared: &mut Shared<'_>) -> Self {
+        let (connection, guest) = (page.connection, page.guest.count());
         let takes_offers = wanted.is_none() && config.leave != Leave::Keep && shared.hears_slots;
-        let mut is_held = false;
+        let mut is_in_backlog = false;
         if takes_offers {
             config.listener = shared.brokers.number;
             match shared
@@ -132,23 +126,29 @@ impl Connection {
                 .of(&config.pool)
                 .arrival(now, shared.offers.has(now, &config.pool))
             {
-                None => is_held = true,
+                None => is_in_backlog = true,
                 Some(Turn::Offer) => {
-                    if let Some((opened, worker)) = shared.pass_by_offer(now, fd.as_fd(), &config, Duration::ZERO) {
+                    if let Some((opened, worker)) =
+                        shared.pass_by_offer(now, connection.as_fd(), &config, Duration::ZERO)
+                    {
                         let slot = (&opened, worker);
-                        return Self::Passed(Passed::new((now, now), slot, fd, config, guest, shared.options));
+                        return Self::Passed(Passed::new((now, now), slot, connection, config, guest, shared.options));
                     }
                 }
                 Some(Turn::Ask) => {}
             }
         }
-        let start = if is_held { Start::Held } else { Start::Asks(wanted) };
-        Self::wait_for_slot(now, (fd, Bytes::new()), guest, config, start, shared)
+        let start = if is_in_backlog {
+            Start::InBacklog
+        } else {
+            Start::Asks(wanted)
+        };
+        Self::wait_for_slot(now, (connection, Bytes::new()), guest, config, start, shared)
     }
 
     fn wait_for_slot(
         now: Moment,
-        (fd, read): (OwnedFd, Bytes),
+        (connection, read): (OwnedFd, Bytes),
         guest: Counted,
         config: Config,
         start: Start,
@@ -161,19 +161,19 @@ impl Connection {
             (Err(error), _) => {
                 let why = format!("{error}; nothing ran");
                 log_failure(now, None, &config.label, &why);
-                return Self::refuse(now, fd, Some(&Over::new(Exit::NoSlot, why)), shared);
+                return Self::refuse(now, connection, Some(&Over::new(Exit::NoSlot, why)), shared);
             }
         };
         let pool = session.config.pool.clone();
         session.on_serving(now, shared.brokers.watch.serving(&pool));
-        let (mut since, mut held_until) = (now, None);
+        let (mut since, mut in_backlog_until) = (now, None);
         match start {
             Start::Asks(_) => {}
-            Start::Held => {
-                session.on_held();
+            Start::InBacklog => {
+                session.on_backlog();
                 // In the end it asks the broker, to learn why it gets no slot.
                 let wait = session.config.wait;
-                held_until = Some(now + wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN)));
+                in_backlog_until = Some(now + wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN)));
             }
             Start::Moves(waited) => {
                 session.config.wait = wait_after_move(session.config.wait, waited);
@@ -181,14 +181,14 @@ impl Connection {
                 since = now.before(waited);
             }
         }
-        shared.expects_answer |= held_until.is_none();
+        shared.expects_answer |= in_backlog_until.is_none();
         Box::new(Waiting {
-            fd,
+            connection,
             read,
             driver: Driver::new(session),
             guest,
             since,
-            held_until,
+            in_backlog_until,
         })
         .turn(now, shared)
     }
@@ -198,41 +198,41 @@ impl Connection {
         let Self::Waiting(mut page) = self else { return self };
         let (config, waited) = (&page.driver.session.config, now.since(page.since));
         if turn == Turn::Offer {
-            report_wait(&page.fd, config, waited);
+            report_wait(&page.connection, config, waited);
         }
         if turn == Turn::Offer
-            && let Some((opened, worker)) = shared.pass_by_offer(now, page.fd.as_fd(), config, waited)
+            && let Some((opened, worker)) = shared.pass_by_offer(now, page.connection.as_fd(), config, waited)
         {
             shared.backlogs.add_wait(&config.pool, waited);
             let (config, slot) = (page.driver.session.config, (&opened, worker));
             return Self::Passed(Passed::new(
                 (page.since, now),
                 slot,
-                page.fd,
+                page.connection,
                 config,
                 page.guest,
                 shared.options,
             ));
         }
-        page.held_until = None;
+        page.in_backlog_until = None;
         page.turn(now, shared)
     }
 
-    /// If it waits for a slot: its options, since when it waits, and where it stands. A page that continues a session needs no slot.
+    /// If it waits for a slot: its options, since when it waits, and where it stands. A page that continues a kept Hit needs no slot.
     pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
         let Self::Waiting(page) = self else { return None };
         let session = &page.driver.session;
         let was_queued = session.was_queued();
         let standing = page
-            .held_until
-            .map_or(Standing::Asking { was_queued }, |_| Standing::Held);
+            .in_backlog_until
+            .map_or(Standing::Asking { was_queued }, |_| Standing::InBacklog);
         session.is_opener().then_some((&session.config, page.since, standing))
     }
 
     /// If it waits for a new Hit: its pool, its label, and since when it waits.
     pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
         match self {
-            Self::New(client) => client.waits_for(options),
+            Self::New(page) => page.waits_for(options),
             _ => self
                 .standing()
                 .map(|(config, since, _)| (&*config.pool, &*config.label, since)),
@@ -261,17 +261,17 @@ impl Connection {
                 Self::Closed(None)
             }
             Some(Action::Move) => {
-                let Some(client) = handed_back.or_else(|| Some((passed.copy.take()?, Bytes::new()))) else {
+                let Some(page) = handed_back.or_else(|| Some((passed.connection.take()?, Bytes::new()))) else {
                     return Self::Closed(None);
                 };
-                handover::set_begun(&client.0, false);
-                if !client.1.is_empty() {
-                    // The listener will relay it, so its slot makes no offer afterwards.
+                handover::set_begun(&page.0, false);
+                if !page.1.is_empty() {
+                    // The listener will proxy it, so its slot makes no offer afterwards.
                     passed.config.listener = 0;
                 }
                 Self::wait_for_slot(
                     now,
-                    client,
+                    page,
                     passed.guest,
                     passed.config,
                     Start::Moves(passed.waited),
@@ -284,37 +284,37 @@ impl Connection {
         }
     }
 
-    /// The client has closed its connection. With `raw`, it stays while it has bytes for the server. The page of a session stays until it
-    /// has the Hit, because only then can it end or renew the session. `has_unread`: it has not read all that it was sent.
+    /// The client has closed its connection. With `raw`, it stays while it has bytes for the server. The page of a kept Hit stays until it
+    /// has the Hit, because only then can it end or renew it. `has_unread`: it has not read all that it was sent.
     pub(super) fn on_hangup(mut self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
         let is_raw = shared.options.framing == SocketFraming::Raw;
-        let has_bytes = |fd| matches!(Greeting::wait_for_byte(fd), Greeted::Begins(_));
+        let has_bytes = |connection| matches!(Greeting::wait_for_byte(connection), Greeted::Begins(_));
         let stays = match &mut self {
-            Self::New(client) if is_raw => has_bytes(&client.fd),
-            Self::Waiting(waiting) if is_raw => has_bytes(&waiting.fd),
-            Self::New(client) => client.continues_session(),
+            Self::New(page) if is_raw => has_bytes(&page.connection),
+            Self::Waiting(waiting) if is_raw => has_bytes(&waiting.connection),
+            Self::New(page) => page.continues_kept_hit(),
             Self::Waiting(waiting) => !waiting.driver.session.is_opener(),
             _ => false,
         };
         match self {
             _ if stays => self.turn(now, shared),
-            Self::New(client) => {
-                client.give_up(shared);
-                Self::close(client.fd)
+            Self::New(page) => {
+                page.give_up(shared);
+                Self::close(page.connection)
             }
             Self::Waiting(waiting) => Self::close(waiting.give_up(shared)),
-            Self::Relayed(mut relayed) => {
-                let Relayed { caller, driver, .. } = &mut *relayed;
+            Self::Proxied(mut proxied) => {
+                let Proxied { caller, driver, .. } = &mut *proxied;
                 // Before its first request, a client is sent only the key.
                 if has_unread && driver.session.ledger().maybe == 0 {
                     driver.session.on_key_missed();
                 }
                 caller.on_hangup(now, &mut driver.session, &mut driver.outbox);
                 if !caller.is_over() {
-                    return Self::Relayed(relayed).turn(now, shared);
+                    return Self::Proxied(proxied).turn(now, shared);
                 }
                 shared.brokers.abandon(driver);
-                Self::close(relayed.caller)
+                Self::close(proxied.caller)
             }
             Self::Leaving(leaving) => Self::close(leaving),
             Self::Passed(_) | Self::Closed(_) => self,
@@ -325,20 +325,20 @@ impl Connection {
     pub(super) fn cut(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         let exiting = Over::new(Exit::NoSlot, EXITING);
         match self {
-            Self::New(client) => {
-                client.give_up(shared);
-                Self::refuse(now, client.fd, Some(&exiting), shared)
+            Self::New(page) => {
+                page.give_up(shared);
+                Self::refuse(now, page.connection, Some(&exiting), shared)
             }
             Self::Waiting(waiting) => {
                 log_loss(now, &waiting.driver.session, EXITING);
                 Self::refuse(now, waiting.give_up(shared), Some(&exiting), shared)
             }
-            Self::Relayed(mut relayed) => {
-                let Relayed { caller, driver, .. } = &mut *relayed;
+            Self::Proxied(mut proxied) => {
+                let Proxied { caller, driver, .. } = &mut *proxied;
                 let why = caller.cut(&mut driver.session, &mut driver.outbox, "the listener has exited");
                 shared.brokers.abandon(driver);
                 log_loss(now, &driver.session, &why);
-                Self::finish(now, relayed.caller.leave(now))
+                Self::finish(now, proxied.caller.leave(now))
             }
             Self::Passed(_) | Self::Leaving(_) | Self::Closed(_) => self.turn(now, shared),
         }
@@ -355,7 +355,7 @@ impl Connection {
     pub(super) fn hit(&self) -> Option<Hit> {
         match self {
             Self::Waiting(waiting) => Some((waiting.driver.session.key(), None)),
-            Self::Relayed(relayed) => Some((relayed.driver.session.key(), None)),
+            Self::Proxied(proxied) => Some((proxied.driver.session.key(), None)),
             Self::Passed(passed) => Some((passed.page.key(), Some(passed.page.slot().worker))),
             Self::New(_) | Self::Leaving(_) | Self::Closed(_) => None,
         }
@@ -365,34 +365,39 @@ impl Connection {
     pub(super) fn driver(&mut self) -> Option<&mut Driver> {
         match self {
             Self::Waiting(waiting) => Some(&mut waiting.driver),
-            Self::Relayed(relayed) => Some(&mut relayed.driver),
+            Self::Proxied(proxied) => Some(&mut proxied.driver),
             Self::New(_) | Self::Passed(_) | Self::Leaving(_) | Self::Closed(_) => None,
         }
     }
 }
 
-impl Watched for Connection {
+impl Watched for Page {
     fn descriptors(&self) -> [Descriptor<'_>; 2] {
-        let watch = |fd, interests| Some((fd, Some(events(interests))));
+        let watch = |connection, interests| Some((connection, Some(events(interests))));
         match self {
-            Self::New(client) => [watch(client.fd.as_fd(), (!client.is_postponed(), false)), None],
-            Self::Waiting(waiting) => [watch(waiting.fd.as_fd(), (false, false)), None],
-            Self::Relayed(relayed) => {
-                let Relayed { caller, driver, .. } = &**relayed;
+            Self::New(page) => [watch(page.connection.as_fd(), (!page.is_postponed(), false)), None],
+            Self::Waiting(waiting) => [watch(waiting.connection.as_fd(), (false, false)), None],
+            Self::Proxied(proxied) => {
+                let Proxied { caller, driver, .. } = &**proxied;
                 let slot = driver.slot_signal().and_then(|signal| watch(signal, (true, false)));
                 [watch(caller.as_fd(), caller.interests(&driver.session)), slot]
             }
             Self::Leaving(leaving) => [watch(leaving.as_fd(), leaving.interests()), None],
-            Self::Passed(passed) => [passed.copy.as_ref().map(|copy| (copy.as_fd(), None)), None],
+            Self::Passed(passed) => [
+                passed.connection.as_ref().map(|connection| (connection.as_fd(), None)),
+                None,
+            ],
             Self::Closed(connection) => [connection.as_ref().map(|one| (one.as_fd(), None)), None],
         }
     }
 
     fn next_deadline(&self) -> Option<Moment> {
         match self {
-            Self::New(client) => client.next_deadline(),
-            Self::Waiting(waiting) => waiting.held_until.or_else(|| waiting.driver.session.next_deadline()),
-            Self::Relayed(relayed) => relayed.next_deadline(),
+            Self::New(page) => page.next_deadline(),
+            Self::Waiting(waiting) => waiting
+                .in_backlog_until
+                .or_else(|| waiting.driver.session.next_deadline()),
+            Self::Proxied(proxied) => proxied.next_deadline(),
             Self::Leaving(leaving) => leaving.next_deadline(),
             Self::Passed(_) | Self::Closed(_) => None,
         }
@@ -404,11 +409,11 @@ impl Watched for Connection {
 }
 
 impl Waiting {
-    /// Stays in the backlog, or asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to relay.
-    fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> Connection {
-        self.held_until.take_if(|until| *until <= now);
-        if self.held_until.is_some() {
-            return Connection::Waiting(self);
+    /// Stays in the backlog, or asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to proxy.
+    fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> Page {
+        self.in_backlog_until.take_if(|until| *until <= now);
+        if self.in_backlog_until.is_some() {
+            return Page::Waiting(self);
         }
         self.ask(now, shared);
         let session = &self.driver.session;
@@ -416,15 +421,15 @@ impl Waiting {
             return self.refuse(now, shared);
         }
         let (true, Some(opened)) = (session.is_open(), session.last_opened()) else {
-            return Connection::Waiting(self);
+            return Page::Waiting(self);
         };
         if session.host().is_none() {
             shared.offers.forget(opened.slot);
         }
-        if !session.is_opener() && has_left(&self.fd, shared.options.framing) {
-            return Connection::close(self.give_up(shared));
+        if !session.is_opener() && has_left(&self.connection, shared.options.framing) {
+            return Page::close(self.give_up(shared));
         }
-        report_wait(&self.fd, &session.config, now.since(self.since));
+        report_wait(&self.connection, &session.config, now.since(self.since));
         // The slot reads only from the connection, and must be able to hand it back.
         if let Some(inbox) = session.handover()
             && self.read.is_empty()
@@ -433,16 +438,29 @@ impl Waiting {
             let slot = (opened, shared.workers.watch(opened.slot.worker));
             if self.pass(inbox, opened, shared.options) {
                 let config = session.config.clone();
-                let passed = Passed::new((self.since, now), slot, self.fd, config, self.guest, shared.options);
-                return Connection::Passed(passed);
+                let passed = Passed::new(
+                    (self.since, now),
+                    slot,
+                    self.connection,
+                    config,
+                    self.guest,
+                    shared.options,
+                );
+                return Page::Passed(passed);
             }
         }
         if session.config.leave == Leave::Keep && !self.send_key(now, shared) {
-            return Connection::close(self.give_up(shared));
+            return Page::close(self.give_up(shared));
         }
         self.driver.session.raise_reply_credit(now);
-        let relayed = Relayed::new(now, (self.fd, self.read), self.driver, self.guest, shared.options);
-        Connection::Relayed(relayed).turn(now, shared)
+        let proxied = Proxied::new(
+            now,
+            (self.connection, self.read),
+            self.driver,
+            self.guest,
+            shared.options,
+        );
+        Page::Proxied(proxied).turn(now, shared)
     }
 
     /// Sends the session's next question to a broker, unless the Hit is open.
@@ -456,7 +474,7 @@ impl Waiting {
     }
 
     /// The Hit has ended without a slot. Tells the page and the log why.
-    fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> Connection {
+    fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> Page {
         let session = &self.driver.session;
         let over = ending(session, &shared.brokers.home_socket());
         if session.outcome() == Some(&Outcome::NoBroker) {
@@ -465,13 +483,13 @@ impl Waiting {
         if let Some(over) = &over {
             log_loss(now, session, &over.text);
         }
-        Connection::refuse(now, self.fd, over.as_ref(), shared)
+        Page::refuse(now, self.connection, over.as_ref(), shared)
     }
 
     /// Passes the connection to the slot that has sent `opened`. Returns whether the slot has it.
     fn pass(&self, inbox: &Path, opened: &Opened, options: &ListenOptions) -> bool {
         let handover = passed::handover(opened, &self.driver.session.config, Duration::ZERO, options);
-        let Err(error) = handover::pass(inbox, self.fd.as_fd(), &handover) else {
+        let Err(error) = handover::pass(inbox, self.connection.as_fd(), &handover) else {
             return true;
         };
         // If the slot has ended the Hit, or has exited, the session will hear of it, and ask for another slot.
@@ -489,27 +507,27 @@ impl Waiting {
         let session = &self.driver.session;
         // The listener has written at most a few bytes, so the socket has room.
         let key = frame::key(&session.name().map(|name| name.to_string()).unwrap_or_default());
-        if send(&self.fd, &key, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(key.len()) {
+        if send(&self.connection, &key, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(key.len()) {
             return false;
         }
         if session.is_opener()
             && let Some(guest) = self.guest.take()
         {
-            shared.sessions.add(now, session, guest);
+            shared.kept_hits.add(now, session, guest);
         }
         true
     }
 
     /// Leaves the Hit, and returns the connection.
     fn give_up(mut self, shared: &mut Shared<'_>) -> OwnedFd {
-        if self.held_until.is_some() {
+        if self.in_backlog_until.is_some() {
             // The broker counts the page, and has it logged.
             shared.brokers.turn(&mut self.driver, |_, _| {});
             shared.brokers.report_turned_away(&self.driver.session.config.pool);
         }
         self.driver.session.on_key_missed();
         shared.brokers.abandon(&mut self.driver);
-        self.fd
+        self.connection
     }
 }
 
@@ -519,12 +537,12 @@ fn wait_after_move(wait: Option<Duration>, waited: Duration) -> Option<Duration>
 }
 
 /// Tells a page with a trace how long it has waited, unless that was less than a millisecond. Call this before the slot gets the connection.
-fn report_wait(fd: &OwnedFd, config: &Config, waited: Duration) {
+fn report_wait(connection: &OwnedFd, config: &Config, waited: Duration) {
     let milliseconds = waited.as_millis() as u64;
     if !config.trace.is_none() && milliseconds > 0 {
         // The socket has room. If the page has disconnected, its slot notices that.
         let _ = send(
-            fd,
+            connection,
             &frame::waited(milliseconds),
             SendFlags::DONTWAIT | SendFlags::NOSIGNAL,
         );
