@@ -15,7 +15,6 @@ mod monitor;
 mod names;
 mod others;
 mod poll;
-mod polled;
 mod remote;
 mod socket;
 pub mod spin;

@@ -2,6 +2,7 @@
 //!
 //! All unsafe code of this crate is in `mapped`, `spawn` and `exec`. Each block says why it is sound.
 
+mod about;
 mod archive;
 mod cgroup;
 pub mod clock;
@@ -13,34 +14,29 @@ pub mod family;
 pub mod fault;
 pub mod flood;
 pub mod kernel;
-mod limited;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;
-mod memory;
-mod names;
 pub mod notify;
-mod paths;
 mod process;
 mod random;
 mod role_thread;
 pub mod signals;
 pub mod spawn;
+mod user_files;
 mod waker;
 pub mod watched;
 
+pub use about::{is_dumping_core, program_name, resident_bytes, user_name, user_of};
 pub use archive::{Archive, ArchiveLimits};
 pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
-pub use limited::read_limited;
 pub use mapped::Words;
-pub use memory::{is_dumping_core, resident_bytes};
-pub use names::{program_name, user_name, user_of};
-pub use paths::{config_places, typed_path};
 pub use process::{
     Container, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process, start_ticks,
     this_process, watch_child,
 };
 pub use random::random_key;
 pub use role_thread::RoleThread;
+pub use user_files::{config_places, read_limited, typed_path};
 pub use waker::{NoEventfd, Waker};

@@ -13,8 +13,8 @@ use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::backlogs;
+use super::counts::Hit;
 use super::guest::Guest;
-use super::hits::Hit;
 use super::newcomer::Newcomer;
 use super::page::Page;
 use super::passed::Passed;

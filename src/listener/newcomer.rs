@@ -13,9 +13,9 @@ use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, HitName, Leave};
 use zhit_core::text::one_line;
 
+use super::counts::log_failure;
 use super::greeting::{Greeted, Greeting, Options};
 use super::guest::Guest;
-use super::hits::log_failure;
 use super::options::ListenOptions;
 use super::shared::Shared;
 use crate::driver::WAIT_MIN;

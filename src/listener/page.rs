@@ -19,9 +19,9 @@ use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
 use zhit_core::{Exit, frame};
 
+use super::counts::{Hit, log_failure};
 use super::greeting::{Greeted, Greeting, has_left};
 use super::guest::Counted;
-use super::hits::{Hit, log_failure};
 use super::newcomer::{EXITING, Newcomer, Verdict};
 use super::options::ListenOptions;
 use super::passed::{self, Passed};

@@ -12,9 +12,9 @@ use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Member, Moment, SocketFraming, TraceId};
 use zhit_core::session::Config;
 
+use super::counts::log_failure;
 use super::greeting::has_left;
 use super::guest::Counted;
-use super::hits::log_failure;
 use super::options::ListenOptions;
 use crate::sockets::handover::{self, Handover};
 use crate::sockets::{Leaving, discard_input};

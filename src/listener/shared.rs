@@ -9,12 +9,11 @@ use zhit_core::session::Config;
 
 use super::backlogs::Backlogs;
 use super::brokers::SharedBrokers;
-use super::hits::Hits;
+use super::counts::{Hits, Readers};
 use super::kept_hits::KeptHits;
 use super::offers::Offers;
 use super::options::ListenOptions;
 use super::passed;
-use super::readers::Readers;
 use super::workers::WatchedWorkers;
 use crate::net::Context;
 use crate::os::this_process;

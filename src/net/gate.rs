@@ -9,7 +9,7 @@ use tracing::warn;
 use zhit_core::key::PublicKey;
 use zmq::{DONTWAIT, Error, Socket};
 
-use super::polled::Polled;
+use super::poll::Polled;
 use super::{AnySocket, Context, Interest, NetError, Poll};
 use crate::net::keys::KeyPair;
 use crate::os::{Waker, clock, flood, signals};

@@ -21,7 +21,7 @@ use zmq::{DONTWAIT, Error, Message, SNDMORE, Socket};
 
 use super::gate::Keyring;
 use super::monitor::{Monitor, Refusal};
-use super::polled::Polled;
+use super::poll::Polled;
 use super::{Context, NetError, Remote};
 use crate::os::clock;
 use crate::runtime::PlacedFile;

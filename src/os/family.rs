@@ -22,10 +22,10 @@ use rustix::fs::fstat;
 use rustix::io::Errno;
 use rustix::process::{Signal, WaitId, WaitIdOptions, getpid, set_child_subreaper, test_kill_process, waitid};
 
+use super::about::program_name;
 use super::cgroup::{self, KilledGroup};
 use super::clock;
 use super::clock::pause;
-use super::names::program_name;
 use super::process::{Signalled, Stat, is_running, number, signal_process, start_ticks};
 
 /// The variable that marks all processes of a handler.

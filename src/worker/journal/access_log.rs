@@ -3,7 +3,6 @@
 //!
 //! Slots only put their entries into a queue, and one thread writes them. If that is impossible, the next line says how many are missing.
 
-mod event;
 mod line;
 mod lost;
 mod target;
@@ -19,8 +18,8 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::Waiting;
 use zhit_core::text::one_line;
 
-pub(super) use self::event::{Client, Event, Process, Request};
 use self::line::Line;
+pub(super) use self::line::{Client, Event, Process, Request};
 use self::target::Target;
 use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};

@@ -3,7 +3,7 @@
 use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{Member, Moment, SlotId};
 
-use super::event::{Client, Event};
+use super::line::{Client, Event};
 use crate::os::Life;
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::runtime::{RuntimeDir, RuntimeError, Workers, life_of_worker};
