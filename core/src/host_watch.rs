@@ -25,6 +25,7 @@ struct Host {
     owes_since: Option<Moment>,
     is_silent: bool,
     /// Whether its broker counts the pages of other machines. One up to release 0.5.0 does not.
+    /// Needed by: listeners that watch a broker of 0.5.0 or older.
     counts_pages: bool,
     /// The current pause, while the host refuses the key.
     refused_pause: Option<Duration>,

@@ -20,7 +20,7 @@ pub enum AccessRole {
 }
 
 /// Messages that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose.
-pub const TABLE: [(Command, AccessRole, &str); 15] = [
+pub const TABLE: [(Command, AccessRole, &str); 16] = [
     (Command::Open, AccessRole::Client, "lease a slot"),
     (Command::Withdraw, AccessRole::Client, "cancel this"),
     (
@@ -39,6 +39,11 @@ pub const TABLE: [(Command, AccessRole, &str); 15] = [
         Command::Relay,
         AccessRole::Client,
         "send one of these messages to the broker of another host",
+    ),
+    (
+        Command::Backlog,
+        AccessRole::Client,
+        "count the pages that wait in a listener, as WITHDRAW can",
     ),
     (Command::Ping, AccessRole::Client, "list hosts, pools and workers"),
     (

@@ -285,6 +285,7 @@ impl Slot {
     }
 
     /// Whether the pool is private, and the client is on another host. Brokers of release 0.2.0 lease slots to such clients.
+    /// Needed by: workers below a broker of 0.2.0.
     fn is_forbidden(&self, open: &Open) -> bool {
         self.registration.me.is_private && !(open.host.is_empty() && open.owner.is_empty())
     }

@@ -43,6 +43,7 @@ pub trait Kind: Sized {
     }
 
     /// The meaning that a text had in earlier releases, although `read` refuses it. Stored layouts keep this meaning.
+    /// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
     fn stored(_text: &str) -> Option<Self::Value> {
         None
     }

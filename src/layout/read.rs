@@ -107,6 +107,7 @@ fn has_deep_brackets(text: &str) -> bool {
 ///
 /// # Errors
 /// If earlier releases refused the text, too.
+/// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
 pub fn parse_stored(file: &str, text: &str) -> Result<(Layouts, Option<String>), String> {
     match parse_all(file, text) {
         Ok(layouts) => Ok((layouts, None)),

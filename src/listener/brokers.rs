@@ -30,6 +30,7 @@ pub(super) struct SharedBrokers<'a> {
     /// The random number by which brokers and slots know this listener; 0: none was available, so it holds no pages.
     pub(super) number: u64,
     /// Whether the broker of this host has shown that it knows BACKLOG. One of release 0.4.0 would log each as an unknown message.
+    /// Needed by: listeners beside a broker of 0.4.0.
     pub(super) knows_backlog: bool,
 }
 

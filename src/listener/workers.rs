@@ -29,6 +29,7 @@ pub(super) struct WatchedWorkers<'a> {
     /// One process of each worker.
     watched: Vec<Watched>,
     /// Workers of other containers and older releases, with their processes. They cannot be watched.
+    /// Needed by: today's workers in other containers.
     unwatched: BTreeSet<(WorkerId, u32)>,
 }
 

@@ -39,6 +39,7 @@ const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
 const RAW: u8 = 1;
 
 /// Flag: the length of the origin and the origin stand before the label. Slots of older releases take each flag for [`RAW`].
+/// Needed by: listeners beside a worker that has not been upgraded. They set a flag only if its OPENED allows it.
 const HAS_ORIGIN: u8 = 2;
 
 /// Flag: the time of waiting stands before the origin.

@@ -16,6 +16,7 @@ use crate::protocol::{Moment, Status};
 const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
 
 /// The answer of a private pool to other hosts. Only brokers of release 0.2.0 forward their broadcasts to it.
+/// Needed by: workers below a broker of 0.2.0.
 const PRIVATE: &str = "this pool serves only its own host";
 
 /// An action for the control thread.

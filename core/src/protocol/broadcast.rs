@@ -100,6 +100,7 @@ pub struct Answer {
     #[cbor(n(5), with = "fields::note")]
     pub note: String,
     /// The server processes that have not succeeded; `None`: unknown. Release 0.4.0 names them only in `note`.
+    /// Needed by: issuers that ask a worker of 0.4.0 or older.
     #[cbor(n(6), decode_with = "fields::optional_list::<LISTED_PROCESSES_MAX, _, _>")]
     pub failed_servers: Option<Vec<FailedServer>>,
     /// The reply.

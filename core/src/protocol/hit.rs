@@ -67,12 +67,14 @@ pub struct Opened {
     pub takes_late: bool,
     /// The slot starts the first request before its first byte, as OPEN has asked. Slots and brokers of older releases
     /// ignore that.
+    /// Needed by: clients with `--server-speaks-first`, to notice a slot or broker without it.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server_speaks_first: bool,
     /// Nobody has asked for this Hit: the slot offers it to a listener, for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
     /// A listener may pass a connection together with the origin of its client. Slots of older releases would misread that.
+    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no origin without it.
     #[cbor(n(13), skip_if = "fields::is_default")]
     pub takes_origin: bool,
 }
@@ -90,6 +92,7 @@ pub struct Offer {
     #[n(2)]
     pub ended: Option<HitKey>,
     /// The listener may pass a connection together with the time that its client has waited. Slots of older releases would misread that.
+    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no wait without it.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub takes_wait: bool,
     /// The same for the trace of its client.

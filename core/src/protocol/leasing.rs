@@ -31,6 +31,7 @@ pub struct Open {
     pub moves: bool,
     /// Only in earlier releases: the slot ends the Hit after the request in `packet`. Their clients also send CLOSE, so slots
     /// ignore this.
+    /// Needed by: the clients of those releases, which still send this field.
     #[n(2)]
     pub close_after: bool,
     /// Only resume the Hit, because a slot has served it before. A slot that does not serve it declines.
@@ -220,6 +221,8 @@ pub struct Withdraw {
     #[cbor(n(0), decode_with = "fields::optional_name")]
     pub turned_away: Option<String>,
     /// BACKLOG in the form of release 0.4.0, with the same key each time.
+    /// Needed by: all listeners that report to another host, also those of 0.6.0 and of this release, because brokers up to 0.6.0 refuse
+    /// BACKLOG from there; and a listener or broker of 0.4.0 on this host.
     #[n(1)]
     pub backlog: Option<Box<BacklogReport>>,
 }
@@ -285,6 +288,7 @@ wire_enum! {
 /// RELEASED: the broker has recorded the end of the Hit. The slot stops repeating CLOSED.
 ///
 /// From a slot to a listener: the Hit has ended in order. Slots of release 0.4.0 also send it with a key that names no Hit.
+/// Needed by: listeners beside a worker of 0.4.0.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Released {
     /// Key of the Hit.

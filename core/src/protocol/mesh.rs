@@ -52,6 +52,7 @@ pub struct News {
     #[cbor(n(2), decode_with = "fields::list::<POOLS_LISTED_MAX, _, _>")]
     pub pools: Vec<PoolNews>,
     /// Whether the broker knows WANT. Brokers of release 0.4.0 do not.
+    /// Needed by: clusters with a broker of 0.4.0 or older, and all later brokers, which send no WANT without it.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub knows_want: bool,
 }

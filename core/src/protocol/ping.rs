@@ -25,6 +25,7 @@ pub struct Ping {
 impl Ping {
     /// From a listener on another machine: asks for NEWS with the pools that take new Hits, now and whenever one begins or ends. Brokers up
     /// to release 0.5.0 would log a new kind of message as unknown; they answer this one with PONG.
+    /// Needed by: all listeners without a broker, also today's.
     pub const WATCH: Self = Self {
         nonce: u64::from_be_bytes(*b"watching"),
     };

@@ -212,6 +212,7 @@ impl Session {
             _ => false,
         };
         // Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
+        // Needed by: clients of a broker that has not been upgraded to Hits that start over.
         let is_end_again =
             self.attach > Attach(1) && self.wait_reason().is_some() && closed.reason != ClosedReason::Unknown;
         let may_start_over = is_slot_gone

@@ -75,6 +75,7 @@ pub enum Lost {
     /// The slot broke the protocol.
     Violation(String),
     /// The broker or worker on this host has an older release, which does not know servers that speak first. Nothing ran.
+    /// Needed by: clients with `--server-speaks-first` on such a host.
     OldHost(String),
     /// The client may only use the direct route, and the slot's socket did not answer for this long. `None`: the slot
     /// has no socket that this client can reach.

@@ -31,6 +31,7 @@ const CALLS: usize = 3;
 const LOANS: u64 = 2;
 
 /// The `zhit.h` of release 0.2.0. If a client disconnects within the head of a frame, it runs the incomplete request.
+/// Needed by: servers that were compiled with that header, which keep working.
 const UNSAFE_LOANS: u64 = 1;
 
 /// The page of a slot.
