@@ -11,7 +11,7 @@
 //! | [`incident`] | reports what workers have done about a hung broker |
 //!
 //! A broker that a worker has started is called *elected* in flags and JSON, although there is no vote about it. The
-//! rules L1 to L22 are in docs/how-it-works.md, under "One broker per host".
+//! rules L1 to L22 are in src/leadership/README.md, under "One broker per host".
 
 pub mod incident;
 mod spawn;

@@ -1,6 +1,6 @@
 //! zhit reserves one thread of a worker for a whole unit of work, on this host or another one of its cluster.
 //!
-//! Each module uses only modules below it in this list (`tests/repository/modules.rs`). docs/how-it-works.md describes
+//! Each module uses only modules below it in this list (`tests/repository/modules.rs`). src/README.md describes
 //! them.
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The machines of broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See "Broadcasts" in docs/how-it-works.md.
+//! The machines of broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See "Broadcasts" in core/src/broadcast/README.md.
 
 pub mod answers;
 pub mod coordinator;

@@ -1,7 +1,7 @@
 //! The state machine of a slot. Its thread passes it messages and events of the handler, and performs the
 //! [`Action`]s that it returns.
 //!
-//! A slot serves one [`Hit`] at a time. See "Hits" in docs/how-it-works.md.
+//! A slot serves one [`Hit`] at a time. See "Hits" in core/src/slot/README.md.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -256,7 +256,7 @@ impl Slot {
         self.flush(now, out);
     }
 
-    /// Handles a message from a connection to the slot's own socket. See "The direct route" in docs/how-it-works.md.
+    /// Handles a message from a connection to the slot's own socket. See "The direct route" in core/src/slot/README.md.
     ///
     /// Other processes can connect there, too. Rule R2: the slot accepts only messages that name the current Hit and
     /// its attach number, and no lease. It drops all others.

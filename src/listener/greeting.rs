@@ -28,7 +28,7 @@ pub(super) fn is_proxy_header(first: &[u8]) -> bool {
 }
 
 /// Listeners up to 0.4.0 refuse the option `trace`. So clients send it as a label with this start, and replace that label in the next line.
-/// Needed by: today's client libraries, and each copy of them that users have made. They send every trace in this way.
+/// Needed by: today's clients for Python and .NET, and each copy of them that users have made. They send every trace in this way.
 const TRACE_AS_LABEL: &str = "label=\ttrace=";
 
 /// Options of a Hit.

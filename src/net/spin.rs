@@ -1,6 +1,6 @@
 //! Waits for messages that may arrive within microseconds: polls for a moment, and then sleeps.
 //!
-//! Waking a thread takes about half of a round trip on an idle machine (`docs/how-it-works.md`, "Speed"). If polling
+//! Waking a thread takes about half of a round trip on an idle machine (`src/README.md`, "Speed"). If polling
 //! was in vain, the next waits sleep at once, until a message arrives soon again. So a slow peer costs only one round
 //! of polling.
 

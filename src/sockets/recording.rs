@@ -1,4 +1,4 @@
-//! The files of `zhit worker --record`: the frames of a Hit, in order. Pure. docs/how-it-works.md describes them.
+//! The files of `zhit worker --record`: the frames of a Hit, in order. Pure. src/worker/README.md describes them.
 
 use std::collections::BTreeMap;
 

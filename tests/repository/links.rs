@@ -123,6 +123,36 @@ fn each_page_that_a_source_names_exists() {
 }
 
 #[test]
+fn the_life_of_a_page_names_files_and_functions_that_exist() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let tour = read("docs/life-of-a-page.md");
+    let steps: Vec<_> = tour
+        .lines()
+        .filter_map(|line| line.strip_prefix("- [")?.split_once(']'))
+        .collect();
+    assert!(steps.len() >= 20, "each step is a line `- [FILE](LINK): FUNCTIONS`");
+    for (path, rest) in steps {
+        let source = read(path);
+        for function in rest.split('`').skip(1).step_by(2) {
+            let defines = |line: &str| {
+                line.contains(&format!("fn {function}("))
+                    || (line.starts_with("static ") && line.contains(&format!(" {function}(")))
+            };
+            assert!(source.lines().any(defines), "{path} has no function {function}");
+        }
+    }
+    for name in tour.split('`').skip(1).step_by(2) {
+        let path = Path::new(name);
+        if name.contains('/') && path.extension().is_some_and(|extension| extension == "rs") {
+            let file = name
+                .strip_prefix("core/")
+                .map_or(format!("src/{name}"), |rest| format!("core/src/{rest}"));
+            assert!(root().join(&file).exists(), "{file} does not exist");
+        }
+    }
+}
+
+#[test]
 fn links_and_anchors_are_found_only_outside_of_code() {
     let text = "# Run `zhit serve`, twice\n[a\nb](a.md#b) `[c](d)` [`e`](#f) [g](https://example.org)\n```sh\n# h\n[i](j)\n```\n";
     assert_eq!(anchors(text), ["run-zhit-serve-twice"]);

@@ -4,7 +4,7 @@
 //! each byte once and in order. It gives credit as its reader takes the bytes.
 //!
 //! There is no timer for repetitions. The sender notices a loss only from a message of the receiver, so it sends
-//! nothing to a silent one. `docs/how-it-works.md` explains this, and the rules S1 to S5, under "The stream".
+//! nothing to a silent one. `core/src/slot/README.md` explains this, and the rules S1 to S5, under "The stream".
 //!
 //! A *position* is a number of bytes from the start of the stream, plus [`MESSAGE_COST_BYTES`] for each request or
 //! reply (rule S2). In this file, a *message* is one request or reply.

@@ -1,5 +1,5 @@
 //! The direct route of a client's Hit: when to connect to the slot, and when to return to the broker's route.
-//! `docs/how-it-works.md` explains it under "The direct route".
+//! `core/src/slot/README.md` explains it under "The direct route".
 
 use std::path::Path;
 use std::time::Duration;

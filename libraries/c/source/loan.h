@@ -1,7 +1,7 @@
 /**
  * Lending: on its own host, the worker gives the client's connection to the thread, so requests and replies do not
  * pass the worker. If anything unusual happens, one of the two ends this. Then requests and replies pass the worker,
- * over the line: the thread's connection to it ("Lending" in docs/how-it-works.md). Both agree by `word`, which
+ * over the line: the thread's connection to it ("Lending" in src/worker/README.md). Both agree by `word`, which
  * changes only by compare-and-swap. It has a number of the Hit, 37 bits with the number of the request, and the phase.
  */
 enum {

@@ -1,5 +1,5 @@
 //! Lends the connection of a page to the thread of its server, so that requests and replies do not pass the worker. See "Lending" in
-//! core/docs/hits.md.
+//! src/worker/README.md.
 
 mod answered;
 mod memory;

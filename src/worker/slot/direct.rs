@@ -1,4 +1,4 @@
-//! The slot's own sockets, which clients use instead of the broker ("The direct route" in docs/how-it-works.md).
+//! The slot's own sockets, which clients use instead of the broker ("The direct route" in core/src/slot/README.md).
 
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
