@@ -45,9 +45,9 @@ pub use texts::{Entry, examples, pairs};
 use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
 use crate::client::ClientOptions;
+use crate::inspect::{HopsOptions, PingOptions};
 use crate::layout::{Kind as _, Name, Place};
 use crate::listener::ListenOptions;
-use crate::ping::{HopsOptions, PingOptions};
 use crate::serve::ServeOptions;
 use crate::worker::WorkerOptions;
 

@@ -13,8 +13,8 @@ pub mod serve;
 
 pub mod broadcast;
 pub mod client;
+pub mod inspect;
 pub mod listener;
-pub mod ping;
 
 mod driver;
 

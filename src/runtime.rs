@@ -12,7 +12,7 @@
 //!     members/w3.…        the state file of worker w3 (`state/worker.rs`), also for a while after its death
 //!     members/w3.2        the socket of its slot 2
 //!     scratch/w3.…/       directories for its handlers ($ZHIT_DIR)
-//!     failed-starts/      notes about Python pools that cannot start (`ping/failed_starts.rs`)
+//!     failed-starts/      notes about Python pools that cannot start (`inspect/failed_starts.rs`)
 //!     crashes/w3-….txt    reports about servers that crashed or hung (`worker/crashes/`)
 //! ```
 
@@ -33,7 +33,7 @@ pub use dir::{RuntimeDir, RuntimePath};
 pub use files::PlacedFile;
 pub use identity::Identity;
 pub use layout_link::{layout_of_broker, link_layout};
-pub use lock::{RoleLock, HostLock, Role, broker_of, expects_broker, has_workers};
+pub use lock::{HostLock, Role, RoleLock, broker_of, expects_broker, has_workers};
 pub use log::HostLog;
 pub use presence::{Presence, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file};
 pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals, running_clusters};

@@ -18,9 +18,9 @@ use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, texts};
 use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
+use crate::inspect::{PingOptions, Target, Task};
 use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place};
 use crate::net::{Others, Remote};
-use crate::ping::{PingOptions, Target, Task};
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
 
@@ -148,7 +148,7 @@ pub(super) fn options(
         return Ok(Command::Ping(PingOptions {
             target: target.transpose()?,
             wait: args.hits.wait.unwrap_or(limits::PATIENCE),
-            task: Task::End(id),
+            task: Task::Close(id),
             ..ping::defaults(place, timing, layout)
         }));
     }

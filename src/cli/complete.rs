@@ -11,8 +11,8 @@ use clap::{CommandFactory as _, Parser as _};
 use super::find::Site;
 use super::settings::configured_timing;
 use super::{Cli, Command, ping};
+use crate::inspect::{NameKind, Names, Target, Task};
 use crate::layout::{self, Layout};
-use crate::ping::{NameKind, Names, Target, Task};
 
 /// Flags whose values are names.
 const FLAGS: [(&str, NameKind); 5] = [

@@ -1,8 +1,8 @@
 //! The hosts that a command can name and reach.
 
+use crate::inspect::Target;
 use crate::layout::{Layout, Place, names};
 use crate::net::Others;
-use crate::ping::Target;
 
 /// The error for an unknown host. If its name looks like a worker's, such as w1, the error shows how to write a worker.
 pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {

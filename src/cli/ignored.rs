@@ -17,8 +17,8 @@ use super::roles::KeygenOptions;
 use super::settings::{configured_timing, default_pool};
 use crate::broadcast::BroadcastOptions;
 use crate::client::{ClientOptions, HitUse};
+use crate::inspect::{PingOptions, Task};
 use crate::layout::{self, Handler, Layout, Place};
-use crate::ping::{PingOptions, Task};
 use crate::runtime::{RuntimePath, expects_broker};
 use crate::term::Screen;
 use crate::worker::WorkerOptions;
@@ -211,8 +211,8 @@ impl Rules<'_> {
         match options.task {
             Task::Ping => self.rounds(options.count),
             Task::Votes => self.ignore(&["wait"], "with --vote, which reads the votes from files"),
-            Task::Watch if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
-            Task::End(_) => {
+            Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
+            Task::Close(_) => {
                 let flags = ["pool", "timeout", "ttl", "label", "route", "format", "progress"];
                 self.ignore(&flags, "with --close ID, which ends this Hit in any case");
             }

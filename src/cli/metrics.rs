@@ -6,9 +6,9 @@ use clap::Args;
 use zhit_core::protocol::Timing;
 
 use super::{ping, texts, values};
+use crate::inspect::{PingOptions, Task};
 use crate::layout::{Kind as _, Layout, Place, Span};
 use crate::net::Address;
-use crate::ping::{PingOptions, Task};
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("metrics"), after_long_help = texts::after_long_help("metrics"))]

@@ -12,8 +12,8 @@ use super::hosts::{is_guest, is_outside, known_target, other_hosts};
 use super::settings::default_pool;
 use super::values::{self, choice};
 use super::{Command, texts};
+use crate::inspect::{HopsOptions, PingFormat, PingOptions, Target, Task};
 use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
-use crate::ping::{HopsOptions, PingFormat, PingOptions, Target, Task};
 use crate::term::Format;
 use crate::term::shell::zhit;
 

@@ -12,6 +12,8 @@ use super::{Command, local, parse_again};
 use crate::broadcast::{self, BroadcastOptions};
 use crate::broker::{self, BrokerOptions, Origin};
 use crate::client::ClientOptions;
+use crate::inspect::HopsOptions;
+use crate::inspect::{self, PingOptions, Task};
 use crate::layout::{self, Layout, Place};
 use crate::leadership::takeover;
 use crate::listener::ListenOptions;
@@ -19,8 +21,6 @@ use crate::net::keys::file as keys;
 use crate::net::{self, Context, Dealer, KeyPair};
 use crate::os::kernel;
 use crate::os::signals::{Hangup, Stop, Unfinished, run_role};
-use crate::ping::HopsOptions;
-use crate::ping::{self, PingOptions, Task};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLog, RuntimeDir, RuntimeError};
 use crate::serve::ServeOptions;
@@ -64,12 +64,12 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::StopBroker(_) => ("broker", Hangup::End),
         Command::Worker(_) => ("worker", Hangup::of_server()),
         Command::Client(_) => ("client", Hangup::End),
-        Command::Ping(options) if matches!(options.task, Task::End(_)) => ("client", Hangup::End),
+        Command::Ping(options) if matches!(options.task, Task::Close(_)) => ("client", Hangup::End),
         // SIGHUP is for the listener's command, if there is one.
         Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
         Command::Listen(_) => ("listen", Hangup::of_server()),
         Command::Broadcast(_) => ("broadcast", Hangup::End),
-        Command::Ping(options) if options.task == Task::Watch => ("top", Hangup::End),
+        Command::Ping(options) if options.task == Task::Top => ("top", Hangup::End),
         Command::Ping(options) if matches!(options.task, Task::Serve(_)) => ("metrics", Hangup::End),
         Command::Ping(_) | Command::Hops(_) => ("ping", Hangup::End),
         Command::Check(_) => ("check", Hangup::End),
@@ -181,7 +181,7 @@ fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
         log();
     }
     let context = Context::small()?.with_key(key_of(&options.place));
-    let result = ping::run(options, &context, &runtime_path(&options.place)?, stop);
+    let result = inspect::run(options, &context, &runtime_path(&options.place)?, stop);
     if options.format == Format::Text && options.target.is_none() && options.task == Task::Ping {
         print(&layout_in_force(&options.place))?;
     }
@@ -190,7 +190,7 @@ fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
 
 fn hops(options: &HopsOptions, stop: &Stop) -> Result<Exit, Failure> {
     let dealer = Dealer::new(&Context::small()?)?;
-    ping::hops(options, dealer, &runtime_path(&options.place)?, stop)
+    inspect::hops(options, dealer, &runtime_path(&options.place)?, stop)
 }
 
 fn keygen(options: &KeygenOptions) -> Result<Exit, Failure> {

@@ -7,8 +7,8 @@ use zhit_core::protocol::Timing;
 
 use super::hosts::known_target;
 use super::{ping, texts, values};
+use crate::inspect::{PingOptions, Target, Task};
 use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
-use crate::ping::{PingOptions, Target, Task};
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("top"), after_long_help = texts::after_long_help("top"))]
@@ -38,7 +38,7 @@ pub(super) fn options(place: Place, args: TopArgs, timing: Timing, layout: &Layo
         count: args.count.unwrap_or(u32::MAX),
         interval: args.interval.unwrap_or(defaults.interval),
         wait: args.wait,
-        task: Task::Watch,
+        task: Task::Top,
         pool: args.pool,
         ..defaults
     })

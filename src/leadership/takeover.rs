@@ -14,7 +14,7 @@ use crate::net::{Interest, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, WatchedProcess, clock};
 use crate::runtime::state::BrokerState;
-use crate::runtime::{RoleLock, HostLock, Role, RuntimeDir, RuntimeError};
+use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
 use crate::term::exit::{Ended, Failure};
 
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.

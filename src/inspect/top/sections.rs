@@ -11,8 +11,8 @@ use super::facts::{Facts, Host, Load};
 use super::filter::Filter;
 use super::rates::{Recent, limit};
 use super::requests::Request;
-use crate::ping::hits::activity;
-use crate::ping::slots::{client, progress};
+use crate::inspect::hits::activity;
+use crate::inspect::slots::{client, progress};
 use crate::term::{Cell, Paint, Table};
 
 /// A narrow screen omits these columns of pools and hosts, in this order, before it cuts a state. SLOTS is about the sum of the

@@ -1,8 +1,8 @@
-//! `zhit ping`: asks the brokers of this host and of other hosts, and prints their workers and slots.
+//! The commands that ask brokers about their cluster: `zhit ping`, `zhit top`, `zhit metrics` and `zhit client --close ID`.
 //!
 //! | module | task |
 //! |---|---|
-//! | `series` | runs the pings of one command, and chooses the exit code |
+//! | `ping` | runs the pings of one command, and chooses the exit code |
 //! | `ready` | waits until workers can serve (`--wait-ready`) |
 //! | `prober`, `cluster` | send questions to brokers and slots, and wait for the answers |
 //! | `inquiry` | records which question has which answer |
@@ -11,11 +11,11 @@
 //! | `troubles` | describes what is wrong with workers and pools |
 //! | `failed_starts` | finds the Python pools that cannot start |
 //! | `health` | asks this host's broker for programs that watch the host |
-//! | `metrics` | describes its answer for Prometheus (`--format prometheus`) |
-//! | `serve`, `http` | give both to other programs (`zhit metrics`) |
-//! | `hits`, `end` | list the Hits of all hosts (`--hits`), and end one (`zhit client --close ID`) |
+//! | `prometheus` | describes its answer for Prometheus (`--format prometheus`) |
+//! | `metrics` | gives both to other programs (`zhit metrics`) |
+//! | `hits`, `close` | list the Hits of all hosts (`--hits`), and end one (`zhit client --close ID`) |
 //! | `names` | prints the names of the cluster for the completions of shells |
-//! | `watch` | shows the whole cluster, and asks again each second (`zhit top`) |
+//! | `top` | shows the whole cluster, and asks again each second (`zhit top`) |
 //! | `votes` | prints the workers' votes on the broker (`--vote`) |
 //!
 //! Exit codes: 0 if all is well; 3 if a ping was lost, a host, worker or slot is missing, hangs or is silent, or a server
@@ -28,28 +28,27 @@ use crate::os::signals::Stop;
 use crate::runtime::RuntimePath;
 use crate::term::exit::Failure;
 
+mod close;
 mod cluster;
-mod end;
 mod failed_starts;
 mod failure;
 mod health;
 mod hits;
 mod hops;
 mod hosts;
-mod http;
 mod inquiry;
 mod metrics;
 mod names;
 mod options;
+mod ping;
 mod prober;
+mod prometheus;
 mod ready;
 mod report;
-mod series;
-mod serve;
 mod slots;
+mod top;
 mod troubles;
 mod votes;
-mod watch;
 
 pub use hops::hops;
 pub use names::{NameKind, Names};
@@ -60,13 +59,13 @@ use prober::Prober;
 pub fn run(options: &PingOptions, context: &Context, home: &RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let prober = || Prober::new(options, context, home, stop);
     match &options.task {
-        Task::Ping => series::run(options, prober()?),
+        Task::Ping => ping::run(options, prober()?),
         Task::Hits => hits::run(options, &mut prober()?),
-        Task::Watch => watch::run(options, prober()?, stop),
+        Task::Top => top::run(options, prober()?, stop),
         Task::Votes => votes::run(options, home),
-        Task::End(id) => end::run(options, *id, &mut prober()?),
+        Task::Close(id) => close::run(options, *id, &mut prober()?),
         Task::Metrics => health::print_metrics(options, &mut prober()?),
         Task::Names(names) => names::run(names, options, &mut prober()?),
-        Task::Serve(address) => serve::run(address, options, context, home, stop),
+        Task::Serve(address) => metrics::run(address, options, context, home, stop),
     }
 }

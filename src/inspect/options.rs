@@ -85,7 +85,7 @@ pub enum Task {
     /// Lists the Hits of all hosts (`--hits`).
     Hits,
     /// Shows the whole cluster until the user quits (`zhit top`).
-    Watch,
+    Top,
     /// Shows the workers' votes on the broker (`--vote`).
     Votes,
     /// Describes this host for Prometheus.
@@ -95,7 +95,7 @@ pub enum Task {
     /// Prints names for the completions of shells.
     Names(Names),
     /// Ends a Hit (`zhit client --close ID`).
-    End(HitId),
+    Close(HitId),
 }
 
 /// The options of `zhit ping`.

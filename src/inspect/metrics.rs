@@ -3,6 +3,8 @@
 //! One thread serves all clients, and never waits for one of them. While it waits for the broker, the next clients wait, too,
 //! and get the same answer.
 
+mod http;
+
 use std::collections::VecDeque;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -14,9 +16,9 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::INTERVAL;
 use zhit_core::protocol::time::earliest;
 
+use self::http::{HEAD_BYTES_MAX, Page, Request};
 use super::PingOptions;
 use super::health::Health;
-use super::http::{self, HEAD_BYTES_MAX, Page, Request};
 use super::prober::Prober;
 use crate::net::{self, Address, Context, Interest, NetError, Poll};
 use crate::os::signals::Stop;

@@ -9,7 +9,7 @@ use super::hosts::problem;
 use super::inquiry::Answer;
 use super::prober::Prober;
 use super::ready::has_slot;
-use super::{PingOptions, failed_starts, metrics};
+use super::{PingOptions, failed_starts, prometheus};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
@@ -62,7 +62,7 @@ impl Health {
 
     /// The metrics of this host.
     pub(super) fn metrics(&self) -> String {
-        metrics::describe(self.pong.as_ref(), self.problem.is_none())
+        prometheus::describe(self.pong.as_ref(), self.problem.is_none())
     }
 }
 

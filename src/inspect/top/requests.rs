@@ -7,8 +7,8 @@ use std::time::Duration;
 use zhit_core::protocol::message::{State, WorkState};
 use zhit_core::protocol::{Moment, SlotId};
 
-use crate::ping::hits::does_since;
-use crate::ping::inquiry::{Answer, Inquiry, Question, Recipient};
+use crate::inspect::hits::does_since;
+use crate::inspect::inquiry::{Answer, Inquiry, Question, Recipient};
 
 /// Most slots that are asked at a time. The connected broker forwards each question and answer.
 const ASKED_MAX: usize = 60;

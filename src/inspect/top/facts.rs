@@ -8,10 +8,10 @@ use zhit_core::protocol::message::{Pong, Waiting};
 
 use super::rates::{Rates, Recent};
 use super::requests::Request;
-use crate::ping::cluster::pool_of;
-use crate::ping::hosts::short_problem;
-use crate::ping::inquiry::{Answer, Inquiry, Question};
-use crate::ping::troubles::{self, PoolState};
+use crate::inspect::cluster::pool_of;
+use crate::inspect::hosts::short_problem;
+use crate::inspect::inquiry::{Answer, Inquiry, Question};
+use crate::inspect::troubles::{self, PoolState};
 use crate::term::{Cell, Paint};
 
 /// Shorter requests would come and go on each screen.
