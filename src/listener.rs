@@ -1,7 +1,7 @@
 //! `zhit listen`: each connection to a Unix socket or a TCP port is a Hit.
 //!
 //! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. `event_loop` waits for
-//! events, `clients` gives each one to its client in the `table`, and `connection` has the phases of a client.
+//! events, `clients` gives each one to its client in the `table`, and `page` has the phases of a client.
 
 mod backlogs;
 mod brokers;

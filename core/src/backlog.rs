@@ -1,6 +1,6 @@
 //! The pages of a listener that wait for one pool (rule O7).
 //!
-//! A page takes an offer or asks the broker. Only with the broker's permit does the listener *hold* new pages: they wait here, and the first
+//! A page takes an offer or asks the broker. Only with the broker's permit does the listener *backlog* new pages: they wait here, and the first
 //! one takes the next offer. When the permit ends, all of them ask the broker. It ends if:
 //!
 //! - the broker sends RECALL, or has not renewed the permit for [`PERMIT_LIFETIME`];
@@ -65,7 +65,7 @@ impl<K> Default for Backlog<K> {
 }
 
 impl<K: Copy + Ord> Backlog<K> {
-    /// The broker permits the listener to hold pages.
+    /// The broker permits the listener to keep a backlog.
     pub fn on_permit(&mut self, now: Moment) {
         self.permit_until = now + PERMIT_LIFETIME;
     }
@@ -75,7 +75,7 @@ impl<K: Copy + Ord> Backlog<K> {
         self.permit_until = Moment::ZERO;
     }
 
-    /// What a new page does; `None`: it is held.
+    /// What a new page does; `None`: it enters the backlog.
     pub fn arrival(&self, now: Moment, has_offer: bool) -> Option<Turn> {
         let has_permit = now < self.permit_until;
         // With a permit, all slots have been busy. So each offer shows that the broker's queue has become empty since.
@@ -87,7 +87,7 @@ impl<K: Copy + Ord> Backlog<K> {
         }
     }
 
-    /// The held page whose turn has come. [Set](Self::set) its new standing before the next call.
+    /// The backlogged page whose turn has come. [Set](Self::set) its new standing before the next call.
     pub fn next(&self, now: Moment, has_offer: bool) -> Option<(K, Turn)> {
         let first = *self.pages.first()?;
         if self.permit_until <= now {
@@ -115,7 +115,7 @@ impl<K: Copy + Ord> Backlog<K> {
         }
     }
 
-    /// The held pages, the first one first.
+    /// The backlogged pages, the first one first.
     pub fn pages(&self) -> impl ExactSizeIterator<Item = K> {
         self.pages.iter().copied()
     }
@@ -138,7 +138,7 @@ mod tests {
     const NOW: Moment = Moment::from_micros(60_000_000);
     const QUEUED: Standing = Standing::Asking { was_queued: true };
 
-    /// Page 0 is in the broker's queue, and pages 1 to 5 are held.
+    /// Page 0 is in the broker's queue, and pages 1 to 5 are in the backlog.
     fn full() -> Backlog<u8> {
         let mut backlog = Backlog::new();
         backlog.set(0, QUEUED);

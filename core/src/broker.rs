@@ -8,7 +8,7 @@
 //! | `registry` | lists registered workers, their slots, and which slots are idle |
 //! | `members` | lists workers that have not registered yet, and workers that have died or left |
 //! | `leasing` | leases slots to Hits, and keeps the queue |
-//! | `permits` | knows which listeners may hold pages |
+//! | `permits` | knows which listeners may keep a backlog |
 //! | `other_hosts`, `wants` | know the idle slots of other hosts, and which hosts need the idle slots of this one |
 //! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |

@@ -32,7 +32,7 @@ const WAITED: u8 = b'W';
 const BUSY: u8 = b'B';
 /// `X`.
 pub const OVER: u8 = b'X';
-/// The type of a frame that only files have (`record.rs`): a part of the body is missing here.
+/// The type of a frame that only files have (`recording.rs`): a part of the body is missing here.
 pub const CUT: u8 = b'T';
 /// The type of another frame that only files have: the last bytes of the missing part.
 pub const TAIL: u8 = b'Z';

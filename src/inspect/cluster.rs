@@ -76,6 +76,7 @@ pub(super) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
 /// The slots of these hosts that serve a Hit, and belong to the target and the pool, if there is one. Slots of unknown
 /// pools may belong to it. Brokers of older releases do not tell which slots are busy, so all slots of their busy workers
 /// are listed.
+/// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
 pub(super) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
     let worker = target.and_then(|target| target.worker);
     let number = target.and_then(|target| target.slot);

@@ -38,6 +38,7 @@ pub(super) enum Answer {
     /// Whether the broker ends the Hit.
     End(EndResult),
     /// The broker has answered only later questions, because it has an older release.
+    /// Needed by: `zhit ping`, `zhit top` and `zhit client --close ID`, on hosts whose brokers do not know a question.
     Unsupported,
     /// The connected broker reports that it cannot reach the recipient's host, for this reason.
     Unreachable(String),

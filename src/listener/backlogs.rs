@@ -20,7 +20,7 @@ pub(super) type Ticket = (Moment, Id);
 #[derive(Debug, Default)]
 pub(super) struct Backlogs {
     pools: BTreeMap<String, Backlog<Ticket>>,
-    /// How long held pages have waited for their offers, since the last report.
+    /// How long backlogged pages have waited for their offers, since the last report.
     waits: BTreeMap<String, PoolTotals>,
     /// Whether the last report is out of date.
     pub(super) is_changed: bool,
@@ -40,7 +40,7 @@ impl Backlogs {
         self.is_changed |= backlog.pages().len() != before;
     }
 
-    /// The broker has answered a page of this pool, and lets the listener hold the next ones.
+    /// The broker has answered a page of this pool, and lets the listener keep the next ones in its backlog.
     pub(super) fn on_permit(&mut self, now: Moment, pool: &str) {
         self.pools
             .get_mut(pool)
@@ -55,7 +55,7 @@ impl Backlogs {
         recalled.for_each(|(_, backlog)| backlog.on_recall());
     }
 
-    /// A held page has taken an offer after this time.
+    /// A backlogged page has taken an offer after this time.
     pub(super) fn add_wait(&mut self, pool: &str, waited: Duration) {
         if let Some(totals) = self.waits.get_mut(pool) {
             totals.add_wait(waited);
@@ -66,7 +66,7 @@ impl Backlogs {
         }
     }
 
-    /// A held page whose turn has come.
+    /// A backlogged page whose turn has come.
     pub(super) fn next(&self, now: Moment, has_offer: impl Fn(&str) -> bool) -> Option<(Id, Turn)> {
         let mut pools = self.pools.iter();
         let ((_, id), turn) = pools.find_map(|(pool, backlog)| backlog.next(now, has_offer(pool)))?;

@@ -27,7 +27,7 @@ pub(super) struct SharedBrokers<'a> {
     /// The other host that counts the pages that wait in this process.
     counting_host: Option<String>,
     has_logged_others: bool,
-    /// The random number by which brokers and slots know this listener; 0: none was available, so it holds no pages.
+    /// The random number by which brokers and slots know this listener; 0: none was available, so it has no backlog.
     pub(super) number: u64,
     /// Whether the broker of this host has shown that it knows BACKLOG. One of release 0.4.0 would log each as an unknown message.
     /// Needed by: listeners beside a broker of 0.4.0.

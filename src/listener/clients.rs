@@ -137,7 +137,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Gives their turn to the held pages for which it has come.
+    /// Gives their turn to the backlogged pages for which it has come.
     pub(super) fn serve_backlogs(&mut self) {
         let now = clock::now();
         while let Some((id, turn)) = self.shared.backlogs.next(now, |pool| self.shared.offers.has(now, pool)) {

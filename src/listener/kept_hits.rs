@@ -1,4 +1,5 @@
-//! Counts the kept Hits ("sessions" in the manual) of guests that have a limit (`hits`). A kept Hit has its slot also while no client is connected.
+//! Counts the kept Hits ("sessions" in the manual) of guests that have a limit (`hits`).
+//! A kept Hit has its slot also while no client is connected.
 
 use std::collections::HashMap;
 use std::time::Duration;

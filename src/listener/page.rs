@@ -193,7 +193,7 @@ impl Page {
         .turn(now, shared)
     }
 
-    /// The turn of a held page has come.
+    /// The turn of a backlogged page has come.
     pub(super) fn leave_backlog(self, now: Moment, turn: Turn, shared: &mut Shared<'_>) -> Self {
         let Self::Waiting(mut page) = self else { return self };
         let (config, waited) = (&page.driver.session.config, now.since(page.since));

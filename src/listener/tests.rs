@@ -130,10 +130,10 @@ fn turns_beside(others: usize) -> usize {
         client
     };
     let mut clients: Vec<UnixStream> = (0..=others).map(|_| connect()).collect();
-    let is_relayed = |(_, connection): &(_, &Page)| matches!(connection, Page::Proxied(_));
+    let is_proxied = |(_, connection): &(_, &Page)| matches!(connection, Page::Proxied(_));
     loop {
         listener.turn().unwrap();
-        if listener.clients.table.iter().filter(is_relayed).count() > others {
+        if listener.clients.table.iter().filter(is_proxied).count() > others {
             break;
         }
         listener.wait(&waker, &[], None).unwrap();

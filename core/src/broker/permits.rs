@@ -1,4 +1,4 @@
-//! Which listener may hold the pages of a pool (rule O7). The broker does not know these pages, so it recalls them before it gives a slot
+//! Which listener may keep a backlog for a pool (rule O7). The broker does not know these pages, so it recalls them before it gives a slot
 //! to anybody else.
 
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Permits {
         }
     }
 
-    /// Whether held pages of this pool are on their way to the broker. They may have waited longest, so no slot is leased meanwhile.
+    /// Whether backlogged pages of this pool are on their way to the broker. They may have waited longest, so no slot is leased meanwhile.
     pub(super) fn is_recalled(&self, pool: &str) -> bool {
         self.0.get(pool).is_some_and(|permit| permit.is_recalled)
     }

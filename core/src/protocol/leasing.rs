@@ -118,7 +118,7 @@ pub struct Open {
     )]
     pub origin: String,
     /// From a listener, for a page that can take an offer: the random number of this listener; otherwise 0. The slot then offers itself
-    /// to this listener, and the broker may let it hold pages (rule O7).
+    /// to this listener, and the broker may let it keep a backlog (rule O7).
     #[cbor(n(24), skip_if = "fields::is_default")]
     pub listener: u64,
     /// The client has been in the queue of a broker or a listener, so `waited_ms` counts as a wait.
@@ -170,7 +170,7 @@ pub struct Placement {
     /// If the servers of all workers of the pool have failed: the problem of one of them, for people.
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
-    /// To a listener: only its pages wait for this pool, and no slot has room. It may hold its next pages until RECALL, for
+    /// To a listener: only its pages wait for this pool, and no slot has room. It may backlog its next pages until RECALL, for
     /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) at most (rule O7).
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub has_permit: bool,

@@ -296,7 +296,7 @@ pub const FAILURE_TEXT_BYTES_MAX: usize = 4000;
 /// How long a slot waits for the next client of a listener. So an idle cluster stays quiet.
 pub const OFFER_MAX: Duration = Duration::from_secs(1);
 
-/// A listener may hold pages for so long after the broker has permitted it. No offer expires in this time, and the next answer of the
+/// A listener may keep a backlog for so long after the broker has permitted it. No offer expires in this time, and the next answer of the
 /// broker repairs what a lost message has caused.
 pub const PERMIT_LIFETIME: Duration = OFFER_MAX;
 

@@ -31,6 +31,7 @@ impl Ping {
     };
 
     /// Asks for a PONG with only the [hosts](Pong::hosts) of the broker's layout. Brokers up to release 0.6.0 send their usual PONG.
+    /// Needed by: today's `zhit ping` and `zhit broadcast`.
     pub const HOSTS: Self = Self {
         nonce: u64::from_be_bytes(*b"allhosts"),
     };

@@ -36,7 +36,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
     })
 }
 
-/// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer relays it.
+/// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer serves it.
 pub fn loss(end: &Closed) -> String {
     let why = lost(&Lost::Closed(end.reason, end.note.clone()), "zhit");
     if end.started == SEQ_UNKNOWN {

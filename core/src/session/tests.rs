@@ -204,7 +204,7 @@ const STATES: [&str; 9] = [
     "Resuming",
     "Attaching",
     "Attached, Resuming",
-    "Held",
+    "Holder",
     "Ended",
 ];
 
@@ -212,7 +212,7 @@ const STATES: [&str; 9] = [
 fn in_state(state: &str) -> Bench {
     let mut bench = match state {
         "Attaching" | "Attached, Resuming" => Bench::attaching(),
-        "Held" => Bench::new(|now| {
+        "Holder" => Bench::new(|now| {
             let leave = Leave::Hold;
             Session::open(now, key(), Config { leave, ..config() })
         }),
@@ -227,7 +227,7 @@ fn in_state(state: &str) -> Bench {
             bench.write();
             bench.pass(INTERVAL * 4);
         }
-        "Held" => {
+        "Holder" => {
             bench.answer();
             bench.read();
         }

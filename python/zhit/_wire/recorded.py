@@ -1,4 +1,4 @@
-"""Reads a file of `--record`. src/sockets/record.rs has the format."""
+"""Reads a file of `--record`. src/sockets/recording.rs has the format."""
 
 from __future__ import annotations
 

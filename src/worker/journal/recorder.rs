@@ -1,4 +1,4 @@
-//! Records the requests and replies of Hits into files (`--record`, `--record-failed`). `sockets/record.rs` has the format.
+//! Records the requests and replies of Hits into files (`--record`, `--record-failed`). `sockets/recording.rs` has the format.
 //!
 //! Each slot collects its Hit on a tape (`tape.rs`), and one thread writes the files.
 

@@ -1,4 +1,4 @@
-//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a page that a listener holds, or a client of another host.
+//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a page in a listener's backlog, or a client of another host.
 
 use std::time::Duration;
 
