@@ -168,17 +168,17 @@ impl Io for PageIo {
     }
 
     fn give_up_search(&mut self, served: Option<&Served>) -> bool {
-        let Some(server) = self.runner.server() else {
+        let Some(handler) = self.runner.server() else {
             return false;
         };
         match served {
-            None => server.give_up_search(|_| true),
+            None => handler.give_up_search(|_| true),
             Some(served) => {
                 let hand_back = |read: &[u8]| {
                     self.listener
                         .hand_back(served.caller.as_fd(), served.session.key(), read)
                 };
-                served.is_all_taken() && server.give_up_search(hand_back)
+                served.is_all_taken() && handler.give_up_search(hand_back)
             }
         }
     }
