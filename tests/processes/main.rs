@@ -56,6 +56,8 @@ mod service;
 mod shared_hits;
 mod slots;
 mod sockets;
+mod tour;
+mod unasked;
 mod waiting;
 mod watch;
 

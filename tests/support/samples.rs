@@ -611,6 +611,7 @@ fn pong() -> Pong {
             lost: 4,
             is_dead: false,
         }],
+        hosts: vec!["beta".into()],
     }
 }
 
