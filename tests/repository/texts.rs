@@ -206,6 +206,7 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
         _ => "",
     };
     for (when, output) in parts(outputs) {
+        let output = output.replace("zhit VERSION", concat!("zhit ", env!("CARGO_PKG_VERSION")));
         page.control("PP", []).text([roman(when)]);
         // These lines are as wide as a terminal, so the indentation must be small.
         page.control("in", ["2n"]).control("nf", []);

@@ -18,7 +18,7 @@ fn findings() -> Findings {
         pong: Some(Pong {
             pid: 18535,
             term: Term(1_795_667_383),
-            version: "0.6.0".to_owned(),
+            version: "VERSION".to_owned(),
             ..Pong::default()
         }),
         rounds: 100,
@@ -62,7 +62,7 @@ HOP            COUNT  LOST  MIN µs  P50 µs  P90 µs  P99 µs  MAX µs  ADDS µ
 client-broker    100     0      42      46     110     291     309      +46
 client-slot      100     1      84      89     183     275     906      +43
 handler            0     0       -       -       -       -       -
-alpha/w1/1  pool web  broker pid 18535  term 1795667383  zhit 0.6.0
+alpha/w1/1  pool web  broker pid 18535  term 1795667383  zhit VERSION
 ended in round 37 of 100: the Hit was lost: its worker died
 ";
     assert_eq!(cut_short().report(Format::Text, Screen::PLAIN), wanted);
