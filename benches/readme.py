@@ -65,4 +65,4 @@ def with_table(readme: str, benchmarks: str) -> str:
     before, _, rest = readme.partition(BEGIN)
     if not rest:
         raise LookupError(f"cannot find the table in the README; write this line before it: {BEGIN}")
-    return before + BEGIN + "\n" + table + "\n" + re.sub(r"\A\n*(\|.*\n)*", "", rest)
+    return before + BEGIN + "\n" + table + "\n" + "\n" + re.sub(r"\A\n*(\|.*\n)*\n*", "", rest)
