@@ -32,6 +32,7 @@ impl Proxied {
         options: &ListenOptions,
     ) -> Box<Self> {
         let mut caller = Caller::new(now, connection, options.framing, options.idle).after_loan(read, true);
+        caller.limit_uploads(driver.session.config.timeout);
         if !driver.session.config.origin.is_empty() {
             caller.expect_request_within(FIRST_REQUEST_SILENCE_MAX);
         }

@@ -24,6 +24,9 @@ use crate::runtime::START_WORKER;
 /// How many bytes of its handler's standard error a failed request reports to the client.
 const STDERR_TAIL_BYTES: usize = 2048;
 
+const LATE_UPLOAD: &str = "the Hit is over: the deadline passed while the client still sent a request that has its reply; \
+                           raise the timeout, or store the upload in a file first";
+
 /// The connection.
 #[derive(Debug)]
 pub struct Caller {
@@ -52,6 +55,17 @@ pub struct Caller {
     reason: Option<String>,
     /// Most bytes of requests on their way to the handler.
     under_way_max: usize,
+    /// The time for each request.
+    timeout: Option<Duration>,
+    upload: Option<Upload>,
+}
+
+/// A request that has not ended yet. The slot enforces its deadline until the reply, and the caller from then on.
+#[derive(Clone, Copy, Debug)]
+struct Upload {
+    seq: u64,
+    began_at: Moment,
+    has_reply: bool,
 }
 
 /// Describes the end of a session to its client; `None`: it has finished. `broker` is the path of this host's broker.
@@ -90,7 +104,38 @@ impl Caller {
             left_at: None,
             reason: None,
             under_way_max: CALLER_BYTES_MAX,
+            timeout: None,
+            upload: None,
         }
+    }
+
+    /// The client has this long for each request, also if the reply comes early.
+    pub fn limit_uploads(&mut self, timeout: Option<Duration>) {
+        self.timeout = timeout.filter(|_| self.framing == SocketFraming::Zhit);
+    }
+
+    /// The current request has begun at this time.
+    pub const fn begin_upload(&mut self, session: &Session, began_at: Moment) {
+        self.upload = Some(Upload {
+            seq: session.seq(),
+            began_at,
+            has_reply: false,
+        });
+    }
+
+    /// The wait for a slot does not count, and neither does the time in a debugger.
+    fn follow_upload(&mut self, now: Moment, session: &Session) {
+        let restarts = |upload: Upload| upload.seq != session.seq() || session.is_held_by_debugger();
+        if !session.is_mid_request() || !session.is_open() {
+            self.upload = None;
+        } else if self.upload.is_none_or(restarts) {
+            self.begin_upload(session, now);
+        }
+    }
+
+    /// When the Hit ends because the client still sends a request that has its reply.
+    fn late_at(&self) -> Option<Moment> {
+        Some(self.upload.filter(|upload| upload.has_reply)?.began_at + self.timeout?)
     }
 
     /// For a connection from which this process or a server has read before. `unread`: bytes that were read and not used. `reads`: whether
@@ -135,14 +180,20 @@ impl Caller {
     pub fn turn(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         let asked = self.take_requests(now, session, out);
         session.flush(now, out);
+        self.follow_upload(now, session);
         if self.give_replies(session) || asked || session.is_held_by_debugger() {
             self.active_at = now;
         }
         if self.stream.is_broken() {
             self.on_hangup(now, session, out);
         }
-        if session.outcome().is_none() && self.idle_at(session).is_some_and(|at| at <= now) {
-            let text = self.describe_idle(session);
+        let is_late = self.late_at().is_some_and(|at| at <= now);
+        if session.outcome().is_none() && (is_late || self.idle_at(session).is_some_and(|at| at <= now)) {
+            let text = if is_late {
+                LATE_UPLOAD.to_owned()
+            } else {
+                self.describe_idle(session)
+            };
             session.abandon(out);
             self.end(&over(session, Exit::Deadline, text));
         }
@@ -305,6 +356,10 @@ impl Caller {
             }
             let Some(piece) = session.next_reply() else { break };
             let (length, ended) = (piece.bytes.len() as u64, piece.end.is_some());
+            if let Some(upload) = self.upload.as_mut().filter(|_| ended && session.is_answered_early()) {
+                // At its own deadline, the slot ends the Hit, and names the method.
+                upload.has_reply = piece.end != Some(Status::Deadline);
+            }
             self.give(piece);
             session.consumed(length, ended);
             moved = true;
@@ -416,7 +471,7 @@ impl Caller {
         let has_last_bytes = self.has_left() && self.interests(session).0;
         let at_once = has_last_bytes.then_some(Moment::ZERO);
         let others = earliest(self.idle_at(session), self.last_bytes_until());
-        earliest(at_once, others).filter(|_| !self.is_over())
+        earliest(earliest(at_once, self.late_at()), others).filter(|_| !self.is_over())
     }
 
     /// Tells the client that the Hit is over.

@@ -105,6 +105,11 @@ impl Session {
         starts_empty || self.seq() == self.exchange.resumed || self.exchange.requests.is_mid_message()
     }
 
+    /// Whether the whole reply to the current request has arrived before the end of this request.
+    pub fn is_answered_early(&self) -> bool {
+        self.is_mid_request() && self.exchange.replies.next().0 > self.seq()
+    }
+
     /// Whether there are no more requests.
     pub const fn is_complete(&self) -> bool {
         self.exchange.is_complete

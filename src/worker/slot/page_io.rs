@@ -110,7 +110,9 @@ impl Io for PageIo {
     }
 
     fn serve(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> Served {
-        Served::new(clock::now(), connection, &handover, self.timing, hit)
+        let mut served = Served::new(clock::now(), connection, &handover, self.timing, hit);
+        served.caller.limit_uploads(self.runner.limit(hit.timeout()));
+        served
     }
 
     fn turn_loan(
@@ -143,7 +145,9 @@ impl Io for PageIo {
     }
 
     fn serve_after_loan(&mut self, hit: &Hit, (returned, handover): Self::Returned) -> Served {
-        Served::after_loan(clock::now(), returned, &handover, self.timing, hit)
+        let mut served = Served::after_loan(clock::now(), returned, &handover, self.timing, hit);
+        served.caller.limit_uploads(self.runner.limit(hit.timeout()));
+        served
     }
 
     fn turn_away(&mut self, (connection, handover): Self::Connection) {

@@ -256,7 +256,7 @@ impl Runner {
     }
 
     /// The time for a request for which the client allows `timeout`.
-    fn limit(&self, timeout: Option<Duration>) -> Option<Duration> {
+    pub(super) fn limit(&self, timeout: Option<Duration>) -> Option<Duration> {
         timeout.into_iter().chain(self.options.timeout_max).min()
     }
 

@@ -77,6 +77,7 @@ impl Served {
         let mut served = Self::new(now, returned.connection, handover, timing, hit);
         if let Some(running) = returned.resume.running {
             served.session.resume_request(now, running.is_complete);
+            served.caller.begin_upload(&served.session, returned.resume.since);
         }
         let reads = returned.end.goes_on();
         if returned.end.was_taken() || !reads {
