@@ -420,6 +420,9 @@ impl Machine {
             {
                 report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
             }
+            if let Message::Backlog(report) = &mut message {
+                report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
+            }
             if guest.role < AccessRole::Host {
                 guests::sign(guest, &mut message);
             }
@@ -478,7 +481,7 @@ impl Machine {
                 (open.process, open.listener) = (None, 0);
                 self.on_open(from, owner, open);
             }
-            Message::Withdraw(_) => self.dispatch(from, message),
+            Message::Withdraw(_) | Message::Backlog(_) => self.dispatch(from, message),
             // Workers must be on the broker's host.
             _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
         }

@@ -1435,3 +1435,30 @@ fn a_postponed_open_of_a_guest_keeps_its_place() {
         "the first slot became idle before the Hit was resolved"
     );
 }
+
+#[test]
+fn a_guest_reports_waiting_pages_in_both_forms_but_only_for_its_pools() {
+    use crate::protocol::message::{BacklogReport, PoolQueue, Withdraw};
+    let mut report = BacklogReport {
+        listener: 7,
+        ..BacklogReport::default()
+    };
+    let queue = |pool: &str| PoolQueue {
+        pool: pool.to_owned(),
+        waiting: 3,
+    };
+    report.usage.queues = vec![queue("default"), queue("forbidden")];
+    let withdraw = Withdraw {
+        backlog: Some(Box::new(report.clone())),
+        ..Withdraw::default()
+    };
+    for message in [Message::Backlog(report), Message::Withdraw(withdraw)] {
+        let mut bench = Bench::new();
+        let from = (peer("web").public(), Some(bench.admit("web", AccessRole::Client, None)));
+        bench
+            .machine
+            .on_public_message(bench.now, from, message, &mut bench.out);
+        let counted: Vec<_> = bench.machine.shared.backlogs.lengths().cloned().collect();
+        assert_eq!(counted, [queue("default")]);
+    }
+}
