@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_permit_no_page_is_held_and_none_overtakes_the_queue() {
+    fn without_a_permit_no_page_enters_the_backlog_and_none_overtakes_the_queue() {
         let mut backlog = Backlog::new();
         backlog.set(0, Standing::Asking { was_queued: false });
         let turns = |backlog: &Backlog<u8>| [false, true].map(|has_offer| backlog.arrival(NOW, has_offer));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn held_pages_take_offers_in_their_order_although_an_earlier_one_waits_for_its_slot() {
+    fn backlogged_pages_take_offers_in_their_order_although_an_earlier_one_waits_for_its_slot() {
         let mut backlog = full();
         for page in 1..=5 {
             assert_eq!((backlog.next(NOW, false), backlog.arrival(NOW, true)), (None, None));

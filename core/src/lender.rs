@@ -83,8 +83,8 @@ impl Word {
     fn requests(self) -> Requests {
         let begun = match self.phase {
             Phase::Over | Phase::Lent | Phase::Idle => None,
-            Phase::Read | Phase::Given => Some(false),
-            Phase::Run | Phase::Write | Phase::Back => Some(true),
+            Phase::Read | Phase::Given => Some(Begun::Part),
+            Phase::Run | Phase::Write | Phase::Back => Some(Begun::Whole),
         };
         Requests {
             answered: self.request.saturating_sub(begun.is_some().into()),
@@ -137,8 +137,17 @@ pub enum Cause {
 pub struct Requests {
     /// The last request that was answered. The client may have one reply more.
     pub answered: u64,
-    /// The request after it, if it has begun, and whether the thread has all of it.
-    pub begun: Option<bool>,
+    /// The request after it, if it has begun.
+    pub begun: Option<Begun>,
+}
+
+/// How much the thread has of a request that it has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Begun {
+    /// The client must still send the rest.
+    Part,
+    /// All of it.
+    Whole,
 }
 
 /// The end of a loan. The Hit [goes on](Self::goes_on), its [page has left](Self::has_page_left), or else it is lost.

@@ -37,6 +37,8 @@ pub enum Step {
     Started(u64),
     /// The slot is about to lend the page's connection. Until the loan ends, it does not know which requests start.
     Lent,
+    /// The loan has failed before the server got the connection, so no request has started.
+    NotLent,
     /// The handler has completed the reply to this request.
     Answered(u64),
     /// The Hit has ended, and its handler, too.

@@ -65,8 +65,8 @@ impl<'a> Clients<'a> {
 
     /// Begins to serve a client. Its first byte has often arrived already, and then a slot gets it before it ever enters epoll.
     pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
-        let client = Page::New(Newcomer::new(now, connection, guest, self.shared.options));
-        let (id, next) = (self.table.new_id(), client.turn(now, &mut self.shared));
+        let page = Page::New(Newcomer::new(now, connection, guest, self.shared.options));
+        let (id, next) = (self.table.new_id(), page.turn(now, &mut self.shared));
         self.store(id, (None, None), next);
     }
 

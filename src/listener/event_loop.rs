@@ -34,7 +34,7 @@ const ACCEPTS_PER_TURN_MAX: usize = 64;
 /// usually does that before.
 const ANSWERS_WAIT: Duration = Duration::from_millis(5);
 
-/// ListenerInbox wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
+/// Messages of slots wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
 const ANSWERS_WAITING_MAX: usize = 4;
 
 /// The events of the last wait.
@@ -47,7 +47,7 @@ struct Found {
     death: bool,
     /// Connections that slots have handed back.
     handed_back: bool,
-    /// ListenerInbox of slots.
+    /// The messages of slots.
     answers: bool,
     /// A new client.
     client: bool,

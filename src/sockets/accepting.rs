@@ -44,7 +44,7 @@ impl Acceptor {
                 self.socket = None;
                 None
             }
-            Ok(client) => client,
+            Ok(connection) => connection,
             Err(error) => {
                 warn!("cannot accept a connection: {error}; trying again");
                 self.accept_at = now + RETRY_AFTER;

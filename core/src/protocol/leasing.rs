@@ -170,7 +170,7 @@ pub struct Placement {
     /// If the servers of all workers of the pool have failed: the problem of one of them, for people.
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
-    /// To a listener: only its pages wait for this pool, and no slot has room. It may backlog its next pages until RECALL, for
+    /// To a listener: only its pages wait for this pool, and no slot has room. It may keep a backlog until RECALL, for
     /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) at most (rule O7).
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub has_permit: bool,

@@ -27,6 +27,15 @@ use super::{Action, Slot};
 use crate::lender::LoanEnd;
 use crate::protocol::{HitKey, Moment};
 
+/// Why a loan must end now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TakeBack<'a> {
+    /// Something else ends the Hit. If the page is lost, it gets this text.
+    Because(&'a str),
+    /// Another client takes the Hit over, or closes it without a note.
+    WithoutNote,
+}
+
 /// The connection of the slot's page.
 #[derive(Default)]
 pub enum Page<I: Io> {
@@ -77,12 +86,12 @@ pub trait Io {
     /// Begins to serve the connection on the slot's thread.
     fn serve(&mut self, hit: &Hit, connection: Self::Connection) -> Self::Served;
 
-    /// Looks at a loan, and ends it if necessary. `take_back`: it must end now, for this reason.
+    /// Looks at a loan, and ends it if necessary.
     fn turn_loan(
         &mut self,
         hit: &Hit,
         loan: Self::Loan,
-        take_back: Option<&str>,
+        take_back: Option<TakeBack<'_>>,
     ) -> ControlFlow<(LoanEnd, Resume, Self::Returned), Self::Loan>;
 
     /// Closes the connection of a Hit that is over, and needs no `X`.
@@ -155,12 +164,11 @@ impl<I: Io> Page<I> {
         true
     }
 
-    /// Looks at the loan, if there is one. `take_back`: it must end now, because something else ends the Hit or takes it over. The page gets
-    /// this reason unless it is empty. Returns whether the loan has ended.
+    /// Looks at the loan, if there is one. Returns whether the loan has ended.
     pub fn turn_loan(
         &mut self,
         now: Moment,
-        take_back: Option<&str>,
+        take_back: Option<TakeBack<'_>>,
         slot: &mut Slot,
         io: &mut I,
         out: &mut Vec<Action>,
@@ -192,7 +200,7 @@ impl<I: Io> Page<I> {
     /// The grace of the exiting worker is over, so the Hit ends next. A page whose first request has not begun gets another slot.
     pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
         let why = "its worker was asked to end (the worker's grace is over)";
-        self.turn_loan(now, Some(why), slot, io, out);
+        self.turn_loan(now, Some(TakeBack::Because(why)), slot, io, out);
         self.hand_back(io);
     }
 

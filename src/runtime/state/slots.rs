@@ -77,6 +77,7 @@ impl SlotFile {
             Step::Attached(attach) => slot.store(ATTACH, attach.0.into()),
             Step::Started(seq) => slot.store(STARTED, seq),
             Step::Lent => slot.store(STARTED, SEQ_UNKNOWN),
+            Step::NotLent => slot.store(STARTED, 0),
             Step::Answered(seq) => slot.store(ANSWERED, seq),
             Step::Ended(reason) => {
                 slot.store(STATE, OVER + reason as u64);

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 use zhit_core::dialogue::{Line as _, during};
 use zhit_core::frame::{self, Frame};
-use zhit_core::lender::{Cause, Lender, LoanEnd, Phase, Requests, View, Word};
+use zhit_core::lender::{Begun, Cause, Lender, LoanEnd, Phase, Requests, View, Word};
 use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 use zhit_core::protocol::message::{Progress, State, WorkState};
 use zhit_core::protocol::time::earliest;
@@ -396,7 +396,10 @@ impl LentPage {
             end,
             resume: Resume {
                 answered,
-                running: begun.map(|is_complete| Running { is_complete, bytes }),
+                running: begun.map(|begun| Running {
+                    is_complete: begun == Begun::Whole,
+                    bytes,
+                }),
                 since: self.lender.since(),
                 asked_at: self.lender.asked_at(),
             },

@@ -8,7 +8,7 @@ use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::lender::LoanEnd;
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
-use zhit_core::slot::page::{Io, Reserved};
+use zhit_core::slot::page::{Io, Reserved, TakeBack};
 use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::leaving::LeavingClients;
@@ -119,7 +119,7 @@ impl Io for PageIo {
         &mut self,
         _: &Hit,
         (loan, handover): Self::Loan,
-        take_back: Option<&str>,
+        take_back: Option<TakeBack<'_>>,
     ) -> ControlFlow<(LoanEnd, Resume, Self::Returned), Self::Loan> {
         let (mut returned, server) = match (loan.turn(clock::now()), take_back) {
             (ControlFlow::Break(end), _) => end,
@@ -134,7 +134,7 @@ impl Io for PageIo {
         };
         self.runner.after_loan(server);
         self.note_answered(std::mem::take(&mut returned.answered));
-        if let (Some(lost), Some(why)) = (&mut returned.why_lost, take_back.filter(|why| !why.is_empty())) {
+        if let (Some(lost), Some(TakeBack::Because(why))) = (&mut returned.why_lost, take_back) {
             why.clone_into(lost);
         }
         ControlFlow::Break((returned.end, returned.resume, (returned, handover)))

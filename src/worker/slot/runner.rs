@@ -125,7 +125,7 @@ impl Runner {
             }
             Step::Started(_) => fault::at(Point::Started),
             Step::Answered(_) => fault::at(Point::Answered),
-            Step::Attached(_) | Step::Lent => {}
+            Step::Attached(_) | Step::Lent | Step::NotLent => {}
             Step::Ended(_) => {
                 // A Hit without a request has not used the connection that was reserved for it.
                 (self.scratch, self.handler) = (None, HitHandler::None);
@@ -230,7 +230,7 @@ impl Runner {
             first_request_within,
         };
         Loan::begin(clock::now(), server, connection, terms).map_err(|(server, connection)| {
-            self.file.write(Step::Started(0));
+            self.file.write(Step::NotLent);
             self.handler = HitHandler::Server(server);
             connection
         })

@@ -10,7 +10,7 @@ use tracing::debug;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
 use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe, Process, Register};
 use zhit_core::protocol::{Message, Moment, Peer};
-use zhit_core::slot::page::{Page, Reserved};
+use zhit_core::slot::page::{Page, Reserved, TakeBack};
 use zhit_core::slot::{Action, End, Hit, Next, Offering, Slot};
 use zhit_core::state::Step;
 
@@ -385,8 +385,8 @@ impl SlotThread {
         self.perform()
     }
 
-    /// Looks at the loan, if there is one. `take_back`: it must end now, for this reason.
-    fn turn_loan(&mut self, take_back: Option<&str>) -> Result<(), NetError> {
+    /// Looks at the loan, if there is one.
+    fn turn_loan(&mut self, take_back: Option<TakeBack<'_>>) -> Result<(), NetError> {
         if self
             .page
             .turn_loan(clock::now(), take_back, &mut self.slot, &mut self.io, &mut self.actions)
@@ -495,8 +495,8 @@ impl SlotThread {
     /// If another process ends the Hit or takes it over, the loan must end first.
     fn end_loan_for(&mut self, message: &Message) -> Result<(), NetError> {
         let why = match message {
-            Message::Close(close) => &close.note,
-            Message::Attach(_) => "",
+            Message::Close(close) if !close.note.is_empty() => TakeBack::Because(&close.note),
+            Message::Close(_) | Message::Attach(_) => TakeBack::WithoutNote,
             _ => return Ok(()),
         };
         if self.slot.open_hit(message.head().hit).is_some() {

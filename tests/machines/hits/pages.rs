@@ -16,7 +16,7 @@ use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
-use zhit_core::slot::page::{Io, Reserved};
+use zhit_core::slot::page::{Io, Reserved, TakeBack};
 use zhit_core::slot::{Hit, Offering, PassedClient, Resume};
 
 use super::invariants::HitBook;
@@ -85,7 +85,7 @@ impl Io for Connections {
         &mut self,
         _: &Hit,
         loan: Infallible,
-        _: Option<&str>,
+        _: Option<TakeBack<'_>>,
     ) -> ControlFlow<(LoanEnd, Resume, Infallible), Infallible> {
         match loan {}
     }

@@ -60,7 +60,7 @@ impl Io for Script {
         self.done.push("serve");
     }
 
-    fn turn_loan(&mut self, _: &Hit, (): (), take_back: Option<&str>) -> ControlFlow<(LoanEnd, Resume, ())> {
+    fn turn_loan(&mut self, _: &Hit, (): (), take_back: Option<TakeBack<'_>>) -> ControlFlow<(LoanEnd, Resume, ())> {
         match self.loan_end.or(take_back.map(|_| (GIVEN_BACK, Resume::default()))) {
             Some((end, resume)) => ControlFlow::Break((end, resume, ())),
             None => ControlFlow::Continue(()),
