@@ -10,6 +10,7 @@ use std::path::Path;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::route::Routing;
 
 use super::Command;
 use super::find::{APART, DEFAULT};
@@ -169,7 +170,11 @@ impl Rules<'_> {
                 "with --close, which sends no requests"
             }
         };
-        self.ignore(&["format", "route"], why);
+        self.ignore(&["format"], why);
+        // Without requests, a client needs only the broker.
+        if options.hit.routing != Routing::Broker {
+            self.ignore(&["route"], why);
+        }
         if options.hit.timeout != self.layout.client.timeout {
             self.ignore(&["timeout"], why);
         }

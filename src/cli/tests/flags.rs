@@ -226,6 +226,7 @@ fn a_flag_that_repeats_what_holds_has_no_warning() {
         ("client", "--local --pool default --cluster default x"),
         ("broadcast", "--layout open.yaml --host alpha x"),
         ("broadcast", "--layout open.yaml --host beta --to alpha x"),
+        ("client", "--hold --route broker true"),
         ("ping", "--vote --wait 5s"),
         ("keygen", "--key new.key --out new.key"),
     ] {
