@@ -43,6 +43,7 @@ namespace zhit {
 
 namespace detail {
 struct option {};
+struct constructs : option {};
 } // namespace detail
 
 /** The result is a raw pointer, which zhit must delete. */
@@ -89,9 +90,13 @@ inline constexpr struct read_only_t : detail::option {
 inline constexpr struct iterators_t : detail::option {
 } iterators;
 
+/** The generator sends one item at a time. A borrowed item ends with the next one, as the row of a cursor does. */
+inline constexpr struct one_by_one_t : detail::option {
+} one_by_one;
+
 template <int Index> struct keep_t : detail::option {};
 
-/** The method's object stores the handle with this index, from 0, or all handles of this list. */
+/** The method's object or the result points to the argument with this index, from 0: to a handle, a view or a value. */
 template <int Index> inline constexpr keep_t<Index> keep{};
 
 /** Throw it to fail a call with a name of your own. server.exception names the exceptions of a library. */
@@ -122,7 +127,8 @@ struct usage {
         field
     } role;
     bool as_bytes;
-    bool is_stored = false; /* in a field of an object */
+    bool is_stored = false;   /* in a field of an object */
+    bool may_be_null = false; /* a pointer may be null, because the server returns it */
 };
 
 template <class T> void destroy(void *object) {
@@ -176,6 +182,7 @@ struct registration {
     std::vector<enum_member> members;
     bool is_passable = false; /* its fields have been checked as parameters */
     bool is_storable = false;
+    bool is_returned = false;
 
     explicit registration(const char *spelled) : spelling(spelled) {
     }
@@ -232,6 +239,14 @@ inline std::string class_name(registration &entry, usage use) {
             name_at("field ", each.name, each.type, use);
         }
     }
+    if (use.role == usage::result && !std::exchange(entry.is_returned, true)) {
+        for (const field &each : entry.fields) {
+            try {
+                each.type(use);
+            } catch (const std::invalid_argument &) { /* the record's own row decides whether a field is invalid */
+            }
+        }
+    }
     return entry.name;
 }
 
@@ -245,6 +260,9 @@ inline std::string handle_name(const registration &entry) {
     }
     return entry.name;
 }
+
+/** The call that runs on this thread, or null. */
+inline thread_local zhit_call *running_call = nullptr;
 
 inline void throw_if_failed(zhit_call *call) {
     if (zhit_has_failed(call)) {
@@ -308,6 +326,15 @@ template <class... P> struct chooser {
     }
 };
 
+/** A parameter for a pointer that the compiler cannot deduce. Each other argument finds a better match. */
+struct overloaded {
+    template <class R, class C, class... P> overloaded(R (C::*)(P...) const) {
+        static_assert(never<C>,
+                      "zhit: this method has overloads; choose one with zhit::overload<PARAMETERS>(&T::name), "
+                      "or the const one with zhit::const_overload");
+    }
+};
+
 template <class R, class Parameters, size_t... Index, class F, class... V>
 auto with_first(std::index_sequence<Index...>, F function, V... values) {
     static_assert(std::is_invocable_v<const F &, std::tuple_element_t<Index, Parameters>..., const V &...>,
@@ -338,6 +365,8 @@ template <class... P> inline constexpr detail::const_chooser<P...> const_overloa
 template <class F, class... V> auto bind_back(F function, V... values) {
     return detail::with_last(detail::passed_shape<void, F>(), function, values...);
 }
+
+template <class... V> void (*bind_back(detail::overloaded /* see zhit::overload */, V...))();
 
 } // namespace zhit
 
@@ -398,7 +427,7 @@ struct traits {
     static constexpr bool is_value = true;     /* it travels in both directions without an option */
     static constexpr bool is_view = false;     /* an argument points to something that may end with the call */
     static constexpr bool is_nullable = false; /* it can have the default null */
-    static constexpr bool is_keepable = false; /* it points to objects of handles. It also has `keep` */
+    static constexpr bool is_keepable = false; /* it points to objects of handles */
     static constexpr bool is_bulk = false;     /* a temporary one is sent from its own memory */
     static constexpr bool takes_over = false;  /* reading it takes objects away from the page */
 };
@@ -418,6 +447,22 @@ template <class... Items> struct traits_of : traits {
     static constexpr bool is_bulk = (converter<Items>::is_bulk && ...);
     static constexpr bool takes_over = (converter<Items>::takes_over || ...);
 };
+
+/** It is quicker to copy fewer bytes than to keep their memory. */
+inline constexpr size_t bulk_bytes = 16384;
+
+/** A temporary ends before the reply. If it may own bulk, a borrowed view may point into it, and must be copied. */
+template <class T> void note_temporary(zhit_call *call, [[maybe_unused]] const T &value) {
+    if constexpr (std::is_same_v<T, std::string>) {
+        call->has_temporaries |= value.size() >= bulk_bytes;
+    } else {
+        call->has_temporaries |= !std::is_trivially_destructible_v<T> || sizeof(T) >= bulk_bytes;
+    }
+}
+
+template <class Whole> bool is_part_of(const Whole &whole, const volatile void *part) {
+    return reinterpret_cast<uintptr_t>(part) - reinterpret_cast<uintptr_t>(std::addressof(whole)) < sizeof(Whole);
+}
 
 /** An item moves only if its container does. */
 template <class How, class Container, class Item> void write_item(zhit_call *call, Item &item) {
@@ -463,11 +508,6 @@ template <class T> T *object_at(zhit_call *call, int index) {
     return static_cast<T *>(zhit_handle(call, index));
 }
 
-inline void keep_handle(zhit_call *call, int index) {
-    zhit_keep(call, index);
-    throw_if_failed(call);
-}
-
 template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
     static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
                                           "it, or zhit::borrowed if it belongs to another object");
@@ -476,6 +516,17 @@ template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
                   "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
     auto *give = is_owned ? zhit_return_handle : std::is_const_v<T> ? zhit_return_constant : zhit_return_borrowed;
     give(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+}
+
+/** The object that a page would borrow for this result, or null. */
+template <class V> auto lent_object([[maybe_unused]] V &&value) {
+    if constexpr (std::is_pointer_v<plain<V>> && converter<V>::is_keepable && !is_custom<plain<V>>) {
+        return value;
+    } else if constexpr (std::is_reference_v<V> && converter<V>::is_own) {
+        return registered<plain<V>>().kind == registration::handle ? std::addressof(value) : nullptr;
+    } else {
+        return static_cast<const char *>(nullptr);
+    }
 }
 
 inline void read_record(zhit_call *call, int index, const registration &entry, void *record) {
@@ -530,9 +581,6 @@ template <class T> struct own_class : traits {
         copy.held = new typename Copy::box{T()};
         read_record(call, index, registered<T>(), std::addressof(copy.held->value));
         return std::addressof(copy.held->value);
-    }
-    static void keep(zhit_call *call, int index) {
-        keep_handle(call, index);
     }
     static T read(zhit_call *call, int index) {
         static_assert(std::is_copy_constructible_v<T>,
@@ -607,10 +655,7 @@ template <class Object> struct any_pointer : traits {
         static_assert(converter<Object>::is_own,
                       "zhit: a pointer must point to a registered class; write a lambda that uses std::vector "
                       "for an array, and returns an out-parameter");
-        return handle_name(registered<plain<Object>>()) + (use.role == usage::result ? "?" : "");
-    }
-    static void keep(zhit_call *call, int index) {
-        keep_handle(call, index);
+        return handle_name(registered<plain<Object>>()) + (use.may_be_null ? "?" : "");
     }
 };
 
@@ -627,6 +672,10 @@ template <class T> struct shipped<T *> : any_pointer<T> {
     }
 };
 
+template <class T, class = void> constexpr bool shares_itself = false;
+template <class T>
+inline constexpr bool shares_itself<T, std::void_t<decltype(std::declval<T &>().weak_from_this())>> = true;
+
 using share = std::shared_ptr<const void>;
 
 template <class Object, class V> void write_share(zhit_call *call, V &&pointer) {
@@ -642,13 +691,16 @@ template <class T> struct shipped<std::shared_ptr<T>> : any_pointer<T> {
     static std::shared_ptr<T> read(zhit_call *call, int index) {
         const auto *held = static_cast<share *>(zhit_share(call, index));
         if (!held && zhit_has(call, index)) {
-            zhit_refuse(call, index, "an object that the server has returned as std::shared_ptr");
+            zhit_refuse(call, index,
+                        "an object that the server has returned as std::shared_ptr, such as from std::make_shared");
         }
         throw_if_failed(call);
-        return held ? std::shared_ptr<T>(*held, static_cast<T *>(zhit_handle(call, index))) : nullptr;
+        return held ? std::shared_ptr<T>(*held, object_at<T>(call, index)) : nullptr;
     }
     template <class How, class V> static void write(zhit_call *call, V &&pointer) {
+        auto outer = std::exchange(call->constancy, std::is_const_v<T> ? ZHITM_SHARED_CONST_ : ZHITM_MUTABLE_);
         detail::write_share<T>(call, std::forward<V>(pointer));
+        call->constancy = outer;
     }
 };
 
@@ -782,7 +834,8 @@ template <class T> struct shipped<T, std::enable_if_t<std::is_enum_v<T>>> : trai
         return numeric_of<Number>().name;
     }
     static T read(zhit_call *call, int index) {
-        return static_cast<T>(zhit_enum(call, index));
+        using Checked = std::conditional_t<sizeof(Number) < sizeof(int64_t), Number, int64_t>;
+        return static_cast<T>(narrow<Checked>(call, index, zhit_enum(call, index))); /* the flag ~0 has 64 bits */
     }
     template <class How> static void write(zhit_call *call, T value) {
         if (registered<T>().kind == registration::none) {
@@ -803,7 +856,7 @@ namespace zhit {
 
 /**
  * Bytes (char, std::byte) or numbers (double, float, int, int64_t, int16_t, uint8_t) in other memory, like std::span.
- * An argument ends with its call. Unless T is const, the method may change it.
+ * An argument ends with its call, unless it has zhit::keep. Unless T is const, the method may change it.
  */
 template <class T> class view {
   public:
@@ -837,9 +890,6 @@ template <class T> class view {
 } // namespace zhit
 
 namespace zhit::detail {
-
-/** It is quicker to copy fewer bytes than to keep their memory. */
-inline constexpr size_t bulk_bytes = 16384;
 
 /** Items that travel as they stand in memory. */
 template <class Item>
@@ -882,9 +932,9 @@ template <class T, class Item> struct view_value : traits {
         return T(static_cast<Item *>(raw<Item>::read(call, index)), zhit_length(call, index));
     }
     template <class How> static void write(zhit_call *call, T items) {
-        bool lasts =
-            items.size() * sizeof(Item) >= bulk_bytes && !call->generator &&
-            (std::is_same_v<typename How::owner, borrowed_t> || zhitm_is_in_arena_(&call->page->arena, items.data()));
+        bool is_lent = std::is_same_v<typename How::owner, borrowed_t> && !call->has_temporaries;
+        bool lasts = items.size() * sizeof(Item) >= bulk_bytes && !call->generator &&
+                     (is_lent || zhitm_is_in_arena_(&call->page->arena, items.data()));
         lasts ? zhit_return_view(call, raw<Item>::name, items.data(), items.size())
               : raw<Item>::copy(call, items.data(), items.size());
     }
@@ -943,13 +993,17 @@ template <> struct shipped<const char *> : traits {
     static constexpr bool is_nullable = true;
 
     static std::string name(usage use) {
-        if (use.role == usage::result) {
-            return use.as_bytes ? "bytes?" : "text?";
-        }
-        return use.as_bytes ? "text|bytes" : "text";
+        std::string type = !use.as_bytes ? "text" : use.role == usage::result ? "bytes" : "text|bytes";
+        return use.may_be_null ? type + "?" : type;
     }
     static const char *read(zhit_call *call, int index) {
-        return zhit_text(call, index);
+        const char *text = zhit_text(call, index);
+        if (text && call->arguments[index].parameter->takes_bytes && strlen(text) < zhit_length(call, index)) {
+            zhitm_value_ value;
+            zhitm_inspect_(call->arguments[index].json, &value);
+            value.form == ZHITM_IS_BYTES_ ? void() : refuse_argument(call, index, "text without 0 bytes");
+        }
+        return text;
     }
     template <class How> static void write(zhit_call *call, const char *text) {
         How::as_bytes &&text ? zhit_return_bytes(call, text, strlen(text)) : zhit_return_text(call, text);
@@ -963,7 +1017,9 @@ template <size_t Size> struct shipped<char[Size]> : narrow_text {
     template <class How> static void fill(zhit_call *call, int index, char (&target)[Size]) {
         std::string_view text = chars(call, index);
         if (size_t most = Size - (How::as_bytes ? 0 : 1); text.size() > most) {
-            refuse_argument(call, index, "at most " + std::to_string(most) + " bytes long");
+            refuse_argument(call, index,
+                            "at most " + std::to_string(most) + " bytes long" +
+                                (How::as_bytes ? "" : "; to use all bytes, add zhit::as_bytes"));
         }
         memset(target, 0, Size);
         text.copy(target, Size);
@@ -978,14 +1034,15 @@ template <size_t Size> struct shipped<char[Size]> : narrow_text {
 template <class T> struct wide_text : traits {
     using Unit = typename T::value_type;
 
-    static std::string name(usage) {
-        return "text";
+    static std::string name(usage use) {
+        return use.role == usage::result ? "text" : "text|bytes"; /* only this type takes a 0 */
     }
     static T read(zhit_call *call, int index) {
         T text;
-        for (const char *at = zhit_text(call, index); *at;) {
+        for (const char *at = zhit_text(call, index), *end = at + zhit_length(call, index); at < end;) {
             uint32_t code = 0;
-            at += zhitm_read_character_(at, &code);
+            size_t length = *at ? zhitm_read_character_(at, &code) : 1;
+            length > 0 ? void(at += length) : refuse_argument(call, index, "valid UTF-8");
             if (sizeof(Unit) == 2 && code > 0xffff) {
                 text += static_cast<Unit>(0xd7c0 + (code >> 10));
                 code = 0xdc00 + (code & 0x3ff);
@@ -1062,8 +1119,14 @@ template <class T> struct duration_value : traits {
             if (ticks == 1 && value % micros != 0) {
                 refuse_argument(call, index, "a multiple of " + std::to_string(micros) + " microseconds; round it");
             }
-            bool fits = value > INT64_MIN / ticks + micros && value < INT64_MAX / ticks - micros;
-            int64_t count = fits ? (value * ticks + (value < 0 ? -micros : micros) / 2) / micros : 0;
+            int64_t whole = value / micros;
+            int64_t rest = (value % micros * ticks + (value < 0 ? -micros : micros) / 2) / micros;
+            int64_t most = (INT64_MAX - (value < 0 ? -rest : rest)) / ticks;
+            bool fits = whole >= -most && whole <= most;
+            int64_t count = fits ? whole * ticks + rest : 0;
+            if (std::numeric_limits<Count>::digits == 63 && micros == 1 && (whole == most || whole == -most)) {
+                return whole < 0 ? (T::min)() : (T::max)(); /* these stand for "never", and must stay equal */
+            }
             if (!fits || static_cast<int64_t>(static_cast<Count>(count)) != count ||
                 (std::is_unsigned_v<Count> && count < 0)) {
                 refuse_argument(call, index, "within the range of " + cpp_name(spelling<T>()));
@@ -1185,11 +1248,6 @@ template <class Item> struct items : traits_of<Item> {
                 numbers.push_back(widen(item));
             }
             detail::write_bulk<How>(call, std::move(numbers));
-        }
-    }
-    static void keep(zhit_call *call, int index) {
-        for (size_t i = 0; i < zhit_length(call, index); i++) {
-            converter<Item>::keep(call, zhit_item(call, index, i));
         }
     }
 };
@@ -1371,14 +1429,6 @@ struct tuple_value<T, std::index_sequence<Index...>, Items...> : traits_of<Items
         (converter<Items>::template write<How>(call, std::get<Index>(std::forward<V>(tuple))), ...);
         zhit_end_tuple(call);
     }
-    template <class Item> static void keep_item([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
-        if constexpr (converter<Item>::is_keepable) {
-            converter<Item>::keep(call, index);
-        }
-    }
-    static void keep(zhit_call *call, int index) {
-        (keep_item<Items>(call, zhit_item(call, index, Index)), ...);
-    }
 };
 
 template <class T, class... Items> struct any_tuple {
@@ -1401,11 +1451,6 @@ template <class T> struct shipped<std::optional<T>> : traits_of<T> {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         value ? detail::write_item<How, V>(call, *value) : zhit_return_null(call);
-    }
-    static void keep(zhit_call *call, int index) {
-        if (zhit_has(call, index)) {
-            converter<T>::keep(call, index);
-        }
     }
 };
 
@@ -1441,6 +1486,9 @@ template <class P, class = void> struct argument : passed_value<P> {
     plain<P> value;
 
     argument(zhit_call *call, int index) : value(converter<P>::read(call, index)) {
+        if constexpr (!converter<P>::is_keepable) {
+            detail::note_temporary(call, value);
+        }
     }
     P &&get() {
         return static_cast<P &&>(value);
@@ -1452,6 +1500,7 @@ template <class Item, size_t Length> struct argument<const Item (&)[Length]> : p
 
     argument(zhit_call *call, int index) {
         detail::assign<how_with<>>(call, index, value);
+        detail::note_temporary(call, value);
     }
     const auto &get() {
         return value;
@@ -1492,6 +1541,7 @@ template <class T> struct argument<T &, std::enable_if_t<converter<T>::is_own>> 
             object = object_at<T>(call, index);
         } else if constexpr (may_be_copy) {
             object = converter<T>::read_copy(call, index, copy);
+            detail::note_temporary(call, *object);
         }
     }
     T &get() {
@@ -1515,9 +1565,29 @@ template <> struct argument<zhit_call *> : not_passed {
     }
 };
 
+/** An argument of zhit::keep. A handle is kept as an object, and any other value with the memory of the call. */
+template <class P> struct kept_argument {
+    std::optional<argument<P>> handles;
+    argument<P> *held;
+
+    kept_argument(zhit_call *call, int index) {
+        if (argument<P>::facts.refers()) {
+            held = &handles.emplace(call, index);
+            return;
+        }
+        held = new argument<P>(call, index);
+        zhit_defer(call, detail::destroy<argument<P>>, held);
+        zhit_keep_memory(call);
+        throw_if_failed(call);
+    }
+    decltype(auto) get() {
+        return held->get();
+    }
+};
+
 /** The compiler's messages show this, so they name the position of a parameter, from 0. */
-template <size_t Position, class Type> struct parameter {
-    argument<Type> held;
+template <size_t Position, class Type, bool IsKept> struct parameter {
+    std::conditional_t<IsKept, kept_argument<Type>, argument<Type>> held;
 };
 
 template <class... P> constexpr int index_at(size_t position) {
@@ -1529,20 +1599,24 @@ template <class... P> constexpr int index_at(size_t position) {
     return index;
 }
 
-template <class Positions, class... P> struct argument_list;
+/** `Kept` has a bit for each argument of zhit::keep. */
+template <uint64_t Kept, size_t Position, class Type, class... P>
+using parameter_of = parameter<Position, Type, (Kept >> index_at<P...>(Position) % 64 & argument<Type>::count) != 0>;
+
+template <uint64_t Kept, class Positions, class... P> struct argument_list;
 
 /** Reads the arguments from left to right. */
-template <size_t... Index, class... P>
-struct argument_list<std::index_sequence<Index...>, P...> : parameter<Index, P>... {
+template <uint64_t Kept, size_t... Index, class... P>
+struct argument_list<Kept, std::index_sequence<Index...>, P...> : parameter_of<Kept, Index, P, P...>... {
     explicit argument_list([[maybe_unused]] zhit_call *call)
-        : parameter<Index, P>{{call, std::integral_constant<int, index_at<P...>(Index)>::value}}... {
+        : parameter_of<Kept, Index, P, P...>{{call, std::integral_constant<int, index_at<P...>(Index)>::value}}... {
     }
     template <class F> decltype(auto) pass_to(F &&function) {
-        return function(this->parameter<Index, P>::held.get()...);
+        return function(static_cast<parameter_of<Kept, Index, P, P...> &>(*this).held.get()...);
     }
 };
 
-template <class... P> using arguments = argument_list<std::index_sequence_for<P...>, P...>;
+template <uint64_t Kept, class... P> using arguments = argument_list<Kept, std::index_sequence_for<P...>, P...>;
 
 } // namespace zhit::detail
 
@@ -1585,6 +1659,7 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
         if (is_passed ? std::is_void_v<Passed> : std::is_void_v<Returned>) {
             lacks(is_passed);
         }
+        use.may_be_null &= !is_passed; /* from_page may not expect null */
         return is_passed ? converter<Passed>::name(use) : converter<Returned>::name(use);
     }
     static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
@@ -1603,12 +1678,18 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
     template <class How, class V> static void write([[maybe_unused]] zhit_call *call, [[maybe_unused]] V &&value) {
         if constexpr (std::is_void_v<Returned>) {
             lacks(false);
+        } else if constexpr (!std::is_reference_v<V> && How::takes_bulk &&
+                             std::is_same_v<typename How::owner, borrowed_t>) {
+            detail::note_temporary(call, value);
+            Returned result = convert<T>::to_page(value);
+            if (detail::is_part_of(value, detail::lent_object(std::forward<Returned>(result)))) {
+                throw error("InvalidBinding",
+                            "cannot borrow an object: it is a part of a temporary; return a copy from to_page");
+            }
+            converter<Returned>::template write<How>(call, std::forward<Returned>(result));
         } else {
             converter<Returned>::template write<How>(call, convert<T>::to_page(value));
         }
-    }
-    static void keep(zhit_call *call, int index) {
-        converter<Passed>::keep(call, index);
     }
 };
 
@@ -1632,6 +1713,8 @@ struct binding_facts {
     bool counts_position;
     bool no_position;
     bool destroys_children;
+    bool is_method;
+    bool is_constructor;
     uint64_t kept; /* a bit for each argument of zhit::keep */
 };
 
@@ -1684,8 +1767,8 @@ inline std::string typed_parameter(const binding_facts &facts, const parameter_f
         refuse_names(facts);
     }
     std::string type = name_at("parameter ", name, each.type, {usage::parameter, false});
-    if (is_kept && !each.refers()) {
-        refuse("parameter @: zhit::keep needs a handle, and a record lives only during its call; store a copy of it",
+    if (is_kept && each.refers() && !facts.is_method) {
+        refuse("parameter @: a result keeps its handles anyway; remove zhit::keep, or bind a method that stores it",
                name);
     }
     if (facts.destroys_children && each.refers()) {
@@ -1714,7 +1797,8 @@ inline std::string signature_of(const binding &bound) {
     if (strcmp(index == 0 && *at ? zhitm_skip_spaces_(at + 1) : at, ")") != 0) {
         refuse_names(facts);
     }
-    std::string result = name_at("its result", "", facts.result, {usage::result, facts.as_bytes});
+    std::string result =
+        name_at("its result", "", facts.result, {usage::result, facts.as_bytes, false, !facts.is_constructor});
     if (facts.as_bytes && result.find("bytes") == std::string::npos) {
         refuse("zhit::as_bytes finds no std::string in the result @; for a record, add the option to its field",
                result);
@@ -1731,18 +1815,36 @@ inline std::string signature_of(const binding &bound) {
 
 namespace zhit::detail {
 
-inline constexpr size_t piece_bytes = 65536;
-inline constexpr std::streamsize putback_bytes = 1024;
+inline constexpr size_t piece_bytes = 65536;           /* also the most that in_avail and readsome look ahead */
+inline constexpr std::streamsize putback_bytes = 1024; /* so far unget and putback can always go back */
+inline constexpr size_t ended_streams_max = 10000;     /* of a page. They have no buffers */
 
 /** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
 struct sequential : std::streambuf {
-    zhit_call *call;
-    off_type before = 0; /* the bytes of earlier pieces */
+    zhit_call *call; /* null after its end */
+    const zhitm_signature_ *method;
+    std::ios *state = nullptr;
+    std::vector<char> piece;
+    off_type before = 0; /* the bytes before the buffer */
 
-    explicit sequential(zhit_call *running) : call(running) {
+    sequential(zhit_call *running, size_t size) : call(running), method(running->signature), piece(size) {
+    }
+    /** If the stream has ended, this fails the running call. It does not throw, because a destructor may run. */
+    bool has_ended() {
+        const char *remedy =
+            "use it only within that call, or give the library a std::stringstream that its object owns";
+        if (!call && running_call) {
+            zhit_raise(running_call, "StreamEnded", "cannot use the stream of %s after its call; %s", method->plain,
+                       remedy);
+            zhit_defer(running_call, [](void *used) { static_cast<std::ios *>(used)->clear(); }, state);
+        } else if (!call) {
+            zhitm_warn_once_(method, ZHITM_LATE_STREAM_,
+                             ("has a stream that is used after its call; " + std::string(remedy)).c_str());
+        }
+        return !call;
     }
     pos_type seekoff(off_type offset, std::ios::seekdir from, std::ios::openmode mode) override {
-        if (offset != 0 || from != std::ios::cur) {
+        if (!call || offset != 0 || from != std::ios::cur) {
             return seekpos(offset, mode);
         }
         if (binding_of(call).facts->counts_position) {
@@ -1750,87 +1852,124 @@ struct sequential : std::streambuf {
         }
         if (!binding_of(call).facts->no_position) {
             zhitm_warn_once_(
-                call, ZHITM_NO_POSITION_,
+                method, ZHITM_NO_POSITION_,
                 "asks a stream for its position with tellp or tellg, and gets -1; if it needs the position, add "
                 "zhit::counts_position; if it only tests whether it can seek, add zhit::no_position");
         }
         return -1;
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {
-        zhit_raise(call, "NotSeekable", "cannot seek in the stream of a page; give the library a std::stringstream");
-        throw_if_failed(call);
+        if (!has_ended()) {
+            zhit_raise(call, "NotSeekable",
+                       "cannot seek in the stream of a page; give the library a std::stringstream");
+            throw_if_failed(call);
+        }
         return -1;
+    }
+    void end() {
+        call = nullptr;
+        state->exceptions(std::ios::goodbit);
+        setg(nullptr, nullptr, nullptr);
+        setp(nullptr, nullptr);
+        piece = std::vector<char>();
     }
 };
 
-template <> struct argument<std::istream &> : sequential {
-    static constexpr int count = 1;
-    std::vector<char> piece;
-    std::istream stream;
+struct upload : sequential {
+    std::istream stream{this};
+    bool is_capped = false; /* in_avail has reached its limit, and no piece has followed */
 
-    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
-        stream.exceptions(std::ios::badbit);
+    explicit upload(zhit_call *running) : sequential(running, putback_bytes + piece_bytes) {
     }
-    static std::string type(usage) {
-        return "stream";
+    void finish() {
+        if (is_capped && gptr() == egptr()) {
+            zhitm_warn_once_(method, ZHITM_LOOKAHEAD_,
+                             "stops reading after the 65,536 bytes that in_avail and readsome see at most; if it needs "
+                             "the whole stream, give the library a std::stringstream");
+        }
     }
-    static constexpr bool is_keepable = false;
-    static constexpr parameter_facts facts = {type, false, always<false>};
-    std::istream &get() {
-        return stream;
+    /** Empties the buffer, except for its last bytes, which stay for unget. */
+    void keep_last(std::streamsize most) {
+        std::streamsize kept = gptr() - eback() < most ? gptr() - eback() : most;
+        before += gptr() - eback() - kept;
+        memmove(piece.data(), kept > 0 ? gptr() - kept : piece.data(), static_cast<size_t>(kept));
+        setg(piece.data(), piece.data() + kept, piece.data() + kept);
+    }
+    /** Reads at least `least` bytes, unless the stream ends. */
+    std::streamsize receive(char *to, std::streamsize least, std::streamsize most) {
+        std::streamsize done = 0;
+        for (ssize_t length = 1; length > 0 && done < least; done += length) {
+            length = zhit_receive(call, to + done, static_cast<size_t>(most - done));
+            throw_if_failed(call);
+        }
+        is_capped = false;
+        return done;
+    }
+    std::streamsize fill(std::streamsize least) {
+        if (!has_ended()) {
+            keep_last(putback_bytes);
+            setg(eback(), gptr(), gptr() + receive(gptr(), least, piece_bytes));
+        }
+        return egptr() - gptr();
+    }
+    int_type underflow() override {
+        return gptr() < egptr() || fill(1) > 0 ? traits_type::to_int_type(*gptr()) : traits_type::eof();
+    }
+    /** This waits, because for a file, 0 means the end. */
+    std::streamsize showmanyc() override {
+        is_capped = fill(piece_bytes) == std::streamsize{piece_bytes};
+        return call ? egptr() - gptr() : -1;
+    }
+    int_type pbackfail(int_type other) override {
+        if (gptr() > eback()) {
+            gbump(-1);
+            return traits_type::to_int_type(*gptr() = traits_type::to_char_type(other));
+        }
+        if (!has_ended() && before > 0) {
+            zhit_raise(
+                call, "NotSeekable",
+                "cannot go back more than %d bytes in the stream of a page; give the library a std::stringstream",
+                int{putback_bytes});
+            throw_if_failed(call);
+        }
+        return traits_type::eof();
     }
     /** A large read bypasses the buffer. */
     std::streamsize xsgetn(char *to, std::streamsize size) override {
         std::streamsize done = std::streambuf::xsgetn(to, size < egptr() - gptr() ? size : egptr() - gptr());
-        if (size - done < std::streamsize{piece_bytes}) {
+        if (!call || size - done < std::streamsize{piece_bytes}) {
             return done + std::streambuf::xsgetn(to + done, size - done);
         }
-        for (ssize_t length = 1; length > 0 && done < size; done += length) {
-            length = zhit_receive(call, to + done, static_cast<size_t>(size - done));
-            throw_if_failed(call);
-            before += length;
-        }
-        /* The last bytes stay for unget. */
-        std::streamsize kept = done < putback_bytes ? done : putback_bytes;
-        before += egptr() - eback() - kept;
-        memcpy(piece.data(), to + done - kept, static_cast<size_t>(kept));
-        setg(piece.data(), piece.data() + kept, piece.data() + kept);
-        return done;
-    }
-    int_type underflow() override {
-        ssize_t length = zhit_receive(call, piece.data(), piece.size());
-        throw_if_failed(call);
-        before += egptr() - eback();
-        setg(piece.data(), piece.data(), piece.data() + length);
-        return length > 0 ? traits_type::to_int_type(piece[0]) : traits_type::eof();
+        std::streamsize direct = receive(to + done, size - done, size - done);
+        std::streamsize kept = direct < putback_bytes ? direct : putback_bytes;
+        keep_last(putback_bytes - kept);
+        before += direct - kept;
+        memcpy(gptr(), to + done + direct - kept, static_cast<size_t>(kept));
+        setg(eback(), gptr() + kept, gptr() + kept);
+        return done + direct;
     }
 };
 
-template <> struct argument<std::ostream &> : sequential, not_passed {
-    std::vector<char> piece;
-    std::ostream stream;
+struct download : sequential {
+    std::ostream stream{this};
 
-    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
-        stream.exceptions(std::ios::badbit);
+    explicit download(zhit_call *running) : sequential(running, piece_bytes) {
         setp(piece.data(), piece.data() + piece.size());
     }
-    ~argument() override {
-        argument::sync();
-    }
-    std::ostream &get() {
-        return stream;
+    void finish() {
+        sync();
     }
     int sync() override {
         auto length = static_cast<size_t>(pptr() - pbase());
         before += pptr() - pbase();
         setp(pbase(), epptr());
-        return zhit_send(call, pbase(), length);
+        return call ? zhit_send(call, pbase(), length) : 0;
     }
     /** Whole pieces bypass the buffer. They keep their size, because a replay compares them. */
     std::streamsize xsputn(const char *from, std::streamsize size) override {
         constexpr std::streamsize whole = piece_bytes;
         std::streamsize done = (epptr() - pptr()) % whole;
-        if (size - done < whole) {
+        if (!call || size - done < whole) {
             return std::streambuf::xsputn(from, size);
         }
         if (std::streambuf::xsputn(from, done) < done || sync() != 0) {
@@ -1844,11 +1983,53 @@ template <> struct argument<std::ostream &> : sequential, not_passed {
         return done + std::streambuf::xsputn(from + done, size - done);
     }
     int_type overflow(int_type next) override {
-        if (sync() != 0) {
+        if (has_ended() || sync() != 0) {
             return traits_type::eof();
         }
         return next == traits_type::eof() ? 0 : sputc(traits_type::to_char_type(next));
     }
+};
+
+/** The last streams of a page. They outlive their calls, because a library may keep one. */
+struct page_streams {
+    std::vector<std::unique_ptr<sequential>> ring;
+    size_t count = 0;
+};
+
+template <class Buffer> struct stream_argument {
+    Buffer *buffer;
+
+    stream_argument(zhit_call *call, int) {
+        call->page->free_streams = detail::destroy<page_streams>;
+        void *&all = call->page->streams;
+        auto &[ring, count] = *static_cast<page_streams *>(all = all ? all : new page_streams);
+        auto &place = count < ended_streams_max ? ring.emplace_back() : ring[count % ended_streams_max];
+        count++;
+        place.reset(buffer = new Buffer(call));
+        buffer->state = &buffer->stream;
+        buffer->stream.exceptions(std::ios::badbit);
+    }
+    ~stream_argument() {
+        buffer->finish();
+        buffer->end();
+    }
+    auto &get() {
+        return buffer->stream;
+    }
+};
+
+template <> struct argument<std::istream &> : stream_argument<upload> {
+    using stream_argument::stream_argument;
+    static std::string type(usage) {
+        return "stream";
+    }
+    static constexpr int count = 1;
+    static constexpr bool is_keepable = false;
+    static constexpr parameter_facts facts = {type, false, always<false>};
+};
+
+template <> struct argument<std::ostream &> : stream_argument<download>, not_passed {
+    using stream_argument::stream_argument;
 };
 
 } // namespace zhit::detail
@@ -1894,16 +2075,19 @@ template <class Self, class... P, class Option> void apply_keep(zhit_call *, Opt
 
 template <class Self, class... P, int Index> void apply_keep(zhit_call *call, keep_t<Index>) {
     using Passed = passed<P...>;
-    static_assert(!std::is_void_v<Self> && size_t{Index} < std::tuple_size_v<Passed>,
-                  "zhit: zhit::keep needs a method, and the index of one of its parameters, from 0");
+    static_assert(size_t{Index} < std::tuple_size_v<Passed>, "zhit: zhit::keep needs the index of a parameter, from 0");
     using Kept = std::tuple_element_t<size_t{Index}, Passed>;
-    static_assert(argument<Kept>::is_keepable,
-                  "zhit: zhit::keep needs a pointer or reference to a handle; copy other values");
-    converter<Kept>::keep(call, Index);
+    static_assert(!std::is_same_v<Kept, std::istream &> &&
+                      (argument<Kept>::is_keepable || std::is_lvalue_reference_v<Kept> || converter<Kept>::is_view),
+                  "zhit: zhit::keep needs a pointer, a view or a const &; a stream or a copy ends with its call");
+    if (!std::is_void_v<Self> && zhit_keep(call, Index) != 0) {
+        throw_if_failed(call);
+    }
 }
 
 template <class Self, class... Options> struct option_set {
     template <class Option> static constexpr bool has = is_any<Option, Options...>;
+    static constexpr uint64_t kept = (kept_bit<Options> | ... | 0);
     static_assert((std::is_base_of_v<option, Options> && ...),
                   "zhit: unknown option; write zhit::owned, borrowed, independent, sibling, destroys_children, "
                   "keep<INDEX>, as_bytes, lossy, counts_position or no_position");
@@ -1924,7 +2108,9 @@ template <class Self, class... Options> struct option_set {
                                             has<counts_position_t>,
                                             has<no_position_t>,
                                             has<destroys_children_t>,
-                                            (kept_bit<Options> | ... | 0)};
+                                            !std::is_void_v<Self>,
+                                            has<constructs>,
+                                            kept};
 
     template <bool Changes, class... P> static void before_arguments(zhit_call *call) {
         if (Changes && zhit_will_change(call, ZHIT_SELF) != 0) {
@@ -1973,11 +2159,15 @@ decltype(auto) invoke([[maybe_unused]] zhit_call *call, const F &function, A &&.
 template <class Self, class... Options, class R, class... P, class F>
 binding bind(const std::string &text, shape<R, P...>, F function) {
     using Set = option_set<Self, Options...>;
-    static_assert(!(is_any<Options, read_only_t, iterators_t> || ...),
-                  "zhit: zhit::read_only is for a field, and zhit::iterators for a generator; remove it");
+    static_assert(
+        !(is_any<Options, read_only_t, iterators_t, one_by_one_t> || ...),
+        "zhit: zhit::read_only is for a field, and zhit::iterators and one_by_one for a generator; remove it");
+    static_assert(!Set::kept || !std::is_void_v<Self> ||
+                      !(std::is_void_v<R> || std::is_arithmetic_v<R> || std::is_enum_v<R>),
+                  "zhit: zhit::keep needs an object that keeps the argument; bind a method, or return the object");
     auto run = [](zhit_call *call, const void *stored) {
         Set::template before_arguments<changes<Self, F, P...>, P...>(call);
-        arguments<P...>(call).pass_to([&](auto &&...values) {
+        arguments<Set::kept, P...>(call).pass_to([&](auto &&...values) {
             Set::before_function(call);
             Set::before_result(call);
             if constexpr (std::is_void_v<R>) {
@@ -2035,21 +2225,58 @@ template <class First, class Last> struct ends {
     }
 };
 
+/** What an iterator declares, or void. */
+template <class T> typename T::iterator_category category_of(const T &, int);
+template <class T> std::random_access_iterator_tag category_of(T *, int);
+template <class T> void category_of(const T &, long);
+
+template <class T> using category = decltype(detail::category_of(std::declval<T>(), 0));
+template <class T> constexpr bool is_forward = std::is_base_of_v<std::forward_iterator_tag, category<T>>;
+
 /** Copies of an input iterator share their position. */
-template <class T, class = void> constexpr bool is_single_pass = false;
-template <class T>
-inline constexpr bool is_single_pass<T, std::void_t<typename T::iterator_category>> =
-    !std::is_base_of_v<std::forward_iterator_tag, typename T::iterator_category>;
+template <class T> constexpr bool is_single_pass = !std::is_void_v<category<T>> && !is_forward<T>;
+
+/** Notices a cursor that reuses its borrowed item. The address is no proof, because a list may have an object twice. */
+struct reuse_check {
+    std::unordered_map<const void *, size_t> hashes; /* of the items of this batch */
+    const void *last = nullptr;
+
+    void add(zhit_call *call, std::string_view item, bool must_differ, bool may_repeat) {
+        if (call->result_count == 0) {
+            hashes.clear();
+        }
+        size_t hash = std::hash<std::string_view>()(item);
+        auto [known, is_new] = hashes.emplace(item.data(), hash);
+        bool is_last = std::exchange(last, item.data()) == item.data();
+        if (!is_new && (known->second != hash || (is_last && must_differ))) {
+            call->before_item.result_count = 0; /* the page must not get the earlier items either */
+            throw error("InvalidBinding",
+                        "cannot send the items in a batch: the iterator reuses their object; add zhit::one_by_one");
+        }
+        if (!is_new && !may_repeat) {
+            zhitm_warn_once_(call->signature, ZHITM_REPEATED_ITEM_,
+                             "has one object twice in a batch; if the iterator reuses it for other items, add "
+                             "zhit::one_by_one; otherwise declare it as a forward iterator");
+        }
+    }
+};
 
 /** The state of a generator. It keeps the arguments, because the range may point to them. */
 template <class Set, class How, class Range, class... P> struct walk {
     static_assert(is_range<Range>,
                   "zhit: a generator needs a range with begin() and end(); or name two methods that return its ends");
-    arguments<P...> values;
+    arguments<Set::kept, P...> values;
     Range range;
     plain<decltype(lookup::begin_of(range))> at;
     plain<decltype(lookup::end_of(range))> last;
     bool has_begun = false;
+
+    static constexpr bool is_lending = Set::template has<borrowed_t>;
+    static constexpr bool is_single = Set::template has<one_by_one_t>;
+    static constexpr bool may_reuse = is_lending && !is_single &&
+                                      !std::is_base_of_v<std::bidirectional_iterator_tag, category<decltype(at)>> &&
+                                      !(is_forward<decltype(at)> && std::is_pointer_v<plain<decltype(*at)>>);
+    std::conditional_t<may_reuse, reuse_check, bool> lent{};
 
     template <class Start>
     walk(zhit_call *call, Start start)
@@ -2074,6 +2301,10 @@ template <class Set, class How, class Range, class... P> struct walk {
 
     static int step(zhit_call *call, void *state) {
         walk &self = *static_cast<walk *>(state);
+        call->batch = is_single ? 1 : call->batch;
+        if (zhitm_object_ *generator = is_single && is_lending ? zhitm_self_object_(call) : nullptr) {
+            zhitm_destroy_children_(&call->page->handles.objects, generator);
+        }
         if (std::exchange(self.has_begun, true)) {
             ++self.at;
         }
@@ -2082,12 +2313,18 @@ template <class Set, class How, class Range, class... P> struct walk {
         }
         Set::before_result(call);
         decltype(auto) item = self.item();
-        if constexpr (Set::template has<borrowed_t> && converter<decltype(item)>::is_own) {
-            auto offset = reinterpret_cast<uintptr_t>(std::addressof(item)) -
-                          reinterpret_cast<uintptr_t>(std::addressof(self.at));
-            if (offset < sizeof self.at) {
-                throw error("InvalidBinding",
-                            "cannot borrow an item: it is a part of its iterator; remove zhit::borrowed");
+        if constexpr (is_lending && !is_single) {
+            const auto *object = detail::lent_object(std::forward<decltype(item)>(item));
+            if (detail::is_part_of(self.at, object)) {
+                throw error("InvalidBinding", "cannot borrow an item: it is a part of its iterator; remove "
+                                              "zhit::borrowed, or add zhit::one_by_one");
+            }
+            if constexpr (may_reuse) {
+                if (object) {
+                    self.lent.add(call, {reinterpret_cast<const char *>(object), sizeof *object},
+                                  is_single_pass<decltype(at)> && converter<decltype(item)>::is_own,
+                                  is_forward<decltype(at)>);
+                }
             }
         }
         converter<decltype(item)>::template write<How>(call, std::forward<decltype(item)>(item));
@@ -2194,6 +2431,10 @@ binding bind_getter(const std::string &text, M Base::*member) {
             }
         }
         using How = how_with<borrowed_t, Options...>;
+        const zhitm_object_ *self = zhitm_self_object_(call);
+        if (!converter<M>::is_keepable && !converter<M>::takes_over && self && self->constancy == ZHITM_SHARED_CONST_) {
+            call->constancy = ZHITM_SHARED_CONST_; /* for a part of the object, but not for the target of a pointer */
+        }
         zhit_is_constant(call, registered<T>().name.c_str(), zhit_self(call))
             ? converter<M>::template write<How>(call, std::as_const(value))
             : converter<M>::template write<How>(call, value);
@@ -2213,7 +2454,8 @@ template <class M> struct argument<new_value<M>> {
 
 /** It reads the value first, because the argument may be among the children that the assignment makes invalid. */
 template <class T, class... Options, class M> void set_field(zhit_call *call, M &target) {
-    option_set<T>::template before_arguments<true>(call);
+    zhitm_will_change_(call, ZHIT_SELF, ZHITM_SHARED_CONST_);
+    throw_if_failed(call);
     zhit_keep_parents(call);
     if constexpr (std::is_array_v<M>) {
         detail::assign<how_with<Options...>>(call, 0, target);
@@ -2362,11 +2604,11 @@ class tables {
         options.methods = served_methods = methods;
         options.errors = errors;
         served_bindings = bindings.data();
+        for (const binding &bound : bindings) { /* first, because they mark the records that the server returns */
+            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
+        }
         for (const registration *entry : classes) {
             attempt(entry->name, [&] { add(*entry); });
-        }
-        for (const binding &bound : bindings) {
-            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
         }
         for (const named_exception &each : exceptions) {
             *errors++ = each.name.c_str();
@@ -2414,7 +2656,9 @@ class tables {
             std::string text;
             for (const field &each : entry.fields) {
                 text += text.empty() ? "" : ", ";
-                text += name_at("field ", each.name, each.type, {usage::field, each.as_bytes}) + " " + each.name;
+                text +=
+                    name_at("field ", each.name, each.type, {usage::field, each.as_bytes, false, entry.is_returned}) +
+                    " " + each.name;
             }
             *next_record++ = keep(entry.name + "(" + text + ")");
         } else {
@@ -2453,13 +2697,19 @@ template <class T> struct type_builder {
         static_assert(std::is_constructible_v<T, P...> || std::is_aggregate_v<T>,
                       "zhit: this class has no such public constructor; list its parameters, as in constructor<int>");
         auto create = [](P... values) {
+            if constexpr (detail::shares_itself<T>) {
+                zhitm_warn_once_(
+                    detail::running_call->signature, ZHITM_NOT_SHARED_,
+                    "creates its object with new, so shared_from_this fails and weak_from_this is empty; bind "
+                    "a factory that returns std::make_shared, or std::make_unique if the object needs neither");
+            }
             if constexpr (std::is_constructible_v<T, P...>) {
                 return new T(std::forward<P>(values)...);
             } else {
                 return new T{std::forward<P>(values)...};
             }
         };
-        return static_method(text, create, owned, options...);
+        return static_method(text, create, owned, detail::constructs(), options...);
     }
 
     /**
@@ -2494,6 +2744,14 @@ template <class T> struct type_builder {
             std::conditional_t<detail::has_const_begin<T> && !detail::is_any<borrowed_t, Options...>, const T, T>;
         return generator(text, [](Range &range) -> Range & { return range; }, options...);
     }
+
+    /* These only let the compiler name the remedy. */
+    template <class... Options>
+    type_builder method(const std::string &, detail::overloaded /* see zhit::overload */, Options...);
+    template <class... Rest>
+    type_builder generator(const std::string &, detail::overloaded /* see zhit::overload */, Rest...);
+    template <class... Options>
+    type_builder generator(const std::string &, detail::overloaded, detail::overloaded, Options...);
 
   private:
     static std::string own(const std::string &text) {
@@ -2632,6 +2890,12 @@ class server {
 
     /** The user's `around` sees the library's exceptions first. */
     static void around(zhit_call *call) {
+        struct during_call {
+            ~during_call() {
+                detail::running_call = nullptr;
+            }
+        } guard;
+        detail::running_call = call;
         try {
             serving->options.around ? serving->options.around(call) : zhit_run(call);
         } catch (const error &raised) {
@@ -2642,7 +2906,13 @@ class server {
                     return;
                 }
             }
-            throw;
+            try {
+                throw;
+            } catch (const std::bad_weak_ptr &thrown) {
+                zhit_raise(call, "CppException",
+                           "%s; an object that uses shared_from_this needs a factory with std::make_shared",
+                           thrown.what());
+            }
         }
     }
 };

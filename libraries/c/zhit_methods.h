@@ -354,10 +354,16 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
                                          void (*destroy)(void *state));
 
 /**
- * Lets an argument live as long as zhit_self, which becomes its child. Call it before you store the pointer.
- * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
+ * Lets the handles in an argument live as long as zhit_self, which becomes their child. Call it before you store the
+ * pointers. If one already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
  */
 static inline int zhit_keep(zhit_call *call, int index);
+
+/**
+ * Lets all text, bytes, arrays, zhit_alloc and zhit_defer of this call live as long as zhit_self, and as the objects
+ * that it returns from now on. Call it before you store a pointer. Returns -1 if the call has failed, otherwise 0.
+ */
+static inline int zhit_keep_memory(zhit_call *call);
 
 /** zhit_self keeps the parents of all arguments alive, unless they would form a cycle. Call it if you store a copy. */
 static inline void zhit_keep_parents(zhit_call *call);
@@ -442,8 +448,9 @@ static inline void zhit_forget_handles(zhit_call *call);
 /* ======== spares.h ======== */
 
 /*
- * Large blocks that calls have freed, and that later calls of any page reuse. New memory costs a page fault for each 4
- * KiB. A thread frees the blocks that stay unused, and runs only while there are any.
+ * Large blocks that later calls reuse, because new memory costs a page fault for each 4 KiB. A library may wrongly keep
+ * a pointer to an argument, so a block and its address stay with their page until that ends. A thread frees the memory
+ * of unused blocks, and runs only while there are any.
  */
 
 #define ZHITM_LARGE_ ((size_t)128 << 10) /* malloc reuses smaller blocks by itself */
@@ -451,66 +458,119 @@ static inline void zhit_forget_handles(zhit_call *call);
 #define ZHITM_SWEEP_MS_ 100
 
 typedef struct zhitm_large_ {
+    struct zhitm_large_ **page; /* the list of its page; NULL after that has ended */
+    struct zhitm_large_ *next;  /* in this list */
     void *memory;
     size_t size;
+    long is_taken; /* by a call or by the spares. Otherwise it is only an address, without memory */
     int unused_ms;
 } zhitm_large_;
 
 typedef struct zhitm_spares_ {
-    long lock;                          /* a call never waits for it, and uses other memory instead */
-    zhitm_large_ blocks[ZHITM_SPARES_]; /* the oldest first */
+    long lock;                           /* a call never waits for it, and uses other memory instead */
+    zhitm_large_ *blocks[ZHITM_SPARES_]; /* the oldest first */
     size_t count;
     size_t bytes;
     zhit_service_ *sweeper; /* the service of the thread, while that runs */
 } zhitm_spares_;
 
 /* glibc's free would keep up to 64 MiB for each thread. */
-static inline void *zhitm_map_(size_t size) {
-#ifdef MAP_ANONYMOUS
-    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    return memory == MAP_FAILED ? NULL : memory;
-#else
-    return malloc(size);
-#endif
+#if defined(_WIN32)
+#define ZHITM_FILL_BLOCK_(at, size) VirtualAlloc(at, size, MEM_COMMIT, PAGE_READWRITE)
+#define ZHITM_EMPTY_BLOCK_(at, size) VirtualFree(at, size, MEM_DECOMMIT)
+#define ZHITM_FREE_BLOCK_(at, size) VirtualFree(at, 0, MEM_RELEASE)
+#elif defined(MAP_ANONYMOUS)
+static inline void *zhitm_map_(void *at, size_t size) {
+    void *memory = at ? at : mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    return memory == MAP_FAILED || (at && mprotect(at, size, PROT_READ | PROT_WRITE) != 0) ? NULL : memory;
 }
-
-static inline void zhitm_unmap_(zhitm_large_ block) {
-#ifdef MAP_ANONYMOUS
-    munmap(block.memory, block.size);
-#else
-    free(block.memory);
+#define ZHITM_FILL_BLOCK_ zhitm_map_
+#define ZHITM_EMPTY_BLOCK_(at, size) (madvise(at, size, MADV_DONTNEED), mprotect(at, size, PROT_NONE))
+#define ZHITM_FREE_BLOCK_ munmap
+#else /* with -std=c99 or -std=c11, the memory stays until the end of its page */
+#define ZHITM_FILL_BLOCK_(at, size) ((at) ? (at) : malloc(size))
+#define ZHITM_EMPTY_BLOCK_(at, size) (void)0
+#define ZHITM_FREE_BLOCK_(at, size) free(at)
 #endif
+
+static inline void zhitm_drop_large_(zhitm_large_ *block) {
+    if (block && block->page) {
+        ZHITM_EMPTY_BLOCK_(block->memory, block->size);
+        zhit_unlock_(&block->is_taken);
+    } else if (block) {
+        ZHITM_FREE_BLOCK_(block->memory, block->size);
+        free(block);
+    }
 }
 
 /** The caller has the lock. */
-static inline zhitm_large_ zhitm_remove_spare_(zhitm_spares_ *spares, size_t index) {
-    zhitm_large_ block = spares->blocks[index];
-    spares->bytes -= block.size;
-    memmove(spares->blocks + index, spares->blocks + index + 1, (--spares->count - index) * sizeof block);
+static inline zhitm_large_ *zhitm_remove_spare_(zhitm_spares_ *spares, size_t index) {
+    zhitm_large_ *block = spares->blocks[index];
+    spares->bytes -= block->size;
+    for (spares->count--; index < spares->count; index++) {
+        spares->blocks[index] = spares->blocks[index + 1];
+    }
     return block;
 }
 
-/** If no spare block fits, the oldest one is freed, so that growing values do not pile blocks up. */
-static inline zhitm_large_ zhitm_take_large_(zhitm_spares_ *spares, size_t size) {
-    zhitm_large_ block = {NULL, 0, 0};
+/** Takes the newest block of this page that has at least `least` bytes, and is not far too large for `size`. */
+static inline zhitm_large_ *zhitm_take_spare_(zhitm_spares_ *spares, zhitm_large_ **page, size_t least, size_t size) {
+    zhitm_large_ *block = NULL;
     if (zhit_try_lock_(&spares->lock)) {
-        size_t index = 0;
-        for (size_t i = 0; i < spares->count; i++) {
-            index = spares->blocks[i].size >= size && spares->blocks[i].size / 4 <= size ? i : index;
-        }
-        if (spares->count > 0 && spares->blocks[index].size / 4 <= size) {
-            block = zhitm_remove_spare_(spares, index);
+        for (size_t i = spares->count; !block && i-- > 0;) {
+            const zhitm_large_ *each = spares->blocks[i];
+            block = each->page == page && each->size >= least && each->size / 4 <= size ? zhitm_remove_spare_(spares, i)
+                                                                                        : NULL;
         }
         zhit_unlock_(&spares->lock);
     }
-    if (block.size < size) {
-        if (block.memory) {
-            zhitm_unmap_(block);
+    return block;
+}
+
+/** It frees a spare block first, so that growing values do not pile blocks up. */
+static inline zhitm_large_ *zhitm_new_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
+    zhitm_large_ *block = zhitm_take_spare_(spares, page, 0, size);
+    zhitm_drop_large_(block ? block : zhitm_take_spare_(spares, NULL, 0, size));
+    /* The next value may be a little longer. */
+    size = zhit_min_(size + size / 8, size > ZHIT_SPARE_MAX ? SIZE_MAX : ZHIT_SPARE_MAX);
+    block = (zhitm_large_ *)calloc(1, sizeof *block);
+    if (!block || !(block->memory = ZHITM_FILL_BLOCK_(block->memory, size))) {
+        free(block);
+        return NULL;
+    }
+    block->size = size;
+    block->is_taken = 1;
+    return block;
+}
+
+/** A page first reuses its own blocks, so that it does not collect addresses. Returns NULL without memory. */
+static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
+    zhitm_large_ *block = zhitm_take_spare_(spares, page, size, size);
+    for (zhitm_large_ *own = *page; own && !block; own = own->next) {
+        if (own->size >= size && own->size / 4 <= size && zhit_try_lock_(&own->is_taken)) {
+            return ZHITM_FILL_BLOCK_(own->memory, own->size) ? own : (zhitm_drop_large_(own), (zhitm_large_ *)NULL);
         }
-        block.size = size + (size < ZHIT_SPARE_MAX / 2 ? size / 8 : 0); /* the next value may be a little longer */
-        block.memory = zhitm_map_(block.size);
+    }
+    if (!block &&
+        ((block = zhitm_take_spare_(spares, NULL, size, size)) || (block = zhitm_new_large_(spares, page, size)))) {
+        block->page = page;
+        block->next = *page;
+        *page = block;
     }
     return block;
+}
+
+/** At the end of a page, other pages may get its blocks. */
+static inline void zhitm_pass_on_large_(zhitm_spares_ *spares, zhitm_large_ *first) {
+    while (!zhit_try_lock_(&spares->lock)) {
+        zhit_pause_(1);
+    }
+    for (zhitm_large_ *block = first, *next; block; block = next) {
+        next = block->next;
+        block->page = NULL;
+        zhitm_drop_large_(zhit_try_lock_(&block->is_taken) ? block : NULL);
+    }
+    zhit_unlock_(&spares->lock);
 }
 
 static inline void *zhitm_sweep_spares_(void *argument) {
@@ -522,8 +582,8 @@ static inline void *zhitm_sweep_spares_(void *argument) {
         zhit_pause_(ZHITM_SWEEP_MS_);
         if (zhit_try_lock_(&spares->lock)) {
             for (size_t i = spares->count; i-- > 0;) {
-                if ((spares->blocks[i].unused_ms += ZHITM_SWEEP_MS_) > ZHIT_SPARE_MS) {
-                    zhitm_unmap_(zhitm_remove_spare_(spares, i));
+                if ((spares->blocks[i]->unused_ms += ZHITM_SWEEP_MS_) > ZHIT_SPARE_MS) {
+                    zhitm_drop_large_(zhitm_remove_spare_(spares, i));
                 }
             }
             service = spares->sweeper = spares->count > 0 ? spares->sweeper : NULL;
@@ -533,25 +593,24 @@ static inline void *zhitm_sweep_spares_(void *argument) {
     return NULL;
 }
 
-static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *service, zhitm_large_ block) {
+static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *service, zhitm_large_ *block) {
     int is_kept = 0;
-    if (service && block.size <= ZHIT_SPARE_MAX && zhit_try_lock_(&spares->lock)) {
+    if (service && block->size <= ZHIT_SPARE_MAX && zhit_try_lock_(&spares->lock)) {
         if (!spares->sweeper) {
             spares->sweeper = service;
             if (!zhit_try_thread_(service, zhitm_sweep_spares_, spares)) {
                 spares->sweeper = NULL;
             }
         }
-        is_kept = spares->sweeper && spares->count < ZHITM_SPARES_ && spares->bytes + block.size <= ZHIT_SPARE_MAX;
+        is_kept = spares->sweeper && spares->count < ZHITM_SPARES_ && spares->bytes + block->size <= ZHIT_SPARE_MAX;
         if (is_kept) {
+            block->unused_ms = 0;
             spares->blocks[spares->count++] = block;
-            spares->bytes += block.size;
+            spares->bytes += block->size;
         }
         zhit_unlock_(&spares->lock);
     }
-    if (!is_kept) {
-        zhitm_unmap_(block);
-    }
+    zhitm_drop_large_(is_kept ? NULL : block);
 }
 
 /* ======== memory.h ======== */
@@ -586,6 +645,7 @@ typedef struct zhitm_block_ {
     struct zhitm_block_ *next;
     void *memory; /* apart from this struct, so that a sanitizer guards both ends */
     size_t size;
+    zhitm_large_ *large; /* or NULL */
 } zhitm_block_;
 
 typedef struct zhitm_deferred_ {
@@ -603,23 +663,24 @@ typedef struct zhitm_arena_ {
     size_t left;
     int is_checked;        /* then no allocations share a block */
     zhitm_spares_ *spares; /* NULL: large blocks are not reused */
+    zhitm_large_ **large;  /* the large blocks of the page */
     zhit_service_ *service;
 } zhitm_arena_;
 
 static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
     zhitm_block_ *block = size < PTRDIFF_MAX ? (zhitm_block_ *)malloc(sizeof *block) : NULL;
     if (block && arena->spares && size >= ZHITM_LARGE_) {
-        zhitm_large_ large = zhitm_take_large_(arena->spares, size);
-        block->memory = large.memory;
-        block->size = large.size;
+        block->large = zhitm_take_large_(arena->spares, arena->large, size);
+        block->memory = block->large ? block->large->memory : NULL;
     } else if (block) {
+        block->large = NULL;
         block->memory = malloc(size > 0 ? size : 1);
-        block->size = size;
     }
     if (!block || !block->memory) {
         free(block);
         return NULL;
     }
+    block->size = size;
     block->next = arena->blocks;
     arena->blocks = block;
     return block->memory;
@@ -652,9 +713,8 @@ static inline int zhitm_is_in_arena_(const zhitm_arena_ *arena, const void *poin
 }
 
 static inline void zhitm_free_block_(const zhitm_arena_ *arena, zhitm_block_ *block) {
-    if (arena->spares && block->size >= ZHITM_LARGE_) {
-        zhitm_large_ large = {block->memory, block->size, 0};
-        zhitm_put_large_(arena->spares, arena->service, large);
+    if (block->large) {
+        zhitm_put_large_(arena->spares, arena->service, block->large);
     } else {
         free(block->memory);
     }
@@ -1561,6 +1621,11 @@ typedef struct zhitm_parameter_ {
 typedef enum zhitm_warning_ {
     ZHITM_LOSSY_TEXT_,
     ZHITM_NO_POSITION_,
+    ZHITM_LOOKAHEAD_,
+    ZHITM_LATE_STREAM_,
+    ZHITM_CHANGES_CONST_,
+    ZHITM_NOT_SHARED_,
+    ZHITM_REPEATED_ITEM_,
     ZHITM_WARNINGS_
 } zhitm_warning_;
 
@@ -2365,6 +2430,12 @@ static inline int zhitm_check_broadcasts_(const zhitm_table_ *table) {
 
 typedef struct zhitm_object_ zhitm_object_;
 
+typedef enum zhitm_constancy_ {
+    ZHITM_MUTABLE_,
+    ZHITM_SHARED_CONST_, /* from a std::shared_ptr<const T>: setters refuse it, and other changes warn */
+    ZHITM_CONST_
+} zhitm_constancy_;
+
 /** A link is in two lists: the parents of its child, and the children of its parent. */
 typedef struct zhitm_link_ {
     zhitm_object_ *parent;
@@ -2382,7 +2453,8 @@ struct zhitm_object_ {
     void (*destroy)(void *destroyed); /* or NULL */
     void *destroyed;                  /* the object, or its share */
     int is_shared;
-    int is_constant;
+    int is_memory; /* it holds the arguments of a call, and has no handles */
+    zhitm_constancy_ constancy;
     size_t handle_count;
     zhitm_link_ *parents;
     zhitm_link_ *children;
@@ -2507,7 +2579,7 @@ static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *obje
     }
     *zhitm_entry_of_(all, type, object->pointer) = object->next;
     object->type = NULL;
-    if (destroys && object->destroy) {
+    if ((destroys || object->is_memory) && object->destroy) {
         object->destroy(object->destroyed);
     }
 }
@@ -2689,9 +2761,12 @@ typedef struct zhitm_page_ {
     int is_open;
     int is_broadcast;
     zhitm_handles_ handles;
+    void *streams; /* of zhit.hpp, which outlive their calls */
+    void (*free_streams)(void *streams);
 
     /* The memory that its calls reuse. */
     zhitm_arena_ arena;
+    zhitm_large_ *large;
     zhitm_buffer_ line;      /* of the request, and the bytes that have arrived with it */
     zhitm_buffer_ results;   /* the line of the reply, from its first result on */
     zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
@@ -2802,7 +2877,10 @@ struct zhit_call {
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
     size_t parent_room;
+    zhitm_object_ *memory; /* of zhit_keep_memory: a further parent */
     int is_sibling;
+    zhitm_constancy_ constancy; /* of the objects that it returns */
+    int has_temporaries;        /* of zhit.hpp. A borrowed view may point into them */
     int has_returned;
 
     /* The request `next`. */
@@ -2916,9 +2994,9 @@ static inline int zhit_has_failed(zhit_call *call) {
     return call->error_module != NULL;
 }
 
-static inline void zhitm_warn_once_(const zhit_call *call, zhitm_warning_ warning, const char *text) {
-    if (ZHIT_INCREMENT_(&call->signature->warnings[warning]) == 1) {
-        fprintf(stderr, "zhit: warning: %s %s\n", call->signature->plain, text);
+static inline void zhitm_warn_once_(const zhitm_signature_ *method, zhitm_warning_ warning, const char *text) {
+    if (ZHIT_INCREMENT_(&method->warnings[warning]) == 1) {
+        fprintf(stderr, "zhit: warning: %s %s\n", method->plain, text);
         fflush(stderr);
     }
 }
@@ -3123,7 +3201,8 @@ typedef struct zhitm_value_ {
     const char *content; /* the value itself, or `v` of a marker */
     const char *dtype;
     const char *shape;
-    const char *number; /* of an IntEnum */
+    const char *number;  /* of an IntEnum */
+    const char *members; /* of combined flags */
 } zhitm_value_;
 
 static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *content) {
@@ -3164,9 +3243,9 @@ static inline void zhitm_set_form_(zhitm_value_ *value, zhitm_form_ form, const 
 }
 
 static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) {
-    static const char *const keys[] = {"$", "v", "dtype", "shape", "number"};
-    const char *members[5];
-    zhitm_find_members_(json, keys, members, 5);
+    static const char *const keys[] = {"$", "v", "dtype", "shape", "number", "members"};
+    const char *members[6];
+    zhitm_find_members_(json, keys, members, 6);
     if (!members[0]) {
         zhitm_set_form_(value, ZHITM_IS_OBJECT_, "a dict");
         return;
@@ -3177,6 +3256,7 @@ static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) 
     value->dtype = members[2];
     value->shape = members[3];
     value->number = members[4];
+    value->members = zhitm_begins_(members[5], '[') ? members[5] : NULL;
 }
 
 static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
@@ -3184,6 +3264,7 @@ static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     value->dtype = NULL;
     value->shape = NULL;
     value->number = NULL;
+    value->members = NULL;
     switch (*json) {
     case '{':
         zhitm_inspect_object_(json, value);
@@ -3684,11 +3765,11 @@ static inline const zhit_member *zhitm_member_named_(const zhit_enumeration *enu
 }
 
 static inline int zhitm_is_value_of_(const zhit_enumeration *enumeration, int64_t value) {
-    int64_t covered = 0;
+    int64_t bits = 0;
     for (const zhit_member *member = enumeration->members; member->name; member++) {
-        covered |= member->value & ~value ? 0 : member->value;
+        bits |= member->value;
     }
-    return enumeration->is_flags ? covered == value : zhitm_member_with_(enumeration, value) != NULL;
+    return enumeration->is_flags ? (value & ~bits) == 0 : zhitm_member_with_(enumeration, value) != NULL;
 }
 
 static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
@@ -3702,6 +3783,23 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
+/** Combined flags travel as the page's number. So each of their members must have its number here, or be unknown. */
+static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *members) {
+    for (const char *key = zhitm_first_(members), *json; (json = zhitm_next_(key)); key = zhitm_next_(json)) {
+        zhitm_name_ name;
+        zhitm_value_ theirs;
+        zhitm_read_name_(key, name);
+        zhitm_inspect_(json, &theirs);
+        const zhit_member *own = zhitm_member_named_(place->parameter->enumeration, name);
+        if (own && zhitm_number_of_(place->call, &theirs).integer != own->value) {
+            return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_,
+                                    " combines %s, which is %lld in the server; use this number, or pass a list", name,
+                                    (long long)own->value);
+        }
+    }
+    return 1;
+}
+
 /** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name. */
 static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
@@ -3712,8 +3810,15 @@ static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_v
     if (!member && has_name && *value->content == '"' && !enumeration->is_flags) {
         return zhitm_refuse_member_(place);
     }
+    zhitm_value_ bits = *value;
+    if (value->form == ZHITM_IS_ENUM_ && value->members && enumeration->is_flags) {
+        if (!zhitm_check_flags_(place, value->members)) {
+            return 0;
+        }
+        zhitm_inspect_(value->content, &bits);
+    }
     zhitm_number_ number =
-        member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, value);
+        member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, &bits);
     if (number.kind != ZHITM_INTEGER_ || !zhitm_is_value_of_(enumeration, number.integer)) {
         return zhitm_refuse_member_(place);
     }
@@ -4036,9 +4141,16 @@ static inline int zhitm_convert_text_(const zhitm_place_ *place, const zhitm_val
         return 0;
     }
     argument->length = text.length;
-    return zhitm_valid_length_(text.bytes, text.length) == text.length
+    size_t valid = zhitm_valid_length_(text.bytes, text.length);
+    while (place->parameter->takes_bytes && valid < text.length && !text.bytes[valid]) {
+        valid += 1 + zhitm_valid_length_(text.bytes + valid + 1, text.length - valid - 1);
+    }
+    return valid == text.length
                ? zhitm_point_to_(place->call, argument, text.bytes, text.length + 1)
-               : zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
+               : zhitm_must_be_(place, ZHITM_VALUE_ERROR_,
+                                place->parameter->takes_bytes ? "valid UTF-8, without lone surrogates"
+                                                              : "valid UTF-8, without 0 bytes and lone surrogates",
+                                NULL);
 }
 
 static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_value_ *value,
@@ -4814,24 +4926,37 @@ static inline void zhitm_share_parents_(zhit_call *call, zhitm_object_ *object, 
     object->parents = reversed;
 }
 
-/** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
-static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
-    zhitm_objects_ *all = &call->page->handles.objects;
-    zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
-    if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
-        return object;
+static inline void zhitm_add_parents_(zhit_call *call, zhitm_object_ *object) {
+    const zhitm_object_ *first = call->parents[0];
+    const zhitm_link_ *link = call->is_sibling ? first->parents : NULL;
+    while (link && link->parent->is_memory) {
+        link = link->next_parent;
     }
     /* An owner of another type is not a sibling: a document inherits the methods of its nodes. */
-    const zhitm_object_ *first = call->parents[0];
-    int is_sibling = call->is_sibling && first->parents && (first->owner != first || first->type == type);
-    object->owner = call->parents[0]->owner;
+    int is_sibling = link && (first->owner != first || first->type == object->type);
+    object->owner = first->owner;
     if (is_sibling) {
-        zhitm_share_parents_(call, object, call->parents[0]);
+        zhitm_share_parents_(call, object, first);
     }
     for (size_t i = is_sibling ? 1 : 0; i < call->parent_count; i++) {
         if (!is_sibling || !zhitm_has_link_(object, call->parents[i])) {
             zhitm_add_parent_(call, object, call->parents[i]);
         }
+    }
+}
+
+/** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
+static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
+    zhitm_objects_ *all = &call->page->handles.objects;
+    zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
+    if (object || !(object = zhitm_add_object_(all, type, pointer))) {
+        return object;
+    }
+    if (call->parent_count > 0) {
+        zhitm_add_parents_(call, object);
+    }
+    if (call->memory && !zhitm_has_link_(object, call->memory)) {
+        zhitm_add_parent_(call, object, call->memory);
     }
     return object;
 }
@@ -4919,7 +5044,8 @@ static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *t
         return NULL;
     }
     int is_new = call->page->handles.objects.count > count;
-    object->is_constant = is_constant && (is_new || object->is_constant);
+    zhitm_constancy_ constancy = is_constant ? ZHITM_CONST_ : call->constancy;
+    object->constancy = is_new || constancy < object->constancy ? constancy : object->constancy;
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
     zhitm_add_digits_(line, call->last_handle, 10);
@@ -4937,16 +5063,25 @@ static inline void zhit_return_constant(zhit_call *call, const char *type, void 
 
 static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
     const zhitm_object_ *known = zhitm_known_object_(call, type, object);
-    return known && known->is_constant;
+    return known && known->constancy == ZHITM_CONST_;
 }
 
-static inline int zhit_will_change(zhit_call *call, int index) {
+static inline int zhitm_will_change_(zhit_call *call, int index, zhitm_constancy_ refused) {
     const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (object && object->is_constant) {
+    if (object && object->constancy >= refused) {
         zhit_raise(call, "Constant", "cannot change this %s: the server has returned it as const", object->type->name);
         return -1;
     }
+    if (object && object->constancy == ZHITM_SHARED_CONST_) {
+        zhitm_warn_once_(call->signature, ZHITM_CHANGES_CONST_,
+                         "may change an object that the server has returned as std::shared_ptr<const T>; take the "
+                         "object as const, or return a copy or a std::shared_ptr<T>");
+    }
     return 0;
+}
+
+static inline int zhit_will_change(zhit_call *call, int index) {
+    return zhitm_will_change_(call, index, ZHITM_CONST_);
 }
 
 static inline const char *zhit_type_of(zhit_call *call, int index) {
@@ -5038,8 +5173,44 @@ static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *
 }
 
 static inline int zhit_keep(zhit_call *call, int index) {
-    zhitm_object_ *kept = zhitm_object_in_(call, index);
-    return !kept || zhitm_keep_(call, kept, zhit_name(call, index)) ? 0 : -1;
+    const zhitm_parameter_ *type = zhitm_parameter_at_(call, index);
+    const zhitm_argument_ *argument = &call->arguments[index];
+    zhitm_object_ *kept = type->kind == ZHITM_HANDLE_ ? zhitm_object_in_(call, index) : NULL;
+    size_t count = type->record && argument->json ? (size_t)type->record->count : type->item ? argument->length : 0;
+    int code = !kept || zhitm_keep_(call, kept, zhit_name(call, index)) ? 0 : -1;
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        code = zhit_keep(call, (int)(argument->as.first + i));
+    }
+    return code;
+}
+
+static inline void zhitm_free_memory_(void *arena) {
+    zhitm_free_arena_((zhitm_arena_ *)arena);
+    free(arena);
+}
+
+/** The memory is an object. The call holds it like a handle, until zhitm_pass_on_memory_ fills it. */
+static inline int zhit_keep_memory(zhit_call *call) {
+    static const zhit_type type = {"memory", NULL};
+    zhitm_objects_ *all = &call->page->handles.objects;
+    if (all->count >= ZHIT_OBJECTS_MAX) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page keeps at most %d objects and arguments alive", ZHIT_OBJECTS_MAX);
+    } else if (!call->memory) {
+        void *arena = calloc(1, sizeof(zhitm_arena_));
+        if (!arena || !(call->memory = zhitm_add_object_(all, &type, arena))) {
+            free(arena);
+            zhitm_out_of_memory_(call);
+            return -1;
+        }
+        call->memory->destroy = zhitm_free_memory_;
+        call->memory->destroyed = arena;
+        call->memory->is_memory = 1;
+        call->memory->handle_count = 1;
+    }
+    if (!call->error_module && call->memory && call->signature->owner) {
+        zhitm_keep_(call, call->memory, "the arguments");
+    }
+    return call->error_module ? -1 : 0;
 }
 
 static inline int zhit_take(zhit_call *call, int index) {
@@ -5146,10 +5317,14 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     zhitm_add_plain_(line, ",\"batch\":true}");
 }
 
-/** After the call, its generator takes over its memory, because an iterator may point to an argument. */
+/** After the call, its memory goes to zhit_keep_memory, or else to its generator, whose iterator may point to it. */
 static inline void zhitm_pass_on_memory_(zhit_call *call) {
     const zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, call->new_generator);
-    if (handle && handle->object->type) {
+    if (call->memory) {
+        *(zhitm_arena_ *)call->memory->pointer = zhitm_take_arena_(&call->page->arena);
+        call->memory->handle_count = 0;
+        zhitm_collect_(&call->page->handles.objects, call->memory, 1);
+    } else if (handle && handle->object->type) {
         ((zhitm_generator_ *)handle->object->pointer)->arena = zhitm_take_arena_(&call->page->arena);
     }
 }
@@ -5461,7 +5636,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
         zhitm_add_plain_(line, ",\"done\":true");
     }
     if (line->is_lossy && !call->allows_lossy_text && call->signature) {
-        zhitm_warn_once_(call, ZHITM_LOSSY_TEXT_,
+        zhitm_warn_once_(call->signature, ZHITM_LOSSY_TEXT_,
                          "returns text that is not UTF-8, so the page gets U+FFFD for each invalid byte; to send the "
                          "bytes, add zhit::as_bytes (in C: zhit_return_bytes), and return a map as pairs; to accept "
                          "U+FFFD, add zhit::lossy (in "
@@ -5593,6 +5768,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->state = context->own;
         page->arena.is_checked = context->service->is_checked;
         page->arena.spares = page->arena.is_checked ? NULL : &context->service->spares;
+        page->arena.large = &page->large;
         page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
         page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
         page->collected.most = ZHIT_MESSAGE_MAX;
@@ -5619,6 +5795,12 @@ static inline void zhitm_close_page_(zhitm_page_ *page) {
 static inline void zhitm_free_page_(zhitm_page_ *page) {
     zhitm_close_page_(page);
     zhitm_free_arena_(&page->arena);
+    if (page->large) {
+        zhitm_pass_on_large_(&page->service->spares, page->large);
+    }
+    if (page->streams) {
+        page->free_streams(page->streams);
+    }
     free(page->handles.handles);
     free((void *)page->handles.objects.buckets);
     free(page->line.bytes);
@@ -5764,7 +5946,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     zhitm_do_request_(&call);
     zhit_no_parents(&call);
     zhitm_reply_(&call);
-    if (call.new_generator) {
+    if (call.memory || call.new_generator) {
         zhitm_pass_on_memory_(&call);
     }
     zhitm_run_deferred_(&page->arena);

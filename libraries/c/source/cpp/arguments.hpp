@@ -26,6 +26,9 @@ template <class P, class = void> struct argument : passed_value<P> {
     plain<P> value;
 
     argument(zhit_call *call, int index) : value(converter<P>::read(call, index)) {
+        if constexpr (!converter<P>::is_keepable) {
+            detail::note_temporary(call, value);
+        }
     }
     P &&get() {
         return static_cast<P &&>(value);
@@ -37,6 +40,7 @@ template <class Item, size_t Length> struct argument<const Item (&)[Length]> : p
 
     argument(zhit_call *call, int index) {
         detail::assign<how_with<>>(call, index, value);
+        detail::note_temporary(call, value);
     }
     const auto &get() {
         return value;
@@ -77,6 +81,7 @@ template <class T> struct argument<T &, std::enable_if_t<converter<T>::is_own>> 
             object = object_at<T>(call, index);
         } else if constexpr (may_be_copy) {
             object = converter<T>::read_copy(call, index, copy);
+            detail::note_temporary(call, *object);
         }
     }
     T &get() {
@@ -100,9 +105,29 @@ template <> struct argument<zhit_call *> : not_passed {
     }
 };
 
+/** An argument of zhit::keep. A handle is kept as an object, and any other value with the memory of the call. */
+template <class P> struct kept_argument {
+    std::optional<argument<P>> handles;
+    argument<P> *held;
+
+    kept_argument(zhit_call *call, int index) {
+        if (argument<P>::facts.refers()) {
+            held = &handles.emplace(call, index);
+            return;
+        }
+        held = new argument<P>(call, index);
+        zhit_defer(call, detail::destroy<argument<P>>, held);
+        zhit_keep_memory(call);
+        throw_if_failed(call);
+    }
+    decltype(auto) get() {
+        return held->get();
+    }
+};
+
 /** The compiler's messages show this, so they name the position of a parameter, from 0. */
-template <size_t Position, class Type> struct parameter {
-    argument<Type> held;
+template <size_t Position, class Type, bool IsKept> struct parameter {
+    std::conditional_t<IsKept, kept_argument<Type>, argument<Type>> held;
 };
 
 template <class... P> constexpr int index_at(size_t position) {
@@ -114,19 +139,23 @@ template <class... P> constexpr int index_at(size_t position) {
     return index;
 }
 
-template <class Positions, class... P> struct argument_list;
+/** `Kept` has a bit for each argument of zhit::keep. */
+template <uint64_t Kept, size_t Position, class Type, class... P>
+using parameter_of = parameter<Position, Type, (Kept >> index_at<P...>(Position) % 64 & argument<Type>::count) != 0>;
+
+template <uint64_t Kept, class Positions, class... P> struct argument_list;
 
 /** Reads the arguments from left to right. */
-template <size_t... Index, class... P>
-struct argument_list<std::index_sequence<Index...>, P...> : parameter<Index, P>... {
+template <uint64_t Kept, size_t... Index, class... P>
+struct argument_list<Kept, std::index_sequence<Index...>, P...> : parameter_of<Kept, Index, P, P...>... {
     explicit argument_list([[maybe_unused]] zhit_call *call)
-        : parameter<Index, P>{{call, std::integral_constant<int, index_at<P...>(Index)>::value}}... {
+        : parameter_of<Kept, Index, P, P...>{{call, std::integral_constant<int, index_at<P...>(Index)>::value}}... {
     }
     template <class F> decltype(auto) pass_to(F &&function) {
-        return function(this->parameter<Index, P>::held.get()...);
+        return function(static_cast<parameter_of<Kept, Index, P, P...> &>(*this).held.get()...);
     }
 };
 
-template <class... P> using arguments = argument_list<std::index_sequence_for<P...>, P...>;
+template <uint64_t Kept, class... P> using arguments = argument_list<Kept, std::index_sequence_for<P...>, P...>;
 
 } // namespace zhit::detail

@@ -18,16 +18,19 @@ template <class Self, class... P, class Option> void apply_keep(zhit_call *, Opt
 
 template <class Self, class... P, int Index> void apply_keep(zhit_call *call, keep_t<Index>) {
     using Passed = passed<P...>;
-    static_assert(!std::is_void_v<Self> && size_t{Index} < std::tuple_size_v<Passed>,
-                  "zhit: zhit::keep needs a method, and the index of one of its parameters, from 0");
+    static_assert(size_t{Index} < std::tuple_size_v<Passed>, "zhit: zhit::keep needs the index of a parameter, from 0");
     using Kept = std::tuple_element_t<size_t{Index}, Passed>;
-    static_assert(argument<Kept>::is_keepable,
-                  "zhit: zhit::keep needs a pointer or reference to a handle; copy other values");
-    converter<Kept>::keep(call, Index);
+    static_assert(!std::is_same_v<Kept, std::istream &> &&
+                      (argument<Kept>::is_keepable || std::is_lvalue_reference_v<Kept> || converter<Kept>::is_view),
+                  "zhit: zhit::keep needs a pointer, a view or a const &; a stream or a copy ends with its call");
+    if (!std::is_void_v<Self> && zhit_keep(call, Index) != 0) {
+        throw_if_failed(call);
+    }
 }
 
 template <class Self, class... Options> struct option_set {
     template <class Option> static constexpr bool has = is_any<Option, Options...>;
+    static constexpr uint64_t kept = (kept_bit<Options> | ... | 0);
     static_assert((std::is_base_of_v<option, Options> && ...),
                   "zhit: unknown option; write zhit::owned, borrowed, independent, sibling, destroys_children, "
                   "keep<INDEX>, as_bytes, lossy, counts_position or no_position");
@@ -48,7 +51,9 @@ template <class Self, class... Options> struct option_set {
                                             has<counts_position_t>,
                                             has<no_position_t>,
                                             has<destroys_children_t>,
-                                            (kept_bit<Options> | ... | 0)};
+                                            !std::is_void_v<Self>,
+                                            has<constructs>,
+                                            kept};
 
     template <bool Changes, class... P> static void before_arguments(zhit_call *call) {
         if (Changes && zhit_will_change(call, ZHIT_SELF) != 0) {
@@ -97,11 +102,15 @@ decltype(auto) invoke([[maybe_unused]] zhit_call *call, const F &function, A &&.
 template <class Self, class... Options, class R, class... P, class F>
 binding bind(const std::string &text, shape<R, P...>, F function) {
     using Set = option_set<Self, Options...>;
-    static_assert(!(is_any<Options, read_only_t, iterators_t> || ...),
-                  "zhit: zhit::read_only is for a field, and zhit::iterators for a generator; remove it");
+    static_assert(
+        !(is_any<Options, read_only_t, iterators_t, one_by_one_t> || ...),
+        "zhit: zhit::read_only is for a field, and zhit::iterators and one_by_one for a generator; remove it");
+    static_assert(!Set::kept || !std::is_void_v<Self> ||
+                      !(std::is_void_v<R> || std::is_arithmetic_v<R> || std::is_enum_v<R>),
+                  "zhit: zhit::keep needs an object that keeps the argument; bind a method, or return the object");
     auto run = [](zhit_call *call, const void *stored) {
         Set::template before_arguments<changes<Self, F, P...>, P...>(call);
-        arguments<P...>(call).pass_to([&](auto &&...values) {
+        arguments<Set::kept, P...>(call).pass_to([&](auto &&...values) {
             Set::before_function(call);
             Set::before_result(call);
             if constexpr (std::is_void_v<R>) {

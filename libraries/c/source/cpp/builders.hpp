@@ -20,13 +20,19 @@ template <class T> struct type_builder {
         static_assert(std::is_constructible_v<T, P...> || std::is_aggregate_v<T>,
                       "zhit: this class has no such public constructor; list its parameters, as in constructor<int>");
         auto create = [](P... values) {
+            if constexpr (detail::shares_itself<T>) {
+                zhitm_warn_once_(
+                    detail::running_call->signature, ZHITM_NOT_SHARED_,
+                    "creates its object with new, so shared_from_this fails and weak_from_this is empty; bind "
+                    "a factory that returns std::make_shared, or std::make_unique if the object needs neither");
+            }
             if constexpr (std::is_constructible_v<T, P...>) {
                 return new T(std::forward<P>(values)...);
             } else {
                 return new T{std::forward<P>(values)...};
             }
         };
-        return static_method(text, create, owned, options...);
+        return static_method(text, create, owned, detail::constructs(), options...);
     }
 
     /**
@@ -61,6 +67,14 @@ template <class T> struct type_builder {
             std::conditional_t<detail::has_const_begin<T> && !detail::is_any<borrowed_t, Options...>, const T, T>;
         return generator(text, [](Range &range) -> Range & { return range; }, options...);
     }
+
+    /* These only let the compiler name the remedy. */
+    template <class... Options>
+    type_builder method(const std::string &, detail::overloaded /* see zhit::overload */, Options...);
+    template <class... Rest>
+    type_builder generator(const std::string &, detail::overloaded /* see zhit::overload */, Rest...);
+    template <class... Options>
+    type_builder generator(const std::string &, detail::overloaded, detail::overloaded, Options...);
 
   private:
     static std::string own(const std::string &text) {

@@ -44,6 +44,10 @@ binding bind_getter(const std::string &text, M Base::*member) {
             }
         }
         using How = how_with<borrowed_t, Options...>;
+        const zhitm_object_ *self = zhitm_self_object_(call);
+        if (!converter<M>::is_keepable && !converter<M>::takes_over && self && self->constancy == ZHITM_SHARED_CONST_) {
+            call->constancy = ZHITM_SHARED_CONST_; /* for a part of the object, but not for the target of a pointer */
+        }
         zhit_is_constant(call, registered<T>().name.c_str(), zhit_self(call))
             ? converter<M>::template write<How>(call, std::as_const(value))
             : converter<M>::template write<How>(call, value);
@@ -63,7 +67,8 @@ template <class M> struct argument<new_value<M>> {
 
 /** It reads the value first, because the argument may be among the children that the assignment makes invalid. */
 template <class T, class... Options, class M> void set_field(zhit_call *call, M &target) {
-    option_set<T>::template before_arguments<true>(call);
+    zhitm_will_change_(call, ZHIT_SELF, ZHITM_SHARED_CONST_);
+    throw_if_failed(call);
     zhit_keep_parents(call);
     if constexpr (std::is_array_v<M>) {
         detail::assign<how_with<Options...>>(call, 0, target);

@@ -45,6 +45,15 @@ template <class... P> struct chooser {
     }
 };
 
+/** A parameter for a pointer that the compiler cannot deduce. Each other argument finds a better match. */
+struct overloaded {
+    template <class R, class C, class... P> overloaded(R (C::*)(P...) const) {
+        static_assert(never<C>,
+                      "zhit: this method has overloads; choose one with zhit::overload<PARAMETERS>(&T::name), "
+                      "or the const one with zhit::const_overload");
+    }
+};
+
 template <class R, class Parameters, size_t... Index, class F, class... V>
 auto with_first(std::index_sequence<Index...>, F function, V... values) {
     static_assert(std::is_invocable_v<const F &, std::tuple_element_t<Index, Parameters>..., const V &...>,
@@ -75,5 +84,7 @@ template <class... P> inline constexpr detail::const_chooser<P...> const_overloa
 template <class F, class... V> auto bind_back(F function, V... values) {
     return detail::with_last(detail::passed_shape<void, F>(), function, values...);
 }
+
+template <class... V> void (*bind_back(detail::overloaded /* see zhit::overload */, V...))();
 
 } // namespace zhit

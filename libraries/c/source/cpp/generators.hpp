@@ -37,21 +37,58 @@ template <class First, class Last> struct ends {
     }
 };
 
+/** What an iterator declares, or void. */
+template <class T> typename T::iterator_category category_of(const T &, int);
+template <class T> std::random_access_iterator_tag category_of(T *, int);
+template <class T> void category_of(const T &, long);
+
+template <class T> using category = decltype(detail::category_of(std::declval<T>(), 0));
+template <class T> constexpr bool is_forward = std::is_base_of_v<std::forward_iterator_tag, category<T>>;
+
 /** Copies of an input iterator share their position. */
-template <class T, class = void> constexpr bool is_single_pass = false;
-template <class T>
-inline constexpr bool is_single_pass<T, std::void_t<typename T::iterator_category>> =
-    !std::is_base_of_v<std::forward_iterator_tag, typename T::iterator_category>;
+template <class T> constexpr bool is_single_pass = !std::is_void_v<category<T>> && !is_forward<T>;
+
+/** Notices a cursor that reuses its borrowed item. The address is no proof, because a list may have an object twice. */
+struct reuse_check {
+    std::unordered_map<const void *, size_t> hashes; /* of the items of this batch */
+    const void *last = nullptr;
+
+    void add(zhit_call *call, std::string_view item, bool must_differ, bool may_repeat) {
+        if (call->result_count == 0) {
+            hashes.clear();
+        }
+        size_t hash = std::hash<std::string_view>()(item);
+        auto [known, is_new] = hashes.emplace(item.data(), hash);
+        bool is_last = std::exchange(last, item.data()) == item.data();
+        if (!is_new && (known->second != hash || (is_last && must_differ))) {
+            call->before_item.result_count = 0; /* the page must not get the earlier items either */
+            throw error("InvalidBinding",
+                        "cannot send the items in a batch: the iterator reuses their object; add zhit::one_by_one");
+        }
+        if (!is_new && !may_repeat) {
+            zhitm_warn_once_(call->signature, ZHITM_REPEATED_ITEM_,
+                             "has one object twice in a batch; if the iterator reuses it for other items, add "
+                             "zhit::one_by_one; otherwise declare it as a forward iterator");
+        }
+    }
+};
 
 /** The state of a generator. It keeps the arguments, because the range may point to them. */
 template <class Set, class How, class Range, class... P> struct walk {
     static_assert(is_range<Range>,
                   "zhit: a generator needs a range with begin() and end(); or name two methods that return its ends");
-    arguments<P...> values;
+    arguments<Set::kept, P...> values;
     Range range;
     plain<decltype(lookup::begin_of(range))> at;
     plain<decltype(lookup::end_of(range))> last;
     bool has_begun = false;
+
+    static constexpr bool is_lending = Set::template has<borrowed_t>;
+    static constexpr bool is_single = Set::template has<one_by_one_t>;
+    static constexpr bool may_reuse = is_lending && !is_single &&
+                                      !std::is_base_of_v<std::bidirectional_iterator_tag, category<decltype(at)>> &&
+                                      !(is_forward<decltype(at)> && std::is_pointer_v<plain<decltype(*at)>>);
+    std::conditional_t<may_reuse, reuse_check, bool> lent{};
 
     template <class Start>
     walk(zhit_call *call, Start start)
@@ -76,6 +113,10 @@ template <class Set, class How, class Range, class... P> struct walk {
 
     static int step(zhit_call *call, void *state) {
         walk &self = *static_cast<walk *>(state);
+        call->batch = is_single ? 1 : call->batch;
+        if (zhitm_object_ *generator = is_single && is_lending ? zhitm_self_object_(call) : nullptr) {
+            zhitm_destroy_children_(&call->page->handles.objects, generator);
+        }
         if (std::exchange(self.has_begun, true)) {
             ++self.at;
         }
@@ -84,12 +125,18 @@ template <class Set, class How, class Range, class... P> struct walk {
         }
         Set::before_result(call);
         decltype(auto) item = self.item();
-        if constexpr (Set::template has<borrowed_t> && converter<decltype(item)>::is_own) {
-            auto offset = reinterpret_cast<uintptr_t>(std::addressof(item)) -
-                          reinterpret_cast<uintptr_t>(std::addressof(self.at));
-            if (offset < sizeof self.at) {
-                throw error("InvalidBinding",
-                            "cannot borrow an item: it is a part of its iterator; remove zhit::borrowed");
+        if constexpr (is_lending && !is_single) {
+            const auto *object = detail::lent_object(std::forward<decltype(item)>(item));
+            if (detail::is_part_of(self.at, object)) {
+                throw error("InvalidBinding", "cannot borrow an item: it is a part of its iterator; remove "
+                                              "zhit::borrowed, or add zhit::one_by_one");
+            }
+            if constexpr (may_reuse) {
+                if (object) {
+                    self.lent.add(call, {reinterpret_cast<const char *>(object), sizeof *object},
+                                  is_single_pass<decltype(at)> && converter<decltype(item)>::is_own,
+                                  is_forward<decltype(at)>);
+                }
             }
         }
         converter<decltype(item)>::template write<How>(call, std::forward<decltype(item)>(item));

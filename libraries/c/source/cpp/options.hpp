@@ -4,6 +4,7 @@ namespace zhit {
 
 namespace detail {
 struct option {};
+struct constructs : option {};
 } // namespace detail
 
 /** The result is a raw pointer, which zhit must delete. */
@@ -50,9 +51,13 @@ inline constexpr struct read_only_t : detail::option {
 inline constexpr struct iterators_t : detail::option {
 } iterators;
 
+/** The generator sends one item at a time. A borrowed item ends with the next one, as the row of a cursor does. */
+inline constexpr struct one_by_one_t : detail::option {
+} one_by_one;
+
 template <int Index> struct keep_t : detail::option {};
 
-/** The method's object stores the handle with this index, from 0, or all handles of this list. */
+/** The method's object or the result points to the argument with this index, from 0: to a handle, a view or a value. */
 template <int Index> inline constexpr keep_t<Index> keep{};
 
 /** Throw it to fail a call with a name of your own. server.exception names the exceptions of a library. */

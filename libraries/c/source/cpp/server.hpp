@@ -95,6 +95,12 @@ class server {
 
     /** The user's `around` sees the library's exceptions first. */
     static void around(zhit_call *call) {
+        struct during_call {
+            ~during_call() {
+                detail::running_call = nullptr;
+            }
+        } guard;
+        detail::running_call = call;
         try {
             serving->options.around ? serving->options.around(call) : zhit_run(call);
         } catch (const error &raised) {
@@ -105,7 +111,13 @@ class server {
                     return;
                 }
             }
-            throw;
+            try {
+                throw;
+            } catch (const std::bad_weak_ptr &thrown) {
+                zhit_raise(call, "CppException",
+                           "%s; an object that uses shared_from_this needs a factory with std::make_shared",
+                           thrown.what());
+            }
         }
     }
 };

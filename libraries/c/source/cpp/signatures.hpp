@@ -14,6 +14,8 @@ struct binding_facts {
     bool counts_position;
     bool no_position;
     bool destroys_children;
+    bool is_method;
+    bool is_constructor;
     uint64_t kept; /* a bit for each argument of zhit::keep */
 };
 
@@ -66,8 +68,8 @@ inline std::string typed_parameter(const binding_facts &facts, const parameter_f
         refuse_names(facts);
     }
     std::string type = name_at("parameter ", name, each.type, {usage::parameter, false});
-    if (is_kept && !each.refers()) {
-        refuse("parameter @: zhit::keep needs a handle, and a record lives only during its call; store a copy of it",
+    if (is_kept && each.refers() && !facts.is_method) {
+        refuse("parameter @: a result keeps its handles anyway; remove zhit::keep, or bind a method that stores it",
                name);
     }
     if (facts.destroys_children && each.refers()) {
@@ -96,7 +98,8 @@ inline std::string signature_of(const binding &bound) {
     if (strcmp(index == 0 && *at ? zhitm_skip_spaces_(at + 1) : at, ")") != 0) {
         refuse_names(facts);
     }
-    std::string result = name_at("its result", "", facts.result, {usage::result, facts.as_bytes});
+    std::string result =
+        name_at("its result", "", facts.result, {usage::result, facts.as_bytes, false, !facts.is_constructor});
     if (facts.as_bytes && result.find("bytes") == std::string::npos) {
         refuse("zhit::as_bytes finds no std::string in the result @; for a record, add the option to its field",
                result);

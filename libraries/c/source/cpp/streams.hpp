@@ -2,18 +2,36 @@
 
 namespace zhit::detail {
 
-inline constexpr size_t piece_bytes = 65536;
-inline constexpr std::streamsize putback_bytes = 1024;
+inline constexpr size_t piece_bytes = 65536;           /* also the most that in_avail and readsome look ahead */
+inline constexpr std::streamsize putback_bytes = 1024; /* so far unget and putback can always go back */
+inline constexpr size_t ended_streams_max = 10000;     /* of a page. They have no buffers */
 
 /** A seek fails the call, because a library that ignores its result would read or write wrong bytes. */
 struct sequential : std::streambuf {
-    zhit_call *call;
-    off_type before = 0; /* the bytes of earlier pieces */
+    zhit_call *call; /* null after its end */
+    const zhitm_signature_ *method;
+    std::ios *state = nullptr;
+    std::vector<char> piece;
+    off_type before = 0; /* the bytes before the buffer */
 
-    explicit sequential(zhit_call *running) : call(running) {
+    sequential(zhit_call *running, size_t size) : call(running), method(running->signature), piece(size) {
+    }
+    /** If the stream has ended, this fails the running call. It does not throw, because a destructor may run. */
+    bool has_ended() {
+        const char *remedy =
+            "use it only within that call, or give the library a std::stringstream that its object owns";
+        if (!call && running_call) {
+            zhit_raise(running_call, "StreamEnded", "cannot use the stream of %s after its call; %s", method->plain,
+                       remedy);
+            zhit_defer(running_call, [](void *used) { static_cast<std::ios *>(used)->clear(); }, state);
+        } else if (!call) {
+            zhitm_warn_once_(method, ZHITM_LATE_STREAM_,
+                             ("has a stream that is used after its call; " + std::string(remedy)).c_str());
+        }
+        return !call;
     }
     pos_type seekoff(off_type offset, std::ios::seekdir from, std::ios::openmode mode) override {
-        if (offset != 0 || from != std::ios::cur) {
+        if (!call || offset != 0 || from != std::ios::cur) {
             return seekpos(offset, mode);
         }
         if (binding_of(call).facts->counts_position) {
@@ -21,87 +39,124 @@ struct sequential : std::streambuf {
         }
         if (!binding_of(call).facts->no_position) {
             zhitm_warn_once_(
-                call, ZHITM_NO_POSITION_,
+                method, ZHITM_NO_POSITION_,
                 "asks a stream for its position with tellp or tellg, and gets -1; if it needs the position, add "
                 "zhit::counts_position; if it only tests whether it can seek, add zhit::no_position");
         }
         return -1;
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {
-        zhit_raise(call, "NotSeekable", "cannot seek in the stream of a page; give the library a std::stringstream");
-        throw_if_failed(call);
+        if (!has_ended()) {
+            zhit_raise(call, "NotSeekable",
+                       "cannot seek in the stream of a page; give the library a std::stringstream");
+            throw_if_failed(call);
+        }
         return -1;
+    }
+    void end() {
+        call = nullptr;
+        state->exceptions(std::ios::goodbit);
+        setg(nullptr, nullptr, nullptr);
+        setp(nullptr, nullptr);
+        piece = std::vector<char>();
     }
 };
 
-template <> struct argument<std::istream &> : sequential {
-    static constexpr int count = 1;
-    std::vector<char> piece;
-    std::istream stream;
+struct upload : sequential {
+    std::istream stream{this};
+    bool is_capped = false; /* in_avail has reached its limit, and no piece has followed */
 
-    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
-        stream.exceptions(std::ios::badbit);
+    explicit upload(zhit_call *running) : sequential(running, putback_bytes + piece_bytes) {
     }
-    static std::string type(usage) {
-        return "stream";
+    void finish() {
+        if (is_capped && gptr() == egptr()) {
+            zhitm_warn_once_(method, ZHITM_LOOKAHEAD_,
+                             "stops reading after the 65,536 bytes that in_avail and readsome see at most; if it needs "
+                             "the whole stream, give the library a std::stringstream");
+        }
     }
-    static constexpr bool is_keepable = false;
-    static constexpr parameter_facts facts = {type, false, always<false>};
-    std::istream &get() {
-        return stream;
+    /** Empties the buffer, except for its last bytes, which stay for unget. */
+    void keep_last(std::streamsize most) {
+        std::streamsize kept = gptr() - eback() < most ? gptr() - eback() : most;
+        before += gptr() - eback() - kept;
+        memmove(piece.data(), kept > 0 ? gptr() - kept : piece.data(), static_cast<size_t>(kept));
+        setg(piece.data(), piece.data() + kept, piece.data() + kept);
+    }
+    /** Reads at least `least` bytes, unless the stream ends. */
+    std::streamsize receive(char *to, std::streamsize least, std::streamsize most) {
+        std::streamsize done = 0;
+        for (ssize_t length = 1; length > 0 && done < least; done += length) {
+            length = zhit_receive(call, to + done, static_cast<size_t>(most - done));
+            throw_if_failed(call);
+        }
+        is_capped = false;
+        return done;
+    }
+    std::streamsize fill(std::streamsize least) {
+        if (!has_ended()) {
+            keep_last(putback_bytes);
+            setg(eback(), gptr(), gptr() + receive(gptr(), least, piece_bytes));
+        }
+        return egptr() - gptr();
+    }
+    int_type underflow() override {
+        return gptr() < egptr() || fill(1) > 0 ? traits_type::to_int_type(*gptr()) : traits_type::eof();
+    }
+    /** This waits, because for a file, 0 means the end. */
+    std::streamsize showmanyc() override {
+        is_capped = fill(piece_bytes) == std::streamsize{piece_bytes};
+        return call ? egptr() - gptr() : -1;
+    }
+    int_type pbackfail(int_type other) override {
+        if (gptr() > eback()) {
+            gbump(-1);
+            return traits_type::to_int_type(*gptr() = traits_type::to_char_type(other));
+        }
+        if (!has_ended() && before > 0) {
+            zhit_raise(
+                call, "NotSeekable",
+                "cannot go back more than %d bytes in the stream of a page; give the library a std::stringstream",
+                int{putback_bytes});
+            throw_if_failed(call);
+        }
+        return traits_type::eof();
     }
     /** A large read bypasses the buffer. */
     std::streamsize xsgetn(char *to, std::streamsize size) override {
         std::streamsize done = std::streambuf::xsgetn(to, size < egptr() - gptr() ? size : egptr() - gptr());
-        if (size - done < std::streamsize{piece_bytes}) {
+        if (!call || size - done < std::streamsize{piece_bytes}) {
             return done + std::streambuf::xsgetn(to + done, size - done);
         }
-        for (ssize_t length = 1; length > 0 && done < size; done += length) {
-            length = zhit_receive(call, to + done, static_cast<size_t>(size - done));
-            throw_if_failed(call);
-            before += length;
-        }
-        /* The last bytes stay for unget. */
-        std::streamsize kept = done < putback_bytes ? done : putback_bytes;
-        before += egptr() - eback() - kept;
-        memcpy(piece.data(), to + done - kept, static_cast<size_t>(kept));
-        setg(piece.data(), piece.data() + kept, piece.data() + kept);
-        return done;
-    }
-    int_type underflow() override {
-        ssize_t length = zhit_receive(call, piece.data(), piece.size());
-        throw_if_failed(call);
-        before += egptr() - eback();
-        setg(piece.data(), piece.data(), piece.data() + length);
-        return length > 0 ? traits_type::to_int_type(piece[0]) : traits_type::eof();
+        std::streamsize direct = receive(to + done, size - done, size - done);
+        std::streamsize kept = direct < putback_bytes ? direct : putback_bytes;
+        keep_last(putback_bytes - kept);
+        before += direct - kept;
+        memcpy(gptr(), to + done + direct - kept, static_cast<size_t>(kept));
+        setg(eback(), gptr() + kept, gptr() + kept);
+        return done + direct;
     }
 };
 
-template <> struct argument<std::ostream &> : sequential, not_passed {
-    std::vector<char> piece;
-    std::ostream stream;
+struct download : sequential {
+    std::ostream stream{this};
 
-    argument(zhit_call *running, int) : sequential(running), piece(piece_bytes), stream(this) {
-        stream.exceptions(std::ios::badbit);
+    explicit download(zhit_call *running) : sequential(running, piece_bytes) {
         setp(piece.data(), piece.data() + piece.size());
     }
-    ~argument() override {
-        argument::sync();
-    }
-    std::ostream &get() {
-        return stream;
+    void finish() {
+        sync();
     }
     int sync() override {
         auto length = static_cast<size_t>(pptr() - pbase());
         before += pptr() - pbase();
         setp(pbase(), epptr());
-        return zhit_send(call, pbase(), length);
+        return call ? zhit_send(call, pbase(), length) : 0;
     }
     /** Whole pieces bypass the buffer. They keep their size, because a replay compares them. */
     std::streamsize xsputn(const char *from, std::streamsize size) override {
         constexpr std::streamsize whole = piece_bytes;
         std::streamsize done = (epptr() - pptr()) % whole;
-        if (size - done < whole) {
+        if (!call || size - done < whole) {
             return std::streambuf::xsputn(from, size);
         }
         if (std::streambuf::xsputn(from, done) < done || sync() != 0) {
@@ -115,11 +170,53 @@ template <> struct argument<std::ostream &> : sequential, not_passed {
         return done + std::streambuf::xsputn(from + done, size - done);
     }
     int_type overflow(int_type next) override {
-        if (sync() != 0) {
+        if (has_ended() || sync() != 0) {
             return traits_type::eof();
         }
         return next == traits_type::eof() ? 0 : sputc(traits_type::to_char_type(next));
     }
+};
+
+/** The last streams of a page. They outlive their calls, because a library may keep one. */
+struct page_streams {
+    std::vector<std::unique_ptr<sequential>> ring;
+    size_t count = 0;
+};
+
+template <class Buffer> struct stream_argument {
+    Buffer *buffer;
+
+    stream_argument(zhit_call *call, int) {
+        call->page->free_streams = detail::destroy<page_streams>;
+        void *&all = call->page->streams;
+        auto &[ring, count] = *static_cast<page_streams *>(all = all ? all : new page_streams);
+        auto &place = count < ended_streams_max ? ring.emplace_back() : ring[count % ended_streams_max];
+        count++;
+        place.reset(buffer = new Buffer(call));
+        buffer->state = &buffer->stream;
+        buffer->stream.exceptions(std::ios::badbit);
+    }
+    ~stream_argument() {
+        buffer->finish();
+        buffer->end();
+    }
+    auto &get() {
+        return buffer->stream;
+    }
+};
+
+template <> struct argument<std::istream &> : stream_argument<upload> {
+    using stream_argument::stream_argument;
+    static std::string type(usage) {
+        return "stream";
+    }
+    static constexpr int count = 1;
+    static constexpr bool is_keepable = false;
+    static constexpr parameter_facts facts = {type, false, always<false>};
+};
+
+template <> struct argument<std::ostream &> : stream_argument<download>, not_passed {
+    using stream_argument::stream_argument;
 };
 
 } // namespace zhit::detail

@@ -51,11 +51,11 @@ class tables {
         options.methods = served_methods = methods;
         options.errors = errors;
         served_bindings = bindings.data();
+        for (const binding &bound : bindings) { /* first, because they mark the records that the server returns */
+            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
+        }
         for (const registration *entry : classes) {
             attempt(entry->name, [&] { add(*entry); });
-        }
-        for (const binding &bound : bindings) {
-            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
         }
         for (const named_exception &each : exceptions) {
             *errors++ = each.name.c_str();
@@ -103,7 +103,9 @@ class tables {
             std::string text;
             for (const field &each : entry.fields) {
                 text += text.empty() ? "" : ", ";
-                text += name_at("field ", each.name, each.type, {usage::field, each.as_bytes}) + " " + each.name;
+                text +=
+                    name_at("field ", each.name, each.type, {usage::field, each.as_bytes, false, entry.is_returned}) +
+                    " " + each.name;
             }
             *next_record++ = keep(entry.name + "(" + text + ")");
         } else {

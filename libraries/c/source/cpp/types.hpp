@@ -14,7 +14,8 @@ struct usage {
         field
     } role;
     bool as_bytes;
-    bool is_stored = false; /* in a field of an object */
+    bool is_stored = false;   /* in a field of an object */
+    bool may_be_null = false; /* a pointer may be null, because the server returns it */
 };
 
 template <class T> void destroy(void *object) {
@@ -68,6 +69,7 @@ struct registration {
     std::vector<enum_member> members;
     bool is_passable = false; /* its fields have been checked as parameters */
     bool is_storable = false;
+    bool is_returned = false;
 
     explicit registration(const char *spelled) : spelling(spelled) {
     }
@@ -124,6 +126,14 @@ inline std::string class_name(registration &entry, usage use) {
             name_at("field ", each.name, each.type, use);
         }
     }
+    if (use.role == usage::result && !std::exchange(entry.is_returned, true)) {
+        for (const field &each : entry.fields) {
+            try {
+                each.type(use);
+            } catch (const std::invalid_argument &) { /* the record's own row decides whether a field is invalid */
+            }
+        }
+    }
     return entry.name;
 }
 
@@ -137,6 +147,9 @@ inline std::string handle_name(const registration &entry) {
     }
     return entry.name;
 }
+
+/** The call that runs on this thread, or null. */
+inline thread_local zhit_call *running_call = nullptr;
 
 inline void throw_if_failed(zhit_call *call) {
     if (zhit_has_failed(call)) {

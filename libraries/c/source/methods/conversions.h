@@ -151,9 +151,16 @@ static inline int zhitm_convert_text_(const zhitm_place_ *place, const zhitm_val
         return 0;
     }
     argument->length = text.length;
-    return zhitm_valid_length_(text.bytes, text.length) == text.length
+    size_t valid = zhitm_valid_length_(text.bytes, text.length);
+    while (place->parameter->takes_bytes && valid < text.length && !text.bytes[valid]) {
+        valid += 1 + zhitm_valid_length_(text.bytes + valid + 1, text.length - valid - 1);
+    }
+    return valid == text.length
                ? zhitm_point_to_(place->call, argument, text.bytes, text.length + 1)
-               : zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "valid UTF-8, without 0 bytes and lone surrogates", NULL);
+               : zhitm_must_be_(place, ZHITM_VALUE_ERROR_,
+                                place->parameter->takes_bytes ? "valid UTF-8, without lone surrogates"
+                                                              : "valid UTF-8, without 0 bytes and lone surrogates",
+                                NULL);
 }
 
 static inline int zhitm_convert_bytes_(const zhitm_place_ *place, const zhitm_value_ *value,

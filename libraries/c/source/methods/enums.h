@@ -25,11 +25,11 @@ static inline const zhit_member *zhitm_member_named_(const zhit_enumeration *enu
 }
 
 static inline int zhitm_is_value_of_(const zhit_enumeration *enumeration, int64_t value) {
-    int64_t covered = 0;
+    int64_t bits = 0;
     for (const zhit_member *member = enumeration->members; member->name; member++) {
-        covered |= member->value & ~value ? 0 : member->value;
+        bits |= member->value;
     }
-    return enumeration->is_flags ? covered == value : zhitm_member_with_(enumeration, value) != NULL;
+    return enumeration->is_flags ? (value & ~bits) == 0 : zhitm_member_with_(enumeration, value) != NULL;
 }
 
 static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
@@ -43,6 +43,23 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
+/** Combined flags travel as the page's number. So each of their members must have its number here, or be unknown. */
+static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *members) {
+    for (const char *key = zhitm_first_(members), *json; (json = zhitm_next_(key)); key = zhitm_next_(json)) {
+        zhitm_name_ name;
+        zhitm_value_ theirs;
+        zhitm_read_name_(key, name);
+        zhitm_inspect_(json, &theirs);
+        const zhit_member *own = zhitm_member_named_(place->parameter->enumeration, name);
+        if (own && zhitm_number_of_(place->call, &theirs).integer != own->value) {
+            return ZHITM_REFUSE_AT_(place, ZHITM_VALUE_ERROR_,
+                                    " combines %s, which is %lld in the server; use this number, or pass a list", name,
+                                    (long long)own->value);
+        }
+    }
+    return 1;
+}
+
 /** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name. */
 static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
@@ -53,8 +70,15 @@ static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_v
     if (!member && has_name && *value->content == '"' && !enumeration->is_flags) {
         return zhitm_refuse_member_(place);
     }
+    zhitm_value_ bits = *value;
+    if (value->form == ZHITM_IS_ENUM_ && value->members && enumeration->is_flags) {
+        if (!zhitm_check_flags_(place, value->members)) {
+            return 0;
+        }
+        zhitm_inspect_(value->content, &bits);
+    }
     zhitm_number_ number =
-        member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, value);
+        member ? zhitm_new_number_(ZHITM_INTEGER_, member->value, 0) : zhitm_number_of_(place->call, &bits);
     if (number.kind != ZHITM_INTEGER_ || !zhitm_is_value_of_(enumeration, number.integer)) {
         return zhitm_refuse_member_(place);
     }

@@ -81,9 +81,9 @@ static inline int zhit_has_failed(zhit_call *call) {
     return call->error_module != NULL;
 }
 
-static inline void zhitm_warn_once_(const zhit_call *call, zhitm_warning_ warning, const char *text) {
-    if (ZHIT_INCREMENT_(&call->signature->warnings[warning]) == 1) {
-        fprintf(stderr, "zhit: warning: %s %s\n", call->signature->plain, text);
+static inline void zhitm_warn_once_(const zhitm_signature_ *method, zhitm_warning_ warning, const char *text) {
+    if (ZHIT_INCREMENT_(&method->warnings[warning]) == 1) {
+        fprintf(stderr, "zhit: warning: %s %s\n", method->plain, text);
         fflush(stderr);
     }
 }

@@ -55,10 +55,14 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     zhitm_add_plain_(line, ",\"batch\":true}");
 }
 
-/** After the call, its generator takes over its memory, because an iterator may point to an argument. */
+/** After the call, its memory goes to zhit_keep_memory, or else to its generator, whose iterator may point to it. */
 static inline void zhitm_pass_on_memory_(zhit_call *call) {
     const zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, call->new_generator);
-    if (handle && handle->object->type) {
+    if (call->memory) {
+        *(zhitm_arena_ *)call->memory->pointer = zhitm_take_arena_(&call->page->arena);
+        call->memory->handle_count = 0;
+        zhitm_collect_(&call->page->handles.objects, call->memory, 1);
+    } else if (handle && handle->object->type) {
         ((zhitm_generator_ *)handle->object->pointer)->arena = zhitm_take_arena_(&call->page->arena);
     }
 }

@@ -276,10 +276,16 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
                                          void (*destroy)(void *state));
 
 /**
- * Lets an argument live as long as zhit_self, which becomes its child. Call it before you store the pointer.
- * If the argument already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
+ * Lets the handles in an argument live as long as zhit_self, which becomes their child. Call it before you store the
+ * pointers. If one already keeps zhit_self alive, it fails the call and returns -1, otherwise 0.
  */
 static inline int zhit_keep(zhit_call *call, int index);
+
+/**
+ * Lets all text, bytes, arrays, zhit_alloc and zhit_defer of this call live as long as zhit_self, and as the objects
+ * that it returns from now on. Call it before you store a pointer. Returns -1 if the call has failed, otherwise 0.
+ */
+static inline int zhit_keep_memory(zhit_call *call);
 
 /** zhit_self keeps the parents of all arguments alive, unless they would form a cycle. Call it if you store a copy. */
 static inline void zhit_keep_parents(zhit_call *call);

@@ -28,6 +28,7 @@ typedef struct zhitm_block_ {
     struct zhitm_block_ *next;
     void *memory; /* apart from this struct, so that a sanitizer guards both ends */
     size_t size;
+    zhitm_large_ *large; /* or NULL */
 } zhitm_block_;
 
 typedef struct zhitm_deferred_ {
@@ -45,23 +46,24 @@ typedef struct zhitm_arena_ {
     size_t left;
     int is_checked;        /* then no allocations share a block */
     zhitm_spares_ *spares; /* NULL: large blocks are not reused */
+    zhitm_large_ **large;  /* the large blocks of the page */
     zhit_service_ *service;
 } zhitm_arena_;
 
 static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
     zhitm_block_ *block = size < PTRDIFF_MAX ? (zhitm_block_ *)malloc(sizeof *block) : NULL;
     if (block && arena->spares && size >= ZHITM_LARGE_) {
-        zhitm_large_ large = zhitm_take_large_(arena->spares, size);
-        block->memory = large.memory;
-        block->size = large.size;
+        block->large = zhitm_take_large_(arena->spares, arena->large, size);
+        block->memory = block->large ? block->large->memory : NULL;
     } else if (block) {
+        block->large = NULL;
         block->memory = malloc(size > 0 ? size : 1);
-        block->size = size;
     }
     if (!block || !block->memory) {
         free(block);
         return NULL;
     }
+    block->size = size;
     block->next = arena->blocks;
     arena->blocks = block;
     return block->memory;
@@ -94,9 +96,8 @@ static inline int zhitm_is_in_arena_(const zhitm_arena_ *arena, const void *poin
 }
 
 static inline void zhitm_free_block_(const zhitm_arena_ *arena, zhitm_block_ *block) {
-    if (arena->spares && block->size >= ZHITM_LARGE_) {
-        zhitm_large_ large = {block->memory, block->size, 0};
-        zhitm_put_large_(arena->spares, arena->service, large);
+    if (block->large) {
+        zhitm_put_large_(arena->spares, arena->service, block->large);
     } else {
         free(block->memory);
     }

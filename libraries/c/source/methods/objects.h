@@ -4,6 +4,12 @@
 
 typedef struct zhitm_object_ zhitm_object_;
 
+typedef enum zhitm_constancy_ {
+    ZHITM_MUTABLE_,
+    ZHITM_SHARED_CONST_, /* from a std::shared_ptr<const T>: setters refuse it, and other changes warn */
+    ZHITM_CONST_
+} zhitm_constancy_;
+
 /** A link is in two lists: the parents of its child, and the children of its parent. */
 typedef struct zhitm_link_ {
     zhitm_object_ *parent;
@@ -21,7 +27,8 @@ struct zhitm_object_ {
     void (*destroy)(void *destroyed); /* or NULL */
     void *destroyed;                  /* the object, or its share */
     int is_shared;
-    int is_constant;
+    int is_memory; /* it holds the arguments of a call, and has no handles */
+    zhitm_constancy_ constancy;
     size_t handle_count;
     zhitm_link_ *parents;
     zhitm_link_ *children;
@@ -146,7 +153,7 @@ static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *obje
     }
     *zhitm_entry_of_(all, type, object->pointer) = object->next;
     object->type = NULL;
-    if (destroys && object->destroy) {
+    if ((destroys || object->is_memory) && object->destroy) {
         object->destroy(object->destroyed);
     }
 }

@@ -32,24 +32,37 @@ static inline void zhitm_share_parents_(zhit_call *call, zhitm_object_ *object, 
     object->parents = reversed;
 }
 
-/** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
-static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
-    zhitm_objects_ *all = &call->page->handles.objects;
-    zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
-    if (object || !(object = zhitm_add_object_(all, type, pointer)) || call->parent_count == 0) {
-        return object;
+static inline void zhitm_add_parents_(zhit_call *call, zhitm_object_ *object) {
+    const zhitm_object_ *first = call->parents[0];
+    const zhitm_link_ *link = call->is_sibling ? first->parents : NULL;
+    while (link && link->parent->is_memory) {
+        link = link->next_parent;
     }
     /* An owner of another type is not a sibling: a document inherits the methods of its nodes. */
-    const zhitm_object_ *first = call->parents[0];
-    int is_sibling = call->is_sibling && first->parents && (first->owner != first || first->type == type);
-    object->owner = call->parents[0]->owner;
+    int is_sibling = link && (first->owner != first || first->type == object->type);
+    object->owner = first->owner;
     if (is_sibling) {
-        zhitm_share_parents_(call, object, call->parents[0]);
+        zhitm_share_parents_(call, object, first);
     }
     for (size_t i = is_sibling ? 1 : 0; i < call->parent_count; i++) {
         if (!is_sibling || !zhitm_has_link_(object, call->parents[i])) {
             zhitm_add_parent_(call, object, call->parents[i]);
         }
+    }
+}
+
+/** Returns the object of a pointer, or NULL without memory. A new one is borrowed, and gets the call's parents. */
+static inline zhitm_object_ *zhitm_object_of_(zhit_call *call, const zhit_type *type, void *pointer) {
+    zhitm_objects_ *all = &call->page->handles.objects;
+    zhitm_object_ *object = zhitm_object_at_(all, type, pointer);
+    if (object || !(object = zhitm_add_object_(all, type, pointer))) {
+        return object;
+    }
+    if (call->parent_count > 0) {
+        zhitm_add_parents_(call, object);
+    }
+    if (call->memory && !zhitm_has_link_(object, call->memory)) {
+        zhitm_add_parent_(call, object, call->memory);
     }
     return object;
 }
@@ -137,7 +150,8 @@ static inline zhitm_object_ *zhitm_return_object_(zhit_call *call, const char *t
         return NULL;
     }
     int is_new = call->page->handles.objects.count > count;
-    object->is_constant = is_constant && (is_new || object->is_constant);
+    zhitm_constancy_ constancy = is_constant ? ZHITM_CONST_ : call->constancy;
+    object->constancy = is_new || constancy < object->constancy ? constancy : object->constancy;
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"handle\",\"v\":");
     zhitm_add_digits_(line, call->last_handle, 10);
@@ -155,16 +169,25 @@ static inline void zhit_return_constant(zhit_call *call, const char *type, void 
 
 static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object) {
     const zhitm_object_ *known = zhitm_known_object_(call, type, object);
-    return known && known->is_constant;
+    return known && known->constancy == ZHITM_CONST_;
 }
 
-static inline int zhit_will_change(zhit_call *call, int index) {
+static inline int zhitm_will_change_(zhit_call *call, int index, zhitm_constancy_ refused) {
     const zhitm_object_ *object = zhitm_object_in_(call, index);
-    if (object && object->is_constant) {
+    if (object && object->constancy >= refused) {
         zhit_raise(call, "Constant", "cannot change this %s: the server has returned it as const", object->type->name);
         return -1;
     }
+    if (object && object->constancy == ZHITM_SHARED_CONST_) {
+        zhitm_warn_once_(call->signature, ZHITM_CHANGES_CONST_,
+                         "may change an object that the server has returned as std::shared_ptr<const T>; take the "
+                         "object as const, or return a copy or a std::shared_ptr<T>");
+    }
     return 0;
+}
+
+static inline int zhit_will_change(zhit_call *call, int index) {
+    return zhitm_will_change_(call, index, ZHITM_CONST_);
 }
 
 static inline const char *zhit_type_of(zhit_call *call, int index) {
@@ -256,8 +279,44 @@ static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *
 }
 
 static inline int zhit_keep(zhit_call *call, int index) {
-    zhitm_object_ *kept = zhitm_object_in_(call, index);
-    return !kept || zhitm_keep_(call, kept, zhit_name(call, index)) ? 0 : -1;
+    const zhitm_parameter_ *type = zhitm_parameter_at_(call, index);
+    const zhitm_argument_ *argument = &call->arguments[index];
+    zhitm_object_ *kept = type->kind == ZHITM_HANDLE_ ? zhitm_object_in_(call, index) : NULL;
+    size_t count = type->record && argument->json ? (size_t)type->record->count : type->item ? argument->length : 0;
+    int code = !kept || zhitm_keep_(call, kept, zhit_name(call, index)) ? 0 : -1;
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        code = zhit_keep(call, (int)(argument->as.first + i));
+    }
+    return code;
+}
+
+static inline void zhitm_free_memory_(void *arena) {
+    zhitm_free_arena_((zhitm_arena_ *)arena);
+    free(arena);
+}
+
+/** The memory is an object. The call holds it like a handle, until zhitm_pass_on_memory_ fills it. */
+static inline int zhit_keep_memory(zhit_call *call) {
+    static const zhit_type type = {"memory", NULL};
+    zhitm_objects_ *all = &call->page->handles.objects;
+    if (all->count >= ZHIT_OBJECTS_MAX) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page keeps at most %d objects and arguments alive", ZHIT_OBJECTS_MAX);
+    } else if (!call->memory) {
+        void *arena = calloc(1, sizeof(zhitm_arena_));
+        if (!arena || !(call->memory = zhitm_add_object_(all, &type, arena))) {
+            free(arena);
+            zhitm_out_of_memory_(call);
+            return -1;
+        }
+        call->memory->destroy = zhitm_free_memory_;
+        call->memory->destroyed = arena;
+        call->memory->is_memory = 1;
+        call->memory->handle_count = 1;
+    }
+    if (!call->error_module && call->memory && call->signature->owner) {
+        zhitm_keep_(call, call->memory, "the arguments");
+    }
+    return call->error_module ? -1 : 0;
 }
 
 static inline int zhit_take(zhit_call *call, int index) {

@@ -9,6 +9,7 @@ static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
         page->state = context->own;
         page->arena.is_checked = context->service->is_checked;
         page->arena.spares = page->arena.is_checked ? NULL : &context->service->spares;
+        page->arena.large = &page->large;
         page->line.most = ZHIT_LINE_MAX + 1; /* with its line feed */
         page->results.most = ZHIT_LINE_MAX - strlen(ZHITM_VALUE_START_);
         page->collected.most = ZHIT_MESSAGE_MAX;
@@ -35,6 +36,12 @@ static inline void zhitm_close_page_(zhitm_page_ *page) {
 static inline void zhitm_free_page_(zhitm_page_ *page) {
     zhitm_close_page_(page);
     zhitm_free_arena_(&page->arena);
+    if (page->large) {
+        zhitm_pass_on_large_(&page->service->spares, page->large);
+    }
+    if (page->streams) {
+        page->free_streams(page->streams);
+    }
     free(page->handles.handles);
     free((void *)page->handles.objects.buckets);
     free(page->line.bytes);
@@ -180,7 +187,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     zhitm_do_request_(&call);
     zhit_no_parents(&call);
     zhitm_reply_(&call);
-    if (call.new_generator) {
+    if (call.memory || call.new_generator) {
         zhitm_pass_on_memory_(&call);
     }
     zhitm_run_deferred_(&page->arena);

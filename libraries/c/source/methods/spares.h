@@ -1,6 +1,7 @@
 /*
- * Large blocks that calls have freed, and that later calls of any page reuse. New memory costs a page fault for each 4
- * KiB. A thread frees the blocks that stay unused, and runs only while there are any.
+ * Large blocks that later calls reuse, because new memory costs a page fault for each 4 KiB. A library may wrongly keep
+ * a pointer to an argument, so a block and its address stay with their page until that ends. A thread frees the memory
+ * of unused blocks, and runs only while there are any.
  */
 
 #define ZHITM_LARGE_ ((size_t)128 << 10) /* malloc reuses smaller blocks by itself */
@@ -8,66 +9,119 @@
 #define ZHITM_SWEEP_MS_ 100
 
 typedef struct zhitm_large_ {
+    struct zhitm_large_ **page; /* the list of its page; NULL after that has ended */
+    struct zhitm_large_ *next;  /* in this list */
     void *memory;
     size_t size;
+    long is_taken; /* by a call or by the spares. Otherwise it is only an address, without memory */
     int unused_ms;
 } zhitm_large_;
 
 typedef struct zhitm_spares_ {
-    long lock;                          /* a call never waits for it, and uses other memory instead */
-    zhitm_large_ blocks[ZHITM_SPARES_]; /* the oldest first */
+    long lock;                           /* a call never waits for it, and uses other memory instead */
+    zhitm_large_ *blocks[ZHITM_SPARES_]; /* the oldest first */
     size_t count;
     size_t bytes;
     zhit_service_ *sweeper; /* the service of the thread, while that runs */
 } zhitm_spares_;
 
 /* glibc's free would keep up to 64 MiB for each thread. */
-static inline void *zhitm_map_(size_t size) {
-#ifdef MAP_ANONYMOUS
-    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    return memory == MAP_FAILED ? NULL : memory;
-#else
-    return malloc(size);
-#endif
+#if defined(_WIN32)
+#define ZHITM_FILL_BLOCK_(at, size) VirtualAlloc(at, size, MEM_COMMIT, PAGE_READWRITE)
+#define ZHITM_EMPTY_BLOCK_(at, size) VirtualFree(at, size, MEM_DECOMMIT)
+#define ZHITM_FREE_BLOCK_(at, size) VirtualFree(at, 0, MEM_RELEASE)
+#elif defined(MAP_ANONYMOUS)
+static inline void *zhitm_map_(void *at, size_t size) {
+    void *memory = at ? at : mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    return memory == MAP_FAILED || (at && mprotect(at, size, PROT_READ | PROT_WRITE) != 0) ? NULL : memory;
 }
-
-static inline void zhitm_unmap_(zhitm_large_ block) {
-#ifdef MAP_ANONYMOUS
-    munmap(block.memory, block.size);
-#else
-    free(block.memory);
+#define ZHITM_FILL_BLOCK_ zhitm_map_
+#define ZHITM_EMPTY_BLOCK_(at, size) (madvise(at, size, MADV_DONTNEED), mprotect(at, size, PROT_NONE))
+#define ZHITM_FREE_BLOCK_ munmap
+#else /* with -std=c99 or -std=c11, the memory stays until the end of its page */
+#define ZHITM_FILL_BLOCK_(at, size) ((at) ? (at) : malloc(size))
+#define ZHITM_EMPTY_BLOCK_(at, size) (void)0
+#define ZHITM_FREE_BLOCK_(at, size) free(at)
 #endif
+
+static inline void zhitm_drop_large_(zhitm_large_ *block) {
+    if (block && block->page) {
+        ZHITM_EMPTY_BLOCK_(block->memory, block->size);
+        zhit_unlock_(&block->is_taken);
+    } else if (block) {
+        ZHITM_FREE_BLOCK_(block->memory, block->size);
+        free(block);
+    }
 }
 
 /** The caller has the lock. */
-static inline zhitm_large_ zhitm_remove_spare_(zhitm_spares_ *spares, size_t index) {
-    zhitm_large_ block = spares->blocks[index];
-    spares->bytes -= block.size;
-    memmove(spares->blocks + index, spares->blocks + index + 1, (--spares->count - index) * sizeof block);
+static inline zhitm_large_ *zhitm_remove_spare_(zhitm_spares_ *spares, size_t index) {
+    zhitm_large_ *block = spares->blocks[index];
+    spares->bytes -= block->size;
+    for (spares->count--; index < spares->count; index++) {
+        spares->blocks[index] = spares->blocks[index + 1];
+    }
     return block;
 }
 
-/** If no spare block fits, the oldest one is freed, so that growing values do not pile blocks up. */
-static inline zhitm_large_ zhitm_take_large_(zhitm_spares_ *spares, size_t size) {
-    zhitm_large_ block = {NULL, 0, 0};
+/** Takes the newest block of this page that has at least `least` bytes, and is not far too large for `size`. */
+static inline zhitm_large_ *zhitm_take_spare_(zhitm_spares_ *spares, zhitm_large_ **page, size_t least, size_t size) {
+    zhitm_large_ *block = NULL;
     if (zhit_try_lock_(&spares->lock)) {
-        size_t index = 0;
-        for (size_t i = 0; i < spares->count; i++) {
-            index = spares->blocks[i].size >= size && spares->blocks[i].size / 4 <= size ? i : index;
-        }
-        if (spares->count > 0 && spares->blocks[index].size / 4 <= size) {
-            block = zhitm_remove_spare_(spares, index);
+        for (size_t i = spares->count; !block && i-- > 0;) {
+            const zhitm_large_ *each = spares->blocks[i];
+            block = each->page == page && each->size >= least && each->size / 4 <= size ? zhitm_remove_spare_(spares, i)
+                                                                                        : NULL;
         }
         zhit_unlock_(&spares->lock);
     }
-    if (block.size < size) {
-        if (block.memory) {
-            zhitm_unmap_(block);
+    return block;
+}
+
+/** It frees a spare block first, so that growing values do not pile blocks up. */
+static inline zhitm_large_ *zhitm_new_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
+    zhitm_large_ *block = zhitm_take_spare_(spares, page, 0, size);
+    zhitm_drop_large_(block ? block : zhitm_take_spare_(spares, NULL, 0, size));
+    /* The next value may be a little longer. */
+    size = zhit_min_(size + size / 8, size > ZHIT_SPARE_MAX ? SIZE_MAX : ZHIT_SPARE_MAX);
+    block = (zhitm_large_ *)calloc(1, sizeof *block);
+    if (!block || !(block->memory = ZHITM_FILL_BLOCK_(block->memory, size))) {
+        free(block);
+        return NULL;
+    }
+    block->size = size;
+    block->is_taken = 1;
+    return block;
+}
+
+/** A page first reuses its own blocks, so that it does not collect addresses. Returns NULL without memory. */
+static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
+    zhitm_large_ *block = zhitm_take_spare_(spares, page, size, size);
+    for (zhitm_large_ *own = *page; own && !block; own = own->next) {
+        if (own->size >= size && own->size / 4 <= size && zhit_try_lock_(&own->is_taken)) {
+            return ZHITM_FILL_BLOCK_(own->memory, own->size) ? own : (zhitm_drop_large_(own), (zhitm_large_ *)NULL);
         }
-        block.size = size + (size < ZHIT_SPARE_MAX / 2 ? size / 8 : 0); /* the next value may be a little longer */
-        block.memory = zhitm_map_(block.size);
+    }
+    if (!block &&
+        ((block = zhitm_take_spare_(spares, NULL, size, size)) || (block = zhitm_new_large_(spares, page, size)))) {
+        block->page = page;
+        block->next = *page;
+        *page = block;
     }
     return block;
+}
+
+/** At the end of a page, other pages may get its blocks. */
+static inline void zhitm_pass_on_large_(zhitm_spares_ *spares, zhitm_large_ *first) {
+    while (!zhit_try_lock_(&spares->lock)) {
+        zhit_pause_(1);
+    }
+    for (zhitm_large_ *block = first, *next; block; block = next) {
+        next = block->next;
+        block->page = NULL;
+        zhitm_drop_large_(zhit_try_lock_(&block->is_taken) ? block : NULL);
+    }
+    zhit_unlock_(&spares->lock);
 }
 
 static inline void *zhitm_sweep_spares_(void *argument) {
@@ -79,8 +133,8 @@ static inline void *zhitm_sweep_spares_(void *argument) {
         zhit_pause_(ZHITM_SWEEP_MS_);
         if (zhit_try_lock_(&spares->lock)) {
             for (size_t i = spares->count; i-- > 0;) {
-                if ((spares->blocks[i].unused_ms += ZHITM_SWEEP_MS_) > ZHIT_SPARE_MS) {
-                    zhitm_unmap_(zhitm_remove_spare_(spares, i));
+                if ((spares->blocks[i]->unused_ms += ZHITM_SWEEP_MS_) > ZHIT_SPARE_MS) {
+                    zhitm_drop_large_(zhitm_remove_spare_(spares, i));
                 }
             }
             service = spares->sweeper = spares->count > 0 ? spares->sweeper : NULL;
@@ -90,23 +144,22 @@ static inline void *zhitm_sweep_spares_(void *argument) {
     return NULL;
 }
 
-static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *service, zhitm_large_ block) {
+static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *service, zhitm_large_ *block) {
     int is_kept = 0;
-    if (service && block.size <= ZHIT_SPARE_MAX && zhit_try_lock_(&spares->lock)) {
+    if (service && block->size <= ZHIT_SPARE_MAX && zhit_try_lock_(&spares->lock)) {
         if (!spares->sweeper) {
             spares->sweeper = service;
             if (!zhit_try_thread_(service, zhitm_sweep_spares_, spares)) {
                 spares->sweeper = NULL;
             }
         }
-        is_kept = spares->sweeper && spares->count < ZHITM_SPARES_ && spares->bytes + block.size <= ZHIT_SPARE_MAX;
+        is_kept = spares->sweeper && spares->count < ZHITM_SPARES_ && spares->bytes + block->size <= ZHIT_SPARE_MAX;
         if (is_kept) {
+            block->unused_ms = 0;
             spares->blocks[spares->count++] = block;
-            spares->bytes += block.size;
+            spares->bytes += block->size;
         }
         zhit_unlock_(&spares->lock);
     }
-    if (!is_kept) {
-        zhitm_unmap_(block);
-    }
+    zhitm_drop_large_(is_kept ? NULL : block);
 }

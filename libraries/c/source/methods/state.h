@@ -39,9 +39,12 @@ typedef struct zhitm_page_ {
     int is_open;
     int is_broadcast;
     zhitm_handles_ handles;
+    void *streams; /* of zhit.hpp, which outlive their calls */
+    void (*free_streams)(void *streams);
 
     /* The memory that its calls reuse. */
     zhitm_arena_ arena;
+    zhitm_large_ *large;
     zhitm_buffer_ line;      /* of the request, and the bytes that have arrived with it */
     zhitm_buffer_ results;   /* the line of the reply, from its first result on */
     zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
@@ -152,7 +155,10 @@ struct zhit_call {
     zhitm_object_ **parents;  /* of new objects */
     size_t parent_count;
     size_t parent_room;
+    zhitm_object_ *memory; /* of zhit_keep_memory: a further parent */
     int is_sibling;
+    zhitm_constancy_ constancy; /* of the objects that it returns */
+    int has_temporaries;        /* of zhit.hpp. A borrowed view may point into them */
     int has_returned;
 
     /* The request `next`. */

@@ -78,6 +78,11 @@ typedef struct zhitm_parameter_ {
 typedef enum zhitm_warning_ {
     ZHITM_LOSSY_TEXT_,
     ZHITM_NO_POSITION_,
+    ZHITM_LOOKAHEAD_,
+    ZHITM_LATE_STREAM_,
+    ZHITM_CHANGES_CONST_,
+    ZHITM_NOT_SHARED_,
+    ZHITM_REPEATED_ITEM_,
     ZHITM_WARNINGS_
 } zhitm_warning_;
 

@@ -29,7 +29,8 @@ typedef struct zhitm_value_ {
     const char *content; /* the value itself, or `v` of a marker */
     const char *dtype;
     const char *shape;
-    const char *number; /* of an IntEnum */
+    const char *number;  /* of an IntEnum */
+    const char *members; /* of combined flags */
 } zhitm_value_;
 
 static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *content) {
@@ -70,9 +71,9 @@ static inline void zhitm_set_form_(zhitm_value_ *value, zhitm_form_ form, const 
 }
 
 static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) {
-    static const char *const keys[] = {"$", "v", "dtype", "shape", "number"};
-    const char *members[5];
-    zhitm_find_members_(json, keys, members, 5);
+    static const char *const keys[] = {"$", "v", "dtype", "shape", "number", "members"};
+    const char *members[6];
+    zhitm_find_members_(json, keys, members, 6);
     if (!members[0]) {
         zhitm_set_form_(value, ZHITM_IS_OBJECT_, "a dict");
         return;
@@ -83,6 +84,7 @@ static inline void zhitm_inspect_object_(const char *json, zhitm_value_ *value) 
     value->dtype = members[2];
     value->shape = members[3];
     value->number = members[4];
+    value->members = zhitm_begins_(members[5], '[') ? members[5] : NULL;
 }
 
 static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
@@ -90,6 +92,7 @@ static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     value->dtype = NULL;
     value->shape = NULL;
     value->number = NULL;
+    value->members = NULL;
     switch (*json) {
     case '{':
         zhitm_inspect_object_(json, value);

@@ -17,11 +17,6 @@ template <class T> T *object_at(zhit_call *call, int index) {
     return static_cast<T *>(zhit_handle(call, index));
 }
 
-inline void keep_handle(zhit_call *call, int index) {
-    zhit_keep(call, index);
-    throw_if_failed(call);
-}
-
 template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
     static_assert(!std::is_void_v<Owner>, "zhit: the result has no known owner; add zhit::owned if zhit must delete "
                                           "it, or zhit::borrowed if it belongs to another object");
@@ -30,6 +25,17 @@ template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
                   "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
     auto *give = is_owned ? zhit_return_handle : std::is_const_v<T> ? zhit_return_constant : zhit_return_borrowed;
     give(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
+}
+
+/** The object that a page would borrow for this result, or null. */
+template <class V> auto lent_object([[maybe_unused]] V &&value) {
+    if constexpr (std::is_pointer_v<plain<V>> && converter<V>::is_keepable && !is_custom<plain<V>>) {
+        return value;
+    } else if constexpr (std::is_reference_v<V> && converter<V>::is_own) {
+        return registered<plain<V>>().kind == registration::handle ? std::addressof(value) : nullptr;
+    } else {
+        return static_cast<const char *>(nullptr);
+    }
 }
 
 inline void read_record(zhit_call *call, int index, const registration &entry, void *record) {
@@ -84,9 +90,6 @@ template <class T> struct own_class : traits {
         copy.held = new typename Copy::box{T()};
         read_record(call, index, registered<T>(), std::addressof(copy.held->value));
         return std::addressof(copy.held->value);
-    }
-    static void keep(zhit_call *call, int index) {
-        keep_handle(call, index);
     }
     static T read(zhit_call *call, int index) {
         static_assert(std::is_copy_constructible_v<T>,
@@ -161,10 +164,7 @@ template <class Object> struct any_pointer : traits {
         static_assert(converter<Object>::is_own,
                       "zhit: a pointer must point to a registered class; write a lambda that uses std::vector "
                       "for an array, and returns an out-parameter");
-        return handle_name(registered<plain<Object>>()) + (use.role == usage::result ? "?" : "");
-    }
-    static void keep(zhit_call *call, int index) {
-        keep_handle(call, index);
+        return handle_name(registered<plain<Object>>()) + (use.may_be_null ? "?" : "");
     }
 };
 
@@ -181,6 +181,10 @@ template <class T> struct shipped<T *> : any_pointer<T> {
     }
 };
 
+template <class T, class = void> constexpr bool shares_itself = false;
+template <class T>
+inline constexpr bool shares_itself<T, std::void_t<decltype(std::declval<T &>().weak_from_this())>> = true;
+
 using share = std::shared_ptr<const void>;
 
 template <class Object, class V> void write_share(zhit_call *call, V &&pointer) {
@@ -196,13 +200,16 @@ template <class T> struct shipped<std::shared_ptr<T>> : any_pointer<T> {
     static std::shared_ptr<T> read(zhit_call *call, int index) {
         const auto *held = static_cast<share *>(zhit_share(call, index));
         if (!held && zhit_has(call, index)) {
-            zhit_refuse(call, index, "an object that the server has returned as std::shared_ptr");
+            zhit_refuse(call, index,
+                        "an object that the server has returned as std::shared_ptr, such as from std::make_shared");
         }
         throw_if_failed(call);
-        return held ? std::shared_ptr<T>(*held, static_cast<T *>(zhit_handle(call, index))) : nullptr;
+        return held ? std::shared_ptr<T>(*held, object_at<T>(call, index)) : nullptr;
     }
     template <class How, class V> static void write(zhit_call *call, V &&pointer) {
+        auto outer = std::exchange(call->constancy, std::is_const_v<T> ? ZHITM_SHARED_CONST_ : ZHITM_MUTABLE_);
         detail::write_share<T>(call, std::forward<V>(pointer));
+        call->constancy = outer;
     }
 };
 

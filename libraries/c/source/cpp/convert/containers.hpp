@@ -52,11 +52,6 @@ template <class Item> struct items : traits_of<Item> {
             detail::write_bulk<How>(call, std::move(numbers));
         }
     }
-    static void keep(zhit_call *call, int index) {
-        for (size_t i = 0; i < zhit_length(call, index); i++) {
-            converter<Item>::keep(call, zhit_item(call, index, i));
-        }
-    }
 };
 
 template <class T> constexpr bool is_bytes = is_any<T, std::vector<char>, std::vector<std::byte>>;
@@ -236,14 +231,6 @@ struct tuple_value<T, std::index_sequence<Index...>, Items...> : traits_of<Items
         (converter<Items>::template write<How>(call, std::get<Index>(std::forward<V>(tuple))), ...);
         zhit_end_tuple(call);
     }
-    template <class Item> static void keep_item([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
-        if constexpr (converter<Item>::is_keepable) {
-            converter<Item>::keep(call, index);
-        }
-    }
-    static void keep(zhit_call *call, int index) {
-        (keep_item<Items>(call, zhit_item(call, index, Index)), ...);
-    }
 };
 
 template <class T, class... Items> struct any_tuple {
@@ -266,11 +253,6 @@ template <class T> struct shipped<std::optional<T>> : traits_of<T> {
     }
     template <class How, class V> static void write(zhit_call *call, V &&value) {
         value ? detail::write_item<How, V>(call, *value) : zhit_return_null(call);
-    }
-    static void keep(zhit_call *call, int index) {
-        if (zhit_has(call, index)) {
-            converter<T>::keep(call, index);
-        }
     }
 };
 

@@ -53,7 +53,7 @@ struct traits {
     static constexpr bool is_value = true;     /* it travels in both directions without an option */
     static constexpr bool is_view = false;     /* an argument points to something that may end with the call */
     static constexpr bool is_nullable = false; /* it can have the default null */
-    static constexpr bool is_keepable = false; /* it points to objects of handles. It also has `keep` */
+    static constexpr bool is_keepable = false; /* it points to objects of handles */
     static constexpr bool is_bulk = false;     /* a temporary one is sent from its own memory */
     static constexpr bool takes_over = false;  /* reading it takes objects away from the page */
 };
@@ -73,6 +73,22 @@ template <class... Items> struct traits_of : traits {
     static constexpr bool is_bulk = (converter<Items>::is_bulk && ...);
     static constexpr bool takes_over = (converter<Items>::takes_over || ...);
 };
+
+/** It is quicker to copy fewer bytes than to keep their memory. */
+inline constexpr size_t bulk_bytes = 16384;
+
+/** A temporary ends before the reply. If it may own bulk, a borrowed view may point into it, and must be copied. */
+template <class T> void note_temporary(zhit_call *call, [[maybe_unused]] const T &value) {
+    if constexpr (std::is_same_v<T, std::string>) {
+        call->has_temporaries |= value.size() >= bulk_bytes;
+    } else {
+        call->has_temporaries |= !std::is_trivially_destructible_v<T> || sizeof(T) >= bulk_bytes;
+    }
+}
+
+template <class Whole> bool is_part_of(const Whole &whole, const volatile void *part) {
+    return reinterpret_cast<uintptr_t>(part) - reinterpret_cast<uintptr_t>(std::addressof(whole)) < sizeof(Whole);
+}
 
 /** An item moves only if its container does. */
 template <class How, class Container, class Item> void write_item(zhit_call *call, Item &item) {

@@ -35,6 +35,7 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
         if (is_passed ? std::is_void_v<Passed> : std::is_void_v<Returned>) {
             lacks(is_passed);
         }
+        use.may_be_null &= !is_passed; /* from_page may not expect null */
         return is_passed ? converter<Passed>::name(use) : converter<Returned>::name(use);
     }
     static T read([[maybe_unused]] zhit_call *call, [[maybe_unused]] int index) {
@@ -53,12 +54,18 @@ template <class T> struct custom : traits_of<typename passed_as<T>::type, typena
     template <class How, class V> static void write([[maybe_unused]] zhit_call *call, [[maybe_unused]] V &&value) {
         if constexpr (std::is_void_v<Returned>) {
             lacks(false);
+        } else if constexpr (!std::is_reference_v<V> && How::takes_bulk &&
+                             std::is_same_v<typename How::owner, borrowed_t>) {
+            detail::note_temporary(call, value);
+            Returned result = convert<T>::to_page(value);
+            if (detail::is_part_of(value, detail::lent_object(std::forward<Returned>(result)))) {
+                throw error("InvalidBinding",
+                            "cannot borrow an object: it is a part of a temporary; return a copy from to_page");
+            }
+            converter<Returned>::template write<How>(call, std::forward<Returned>(result));
         } else {
             converter<Returned>::template write<How>(call, convert<T>::to_page(value));
         }
-    }
-    static void keep(zhit_call *call, int index) {
-        converter<Passed>::keep(call, index);
     }
 };
 

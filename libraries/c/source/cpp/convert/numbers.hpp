@@ -95,7 +95,8 @@ template <class T> struct shipped<T, std::enable_if_t<std::is_enum_v<T>>> : trai
         return numeric_of<Number>().name;
     }
     static T read(zhit_call *call, int index) {
-        return static_cast<T>(zhit_enum(call, index));
+        using Checked = std::conditional_t<sizeof(Number) < sizeof(int64_t), Number, int64_t>;
+        return static_cast<T>(narrow<Checked>(call, index, zhit_enum(call, index))); /* the flag ~0 has 64 bits */
     }
     template <class How> static void write(zhit_call *call, T value) {
         if (registered<T>().kind == registration::none) {

@@ -37,13 +37,17 @@ template <> struct shipped<const char *> : traits {
     static constexpr bool is_nullable = true;
 
     static std::string name(usage use) {
-        if (use.role == usage::result) {
-            return use.as_bytes ? "bytes?" : "text?";
-        }
-        return use.as_bytes ? "text|bytes" : "text";
+        std::string type = !use.as_bytes ? "text" : use.role == usage::result ? "bytes" : "text|bytes";
+        return use.may_be_null ? type + "?" : type;
     }
     static const char *read(zhit_call *call, int index) {
-        return zhit_text(call, index);
+        const char *text = zhit_text(call, index);
+        if (text && call->arguments[index].parameter->takes_bytes && strlen(text) < zhit_length(call, index)) {
+            zhitm_value_ value;
+            zhitm_inspect_(call->arguments[index].json, &value);
+            value.form == ZHITM_IS_BYTES_ ? void() : refuse_argument(call, index, "text without 0 bytes");
+        }
+        return text;
     }
     template <class How> static void write(zhit_call *call, const char *text) {
         How::as_bytes &&text ? zhit_return_bytes(call, text, strlen(text)) : zhit_return_text(call, text);
@@ -57,7 +61,9 @@ template <size_t Size> struct shipped<char[Size]> : narrow_text {
     template <class How> static void fill(zhit_call *call, int index, char (&target)[Size]) {
         std::string_view text = chars(call, index);
         if (size_t most = Size - (How::as_bytes ? 0 : 1); text.size() > most) {
-            refuse_argument(call, index, "at most " + std::to_string(most) + " bytes long");
+            refuse_argument(call, index,
+                            "at most " + std::to_string(most) + " bytes long" +
+                                (How::as_bytes ? "" : "; to use all bytes, add zhit::as_bytes"));
         }
         memset(target, 0, Size);
         text.copy(target, Size);
@@ -72,14 +78,15 @@ template <size_t Size> struct shipped<char[Size]> : narrow_text {
 template <class T> struct wide_text : traits {
     using Unit = typename T::value_type;
 
-    static std::string name(usage) {
-        return "text";
+    static std::string name(usage use) {
+        return use.role == usage::result ? "text" : "text|bytes"; /* only this type takes a 0 */
     }
     static T read(zhit_call *call, int index) {
         T text;
-        for (const char *at = zhit_text(call, index); *at;) {
+        for (const char *at = zhit_text(call, index), *end = at + zhit_length(call, index); at < end;) {
             uint32_t code = 0;
-            at += zhitm_read_character_(at, &code);
+            size_t length = *at ? zhitm_read_character_(at, &code) : 1;
+            length > 0 ? void(at += length) : refuse_argument(call, index, "valid UTF-8");
             if (sizeof(Unit) == 2 && code > 0xffff) {
                 text += static_cast<Unit>(0xd7c0 + (code >> 10));
                 code = 0xdc00 + (code & 0x3ff);

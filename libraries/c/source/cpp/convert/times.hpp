@@ -21,8 +21,14 @@ template <class T> struct duration_value : traits {
             if (ticks == 1 && value % micros != 0) {
                 refuse_argument(call, index, "a multiple of " + std::to_string(micros) + " microseconds; round it");
             }
-            bool fits = value > INT64_MIN / ticks + micros && value < INT64_MAX / ticks - micros;
-            int64_t count = fits ? (value * ticks + (value < 0 ? -micros : micros) / 2) / micros : 0;
+            int64_t whole = value / micros;
+            int64_t rest = (value % micros * ticks + (value < 0 ? -micros : micros) / 2) / micros;
+            int64_t most = (INT64_MAX - (value < 0 ? -rest : rest)) / ticks;
+            bool fits = whole >= -most && whole <= most;
+            int64_t count = fits ? whole * ticks + rest : 0;
+            if (std::numeric_limits<Count>::digits == 63 && micros == 1 && (whole == most || whole == -most)) {
+                return whole < 0 ? (T::min)() : (T::max)(); /* these stand for "never", and must stay equal */
+            }
             if (!fits || static_cast<int64_t>(static_cast<Count>(count)) != count ||
                 (std::is_unsigned_v<Count> && count < 0)) {
                 refuse_argument(call, index, "within the range of " + cpp_name(spelling<T>()));

@@ -4,7 +4,7 @@ namespace zhit {
 
 /**
  * Bytes (char, std::byte) or numbers (double, float, int, int64_t, int16_t, uint8_t) in other memory, like std::span.
- * An argument ends with its call. Unless T is const, the method may change it.
+ * An argument ends with its call, unless it has zhit::keep. Unless T is const, the method may change it.
  */
 template <class T> class view {
   public:
@@ -38,9 +38,6 @@ template <class T> class view {
 } // namespace zhit
 
 namespace zhit::detail {
-
-/** It is quicker to copy fewer bytes than to keep their memory. */
-inline constexpr size_t bulk_bytes = 16384;
 
 /** Items that travel as they stand in memory. */
 template <class Item>
@@ -83,9 +80,9 @@ template <class T, class Item> struct view_value : traits {
         return T(static_cast<Item *>(raw<Item>::read(call, index)), zhit_length(call, index));
     }
     template <class How> static void write(zhit_call *call, T items) {
-        bool lasts =
-            items.size() * sizeof(Item) >= bulk_bytes && !call->generator &&
-            (std::is_same_v<typename How::owner, borrowed_t> || zhitm_is_in_arena_(&call->page->arena, items.data()));
+        bool is_lent = std::is_same_v<typename How::owner, borrowed_t> && !call->has_temporaries;
+        bool lasts = items.size() * sizeof(Item) >= bulk_bytes && !call->generator &&
+                     (is_lent || zhitm_is_in_arena_(&call->page->arena, items.data()));
         lasts ? zhit_return_view(call, raw<Item>::name, items.data(), items.size())
               : raw<Item>::copy(call, items.data(), items.size());
     }
