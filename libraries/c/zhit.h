@@ -1914,7 +1914,7 @@ static inline void zhit_take_(zhit_hit *hit) {
     }
 }
 
-/** At a stop: gives the connection back, so that the worker can tell the client why its Hit ends. */
+/** Gives the connection back if it is lent. At a stop, the worker can then tell the client why its Hit ends. */
 static inline void zhit_return_loan_(zhit_hit *hit) {
     if (hit->slot) {
         zhit_give_back_(hit, NULL);
@@ -2701,6 +2701,9 @@ static inline int zhit_cancelled(zhit_hit *hit) {
 /** Sends the end of the reply. */
 static inline void zhit_finish_(zhit_hit *hit) {
     uint64_t code = hit->has_failed ? zhit_get_number_(hit->out + ZHIT_HEAD_, 4) : 0;
+    if (!hit->last_type && !zhit_is_cut_(hit)) {
+        zhit_return_loan_(hit); /* the rest of the request has a deadline, and only the worker can keep it */
+    }
     zhit_share_end_(hit);
     hit->is_answered = !zhit_is_cut_(hit);
     if (hit->is_answered) {

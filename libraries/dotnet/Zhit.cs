@@ -2720,7 +2720,7 @@ public sealed class Zhit : System.IDisposable
             var bits = EnumType.BitsOf(value);
             var theirs = candidates.OrderBy(one => one.IsFlags != own.IsFlags).FirstOrDefault(one => own.NamesIn(one, bits) != null);
             var names = theirs == null ? null : own.NamesIn(theirs, bits);
-            if (names == null && !kinds.Overlaps(IntegerKinds))
+            if (names == null && !kinds.Overlaps(IntegerKinds) && !candidates.Exists(one => own.SharesBits(one, bits)))
             {
                 _hit.ForgetCatalog();
                 throw Refusal("the server's " + candidates[0].Name + " has no member like " + value + "; name it with [Zhit.ServerName]");
@@ -3837,6 +3837,24 @@ public sealed class Zhit : System.IDisposable
             }
 
             return rest == 0 && (theirs.IsFlags || names.Count > 0) ? names : null;
+        }
+
+        // For flags such as All & ~Write, which are no sum of members: whether their number means the same in the server.
+        public bool SharesBits(Enumeration theirs, long bits)
+        {
+            var rest = bits;
+            foreach (var member in Members.Where(one => (one.Bits & bits) != 0))
+            {
+                var index = member.Name.IndexIn(theirs.Names);
+                if (index >= 0 ? theirs.Numbers[index] != member.Bits : (member.Bits & ~bits) == 0)
+                {
+                    return false;
+                }
+
+                rest &= index >= 0 ? ~member.Bits : -1;
+            }
+
+            return IsFlags && theirs.IsFlags && rest == 0;
         }
 
         public sealed class Constant
@@ -6269,7 +6287,8 @@ public sealed class Zhit : System.IDisposable
         {
             var names = new Identifiers();
             var hasNumbers = !listed.Numbers.Contains(null);
-            var isLong = hasNumbers && listed.Numbers.Exists(number => number < int.MinValue || number > int.MaxValue);
+            var least = listed.IsFlags && _catalog.IsNative ? 0 : int.MinValue; // A flag such as ~0 may stand for 64 bits.
+            var isLong = hasNumbers && listed.Numbers.Exists(number => number < least || number > int.MaxValue);
             var members = listed.Names.Select((name, i) =>
             {
                 var own = names.Take(Identifiers.Pascal(name));
@@ -6923,6 +6942,8 @@ public sealed class Zhit : System.IDisposable
     private sealed class Exchange
     {
         private const int LastWriteMilliseconds = 200; // After the end of the Hit, a write to the caller's stream gets this long to finish.
+        private const int WatchMilliseconds = 200; // After an early reply, the upload checks so often whether the Hit is over.
+        private const int TimedOut = 124;
 
         private readonly Zhit _hit;
         private readonly Transfer _transfer;
@@ -6961,6 +6982,11 @@ public sealed class Zhit : System.IDisposable
                 using (limit == null ? default(System.Threading.CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
                 {
                     failure = await (MustWatchSink() ? ReceiveUntilAbortAsync() : ReceiveAsync()).ConfigureAwait(false);
+                    if (!_sender.IsCompleted)
+                    {
+                        await WatchUploadAsync().ConfigureAwait(false);
+                    }
+
                     await AwaitSenderAsync().ConfigureAwait(false);
                 }
 
@@ -6976,6 +7002,43 @@ public sealed class Zhit : System.IDisposable
             await AwaitOrAbortAsync(sender).ConfigureAwait(false);
             Check(sender.IsCompleted);
             ThrowRequestError();
+        }
+
+        // After an early reply, the listener ends the Hit if the rest of the request misses the deadline.
+        private async System.Threading.Tasks.Task WatchUploadAsync()
+        {
+            do
+            {
+                if (_transfer.IsAsync)
+                {
+                    await System.Threading.Tasks.Task.WhenAny(_sender, _hit._aborted.Task, System.Threading.Tasks.Task.Delay(WatchMilliseconds)).ConfigureAwait(false);
+                }
+                else
+                {
+                    System.Threading.Tasks.Task.WaitAny(new[] { _sender, _hit._abortedAtOnce.Task }, WatchMilliseconds);
+                }
+
+                if (_sender.IsCompleted || _hit._abortReason != null)
+                {
+                    return;
+                }
+            }
+            while (!_link.HasInput());
+
+            try
+            {
+                if (await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false) && _link.Peek() == 'X')
+                {
+                    await ReceiveAsync().ConfigureAwait(false);
+                }
+            }
+            catch (Lost lost)
+            {
+                if (lost.Code == TimedOut) // Otherwise the reply counts, and the next request throws.
+                {
+                    throw;
+                }
+            }
         }
 
         private System.Threading.Tasks.Task AwaitOrAbortAsync(System.Threading.Tasks.Task task)
@@ -7378,6 +7441,29 @@ public sealed class Zhit : System.IDisposable
             {
                 return true;
             }
+        }
+
+        // Returns whether a read would not have to wait.
+        public bool HasInput()
+        {
+            try
+            {
+                return Count > 0 || _socket.Poll(0, System.Net.Sockets.SelectMode.SelectRead);
+            }
+            catch (System.Net.Sockets.SocketException)
+            {
+                return true;
+            }
+            catch (System.ObjectDisposedException)
+            {
+                return true;
+            }
+        }
+
+        // The next unread byte. The buffer must have one.
+        public char Peek()
+        {
+            return (char)Inbox[_start];
         }
 
         public void Dispose()

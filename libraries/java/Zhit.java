@@ -561,6 +561,7 @@ public final class Zhit implements Closeable {
 
     /** One request and its reply, on one connection. */
     private final class Exchange {
+        private static final int TIMED_OUT = 124;
         private static final int WATCH_MILLIS = 200; // While the caller's stream stalls, the request checks so often whether it must end.
         private static final int CANCELLED_WRITE_MILLIS = 5000; // After a cancellation, a write that stalls for longer ends the Hit.
 
@@ -617,8 +618,36 @@ public final class Zhit implements Closeable {
             } finally {
                 link.endReply();
             }
+            watchUpload();
             awaitSender();
             return failure;
+        }
+
+        /** After an early reply, the listener ends the Hit if the rest of the request misses the deadline. */
+        private void watchUpload() throws IOException {
+            while (sender != null && over == null && abortReason == null && isStillSending()) {
+                try {
+                    if (link.hasLastFrame()) {
+                        receive();
+                    }
+                } catch (Lost lost) {
+                    if (lost.code == TIMED_OUT) { // Otherwise the reply counts, and the next request throws.
+                        throw lost;
+                    }
+                }
+            }
+        }
+
+        /** Waits briefly. awaitSender handles all errors. */
+        private boolean isStillSending() {
+            try {
+                sender.get(WATCH_MILLIS, TimeUnit.MILLISECONDS);
+            } catch (InterruptedException error) {
+                Thread.currentThread().interrupt();
+            } catch (ExecutionException | TimeoutException error) {
+                return error instanceof TimeoutException;
+            }
+            return false;
         }
 
         synchronized void cancel() {
@@ -2923,6 +2952,7 @@ public final class Zhit implements Closeable {
         private final Closeable socket;
         private final ByteBuffer small = ByteBuffer.allocate(SMALL_BYTES).limit(0);
         private ByteBuffer input = small;
+        private Future<ByteBuffer> watcher; // Only its thread may use `input` until it is done.
 
         Connection(Closeable socket) {
             this.socket = socket;
@@ -2930,6 +2960,32 @@ public final class Zhit implements Closeable {
 
         /** Returns the bytes that have arrived and are unread. If there are none, it waits for some. */
         ByteBuffer arrived() throws IOException {
+            try {
+                return watcher == null ? fill() : watcher.get();
+            } catch (InterruptedException error) {
+                Thread.currentThread().interrupt();
+                throw new IOException(error);
+            } catch (ExecutionException error) {
+                throw new IOException(error.getCause());
+            } finally {
+                watcher = watcher == null || watcher.isDone() ? null : watcher;
+            }
+        }
+
+        /** Returns whether the next frame is X, without waiting. Java cannot poll a blocking socket, so another thread reads. */
+        boolean hasLastFrame() {
+            watcher = watcher == null ? Threads.SENDERS.submit(this::fill) : watcher;
+            try {
+                return watcher.isDone() && watcher.get().get(input.position()) == 'X';
+            } catch (InterruptedException error) {
+                Thread.currentThread().interrupt();
+                return false;
+            } catch (ExecutionException error) {
+                return false; // The next request reports that the connection has ended.
+            }
+        }
+
+        private ByteBuffer fill() throws IOException {
             while (!input.hasRemaining()) {
                 if (input == small && small.limit() == SMALL_BYTES) {
                     input = borrow();
@@ -2949,7 +3005,7 @@ public final class Zhit implements Closeable {
 
         /** Gives the block back, but keeps its unread bytes: they may hold a frame X. */
         void endReply() {
-            if (input.isDirect()) {
+            if (watcher == null && input.isDirect()) {
                 ByteBuffer block = input;
                 input = (block.remaining() <= SMALL_BYTES ? small.clear() : ByteBuffer.allocate(block.remaining())).put(block).flip();
                 Blocks.giveBack(block);

@@ -295,7 +295,7 @@ static inline void zhit_take_(zhit_hit *hit) {
     }
 }
 
-/** At a stop: gives the connection back, so that the worker can tell the client why its Hit ends. */
+/** Gives the connection back if it is lent. At a stop, the worker can then tell the client why its Hit ends. */
 static inline void zhit_return_loan_(zhit_hit *hit) {
     if (hit->slot) {
         zhit_give_back_(hit, NULL);

@@ -320,6 +320,9 @@ static inline int zhit_cancelled(zhit_hit *hit) {
 /** Sends the end of the reply. */
 static inline void zhit_finish_(zhit_hit *hit) {
     uint64_t code = hit->has_failed ? zhit_get_number_(hit->out + ZHIT_HEAD_, 4) : 0;
+    if (!hit->last_type && !zhit_is_cut_(hit)) {
+        zhit_return_loan_(hit); /* the rest of the request has a deadline, and only the worker can keep it */
+    }
     zhit_share_end_(hit);
     hit->is_answered = !zhit_is_cut_(hit);
     if (hit->is_answered) {

@@ -160,6 +160,13 @@ static ssize_t give_piece(void *context, void *bytes, size_t size) {
     return (ssize_t)count;
 }
 
+static ssize_t give_slowly(void *context, void *bytes, size_t size) {
+    (void)context;
+    zhit_pause_(10);
+    memset(bytes, 0, 1);
+    return size > 0;
+}
+
 static int take_piece(void *context, const void *bytes, size_t length) {
     add_to_sum(&((stream *)context)->reply, bytes, length);
     return 0;
@@ -173,9 +180,15 @@ static void ask_in_pieces(void) {
     print_answer(zhit_ask_in_pieces(client, &pieces), &body.reply);
 }
 
+static void trickle(void) {
+    stream body = {.reply = EMPTY_SUM};
+    zhit_pieces pieces = {.size = sizeof pieces, .context = &body, .source = give_slowly, .sink = take_piece};
+    print_answer(zhit_ask_in_pieces(client, &pieces), &body.reply);
+}
+
 static void run(const char *command) {
     if (strcmp(command, "abilities") == 0) {
-        puts("abilities");
+        puts("abilities trickle");
     } else if (strcmp(command, "open") == 0) {
         open_hit();
     } else if (strcmp(command, "close") == 0) {
@@ -190,6 +203,8 @@ static void run(const char *command) {
         ask_large();
     } else if (strcmp(command, "stream") == 0) {
         ask_in_pieces();
+    } else if (strcmp(command, "trickle") == 0) {
+        trickle();
     } else if (strcmp(command, "key") == 0) {
         const char *key = zhit_key(client);
         print_text("key", key ? key : "");

@@ -59,13 +59,14 @@ internal static class Driver
         using var cancel = new CancellationTokenSource();
         return words[0] switch
         {
-            "abilities" => "abilities tls progress cancel",
+            "abilities" => "abilities tls progress cancel trickle",
             "open" => Open(Text(words[1]), words.Skip(2).Select(word => word.Split('=')).ToDictionary(pair => pair[0], pair => pair[1])),
             "ask" => $"reply {Hex(await AskAsync(Bytes(words[1]), null, default))}",
             "watch" => $"reply {Hex(await AskAsync(Bytes(words[1]), new Reporter(Print), default))}",
             "cancel" => $"reply {Hex(await AskAsync(Bytes(words[1]), new Reporter(_ => cancel.Cancel()), cancel.Token))}",
             "large" => Sum(await AskAsync(Pattern(words[1]), null, default)),
-            "stream" => await StreamAsync(Pattern(words[1]), Number(words[2])),
+            "stream" => await StreamAsync(new Pieces(Pattern(words[1]), Number(words[2]))),
+            "trickle" => await StreamAsync(new Trickle()),
             "key" => $"key {Hex(s_hit.Key ?? "")}",
             "close" => await CloseAsync(),
             _ => throw new InvalidOperationException($"unknown command {words[0]}"),
@@ -92,9 +93,9 @@ internal static class Driver
     private static async Task<byte[]> AskAsync(byte[] request, Reporter progress, CancellationToken token) =>
         s_isAsync ? await s_hit.AskAsync(request, progress, token) : s_hit.AskWith(request, progress, token);
 
-    private static async Task<string> StreamAsync(byte[] bytes, int size)
+    private static async Task<string> StreamAsync(Stream source)
     {
-        using var request = new Pieces(bytes, size);
+        using var request = source;
         using var reply = new MemoryStream();
         if (s_isAsync)
         {
@@ -151,6 +152,16 @@ internal static class Driver
     private sealed class Reporter(Action<Zhit.Progress> report) : IProgress<Zhit.Progress>
     {
         public void Report(Zhit.Progress value) => report(value);
+    }
+
+    private sealed class Trickle : MemoryStream
+    {
+        public override int Read(byte[] buffer, int offset, int count)
+        {
+            Thread.Sleep(10);
+            buffer[offset] = 0;
+            return 1;
+        }
     }
 
     private sealed class Pieces(byte[] bytes, int size) : MemoryStream(bytes)

@@ -5,6 +5,7 @@ import java.io.InputStreamReader;
 import java.io.OutputStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.concurrent.locks.LockSupport;
 import java.util.zip.Adler32;
 
 /** The driver of the conformance tests for Zhit.java. The README of the tests describes its commands. */
@@ -40,7 +41,7 @@ final class Driver {
         var sum = new Sum();
         switch (words[0]) {
             case "abilities":
-                return "abilities tls progress cancel";
+                return "abilities tls progress cancel trickle";
             case "open":
                 hit = open(words);
                 return "ok";
@@ -51,6 +52,9 @@ final class Driver {
                 return sum.toString();
             case "stream":
                 hit.ask(new Pieces(Long.parseLong(words[1]), Integer.parseInt(words[2])), sum);
+                return sum.toString();
+            case "trickle":
+                hit.ask(new Trickle(), sum);
                 return sum.toString();
             case "watch":
                 return "reply " + hex(hit.ask(bytes(words[1]), new Zhit.Control().onProgress(Driver::printProgress)));
@@ -148,6 +152,22 @@ final class Driver {
         @Override
         public int read(byte[] bytes, int offset, int room) throws IOException {
             return super.read(bytes, offset, Math.min(room, size));
+        }
+    }
+
+    /** An endless request, with one byte every 10 ms. */
+    static final class Trickle extends InputStream {
+        private static final long PAUSE_NANOS = 10_000_000;
+
+        @Override
+        public int read() {
+            LockSupport.parkNanos(PAUSE_NANOS);
+            return 0;
+        }
+
+        @Override
+        public int read(byte[] bytes, int offset, int room) throws IOException {
+            return super.read(bytes, offset, 1);
         }
     }
 

@@ -1,6 +1,7 @@
 // The driver of the Node client. libraries/conformance/README.md describes its commands.
 
 import readline from "node:readline";
+import { setTimeout } from "node:timers/promises";
 import { Busy, Failed, Hit, Lost } from "../../../node/zhit.mjs";
 
 const PERIOD = Buffer.from(Array.from({ length: 251 }, (_, index) => index));
@@ -16,6 +17,10 @@ function pattern(start, length) {
 
 function* pieces(length, size) {
   for (let start = 0; start < length; start += size) yield pattern(start, Math.min(size, length - start));
+}
+
+async function* trickle() {
+  for (;;) yield await setTimeout(10, Buffer.alloc(1));
 }
 
 async function sum(reply) {
@@ -47,7 +52,7 @@ let hit;
 const ask = async (request, options) => `reply ${toHex(await hit.ask(fromHex(request), options))}`;
 
 const commands = {
-  abilities: () => "abilities tls progress cancel",
+  abilities: () => "abilities tls progress cancel trickle",
   open(addresses, ...words) {
     hit = new Hit(String(fromHex(addresses)), Object.fromEntries(words.map(option)));
     return "ok";
@@ -55,6 +60,7 @@ const commands = {
   ask,
   large: async (length) => sum([await hit.ask(pattern(0, Number(length)))]),
   stream: (length, size) => sum(hit.stream(pieces(Number(length), Number(size)))),
+  trickle: () => sum(hit.stream(trickle())),
   watch(request) {
     const onProgress = ({ done, total, text }) => console.log(`progress ${done} ${total} ${toHex(text)}`);
     return ask(request, { onProgress });

@@ -38,6 +38,15 @@ function pieces(int $length, int $size): Generator
     }
 }
 
+/** @return Generator<int, string> */
+function trickle(): Generator
+{
+    while (true) {
+        usleep(10000);
+        yield "\0";
+    }
+}
+
 /** @param iterable<string> $pieces */
 function sum(iterable $pieces): string
 {
@@ -68,10 +77,11 @@ function run(?Hit &$hit, string $command, string ...$words): string
         return 'ok';
     }
     return match ($command) {
-        'abilities' => 'abilities' . (extension_loaded('openssl') ? ' tls' : ''),
+        'abilities' => 'abilities trickle' . (extension_loaded('openssl') ? ' tls' : ''),
         'ask' => 'reply ' . toHex($hit->ask(fromHex($words[0]))),
         'large' => sum([$hit->ask(pattern(0, (int) $words[0]))]),
         'stream' => sum($hit->stream(pieces((int) $words[0], (int) $words[1]))),
+        'trickle' => sum($hit->stream(trickle())),
         'key' => 'key ' . toHex($hit->key),
     };
 }

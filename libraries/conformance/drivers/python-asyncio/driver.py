@@ -7,7 +7,7 @@ import sys
 from collections.abc import AsyncIterator
 
 import zhit
-from commands import ABILITIES, Sum, decode, encode, error_line, options, pattern, pieces, print_progress
+from commands import ABILITIES, TRICKLE_SECONDS, Sum, decode, encode, error_line, options, pattern, pieces, print_progress
 
 
 class Driver:
@@ -34,6 +34,8 @@ async def use(hit: zhit.AsyncHit, command: str, *words: str) -> str:
         return f"key {encode(hit.key)}"
     if command == "large":
         return f"sum {Sum(await hit.ask(pattern(int(words[0]))))}"
+    if command == "trickle":
+        return f"sum {Sum(await hit.ask(trickle()))}"
     if command == "stream":
         total = Sum()
         async for piece in hit.stream(async_pieces(int(words[0]), int(words[1]))):
@@ -46,6 +48,12 @@ async def use(hit: zhit.AsyncHit, command: str, *words: str) -> str:
 async def async_pieces(length: int, size: int) -> AsyncIterator[bytes]:
     for piece in pieces(length, size):
         yield piece
+
+
+async def trickle() -> AsyncIterator[bytes]:
+    while True:
+        await asyncio.sleep(TRICKLE_SECONDS)
+        yield b"\0"
 
 
 async def main() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 import zlib
 from collections.abc import Iterator
 from datetime import timedelta
@@ -9,8 +10,9 @@ from typing import Any
 
 import zhit
 
-ABILITIES = "abilities tls progress cancel"
+ABILITIES = "abilities tls progress cancel trickle"
 PERIOD = 251
+TRICKLE_SECONDS = 0.01
 
 
 def decode(word: str) -> bytes:
@@ -35,6 +37,12 @@ def pattern(length: int, start: int = 0) -> bytes:
 
 def pieces(length: int, size: int) -> Iterator[bytes]:
     return (pattern(min(size, length - start), start) for start in range(0, length, size))
+
+
+def trickle() -> Iterator[bytes]:
+    while True:
+        time.sleep(TRICKLE_SECONDS)
+        yield b"\0"
 
 
 class Sum:

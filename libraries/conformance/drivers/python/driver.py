@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 import zhit
-from commands import ABILITIES, Sum, decode, encode, error_line, options, pattern, pieces, print_progress
+from commands import ABILITIES, Sum, decode, encode, error_line, options, pattern, pieces, print_progress, trickle
 
 
 class Driver:
@@ -32,6 +32,8 @@ def use(hit: zhit.Hit, command: str, *words: str) -> str:
         return f"key {encode(hit.key)}"
     if command == "large":
         return f"sum {Sum(hit.ask(pattern(int(words[0]))))}"
+    if command == "trickle":
+        return f"sum {Sum(hit.ask(trickle()))}"
     if command == "stream":
         total = Sum()
         for piece in hit.stream(pieces(int(words[0]), int(words[1]))):

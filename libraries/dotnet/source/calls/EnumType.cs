@@ -50,6 +50,24 @@ private sealed class EnumType
         return rest == 0 && (theirs.IsFlags || names.Count > 0) ? names : null;
     }
 
+    // For flags such as All & ~Write, which are no sum of members: whether their number means the same in the server.
+    public bool SharesBits(Enumeration theirs, long bits)
+    {
+        var rest = bits;
+        foreach (var member in Members.Where(one => (one.Bits & bits) != 0))
+        {
+            var index = member.Name.IndexIn(theirs.Names);
+            if (index >= 0 ? theirs.Numbers[index] != member.Bits : (member.Bits & ~bits) == 0)
+            {
+                return false;
+            }
+
+            rest &= index >= 0 ? ~member.Bits : -1;
+        }
+
+        return IsFlags && theirs.IsFlags && rest == 0;
+    }
+
     public sealed class Constant
     {
         public readonly Spelling Name;

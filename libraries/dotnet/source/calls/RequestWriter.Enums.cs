@@ -47,7 +47,7 @@ private void WritePlainEnum(object value, EnumType own)
     var bits = EnumType.BitsOf(value);
     var theirs = candidates.OrderBy(one => one.IsFlags != own.IsFlags).FirstOrDefault(one => own.NamesIn(one, bits) != null);
     var names = theirs == null ? null : own.NamesIn(theirs, bits);
-    if (names == null && !kinds.Overlaps(IntegerKinds))
+    if (names == null && !kinds.Overlaps(IntegerKinds) && !candidates.Exists(one => own.SharesBits(one, bits)))
     {
         _hit.ForgetCatalog();
         throw Refusal("the server's " + candidates[0].Name + " has no member like " + value + "; name it with [Zhit.ServerName]");

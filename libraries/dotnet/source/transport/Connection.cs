@@ -161,6 +161,29 @@ private sealed class Connection : IDisposable
         }
     }
 
+    // Returns whether a read would not have to wait.
+    public bool HasInput()
+    {
+        try
+        {
+            return Count > 0 || _socket.Poll(0, SelectMode.SelectRead);
+        }
+        catch (SocketException)
+        {
+            return true;
+        }
+        catch (ObjectDisposedException)
+        {
+            return true;
+        }
+    }
+
+    // The next unread byte. The buffer must have one.
+    public char Peek()
+    {
+        return (char)Inbox[_start];
+    }
+
     public void Dispose()
     {
         ShutDown(SocketShutdown.Both);

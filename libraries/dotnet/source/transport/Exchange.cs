@@ -2,6 +2,8 @@
 private sealed class Exchange
 {
     private const int LastWriteMilliseconds = 200; // After the end of the Hit, a write to the caller's stream gets this long to finish.
+    private const int WatchMilliseconds = 200; // After an early reply, the upload checks so often whether the Hit is over.
+    private const int TimedOut = 124;
 
     private readonly Zhit _hit;
     private readonly Transfer _transfer;
@@ -40,6 +42,11 @@ private sealed class Exchange
             using (limit == null ? default(CancellationTokenRegistration) : _transfer.Token.Register(Cancel, limit))
             {
                 failure = await (MustWatchSink() ? ReceiveUntilAbortAsync() : ReceiveAsync()).ConfigureAwait(false);
+                if (!_sender.IsCompleted)
+                {
+                    await WatchUploadAsync().ConfigureAwait(false);
+                }
+
                 await AwaitSenderAsync().ConfigureAwait(false);
             }
 
@@ -55,6 +62,43 @@ private sealed class Exchange
         await AwaitOrAbortAsync(sender).ConfigureAwait(false);
         Check(sender.IsCompleted);
         ThrowRequestError();
+    }
+
+    // After an early reply, the listener ends the Hit if the rest of the request misses the deadline.
+    private async Task WatchUploadAsync()
+    {
+        do
+        {
+            if (_transfer.IsAsync)
+            {
+                await Task.WhenAny(_sender, _hit._aborted.Task, Task.Delay(WatchMilliseconds)).ConfigureAwait(false);
+            }
+            else
+            {
+                Task.WaitAny(new[] { _sender, _hit._abortedAtOnce.Task }, WatchMilliseconds);
+            }
+
+            if (_sender.IsCompleted || _hit._abortReason != null)
+            {
+                return;
+            }
+        }
+        while (!_link.HasInput());
+
+        try
+        {
+            if (await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false) && _link.Peek() == 'X')
+            {
+                await ReceiveAsync().ConfigureAwait(false);
+            }
+        }
+        catch (Lost lost)
+        {
+            if (lost.Code == TimedOut) // Otherwise the reply counts, and the next request throws.
+            {
+                throw;
+            }
+        }
     }
 
     private Task AwaitOrAbortAsync(Task task)

@@ -104,7 +104,8 @@ private sealed class SourceWriter
     {
         var names = new Identifiers();
         var hasNumbers = !listed.Numbers.Contains(null);
-        var isLong = hasNumbers && listed.Numbers.Exists(number => number < int.MinValue || number > int.MaxValue);
+        var least = listed.IsFlags && _catalog.IsNative ? 0 : int.MinValue; // A flag such as ~0 may stand for 64 bits.
+        var isLong = hasNumbers && listed.Numbers.Exists(number => number < least || number > int.MaxValue);
         var members = listed.Names.Select((name, i) =>
         {
             var own = names.Take(Identifiers.Pascal(name));

@@ -5,6 +5,7 @@ private abstract static class Connection {
     private final Closeable socket;
     private final ByteBuffer small = ByteBuffer.allocate(SMALL_BYTES).limit(0);
     private ByteBuffer input = small;
+    private Future<ByteBuffer> watcher; // Only its thread may use `input` until it is done.
 
     Connection(Closeable socket) {
         this.socket = socket;
@@ -12,6 +13,32 @@ private abstract static class Connection {
 
     /** Returns the bytes that have arrived and are unread. If there are none, it waits for some. */
     ByteBuffer arrived() throws IOException {
+        try {
+            return watcher == null ? fill() : watcher.get();
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            throw new IOException(error);
+        } catch (ExecutionException error) {
+            throw new IOException(error.getCause());
+        } finally {
+            watcher = watcher == null || watcher.isDone() ? null : watcher;
+        }
+    }
+
+    /** Returns whether the next frame is X, without waiting. Java cannot poll a blocking socket, so another thread reads. */
+    boolean hasLastFrame() {
+        watcher = watcher == null ? Threads.SENDERS.submit(this::fill) : watcher;
+        try {
+            return watcher.isDone() && watcher.get().get(input.position()) == 'X';
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            return false;
+        } catch (ExecutionException error) {
+            return false; // The next request reports that the connection has ended.
+        }
+    }
+
+    private ByteBuffer fill() throws IOException {
         while (!input.hasRemaining()) {
             if (input == small && small.limit() == SMALL_BYTES) {
                 input = borrow();
@@ -31,7 +58,7 @@ private abstract static class Connection {
 
     /** Gives the block back, but keeps its unread bytes: they may hold a frame X. */
     void endReply() {
-        if (input.isDirect()) {
+        if (watcher == null && input.isDirect()) {
             ByteBuffer block = input;
             input = (block.remaining() <= SMALL_BYTES ? small.clear() : ByteBuffer.allocate(block.remaining())).put(block).flip();
             Blocks.giveBack(block);

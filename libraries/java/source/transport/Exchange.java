@@ -1,5 +1,6 @@
 /** One request and its reply, on one connection. */
 private final class Exchange {
+    private static final int TIMED_OUT = 124;
     private static final int WATCH_MILLIS = 200; // While the caller's stream stalls, the request checks so often whether it must end.
     private static final int CANCELLED_WRITE_MILLIS = 5000; // After a cancellation, a write that stalls for longer ends the Hit.
 
@@ -56,8 +57,36 @@ private final class Exchange {
         } finally {
             link.endReply();
         }
+        watchUpload();
         awaitSender();
         return failure;
+    }
+
+    /** After an early reply, the listener ends the Hit if the rest of the request misses the deadline. */
+    private void watchUpload() throws IOException {
+        while (sender != null && over == null && abortReason == null && isStillSending()) {
+            try {
+                if (link.hasLastFrame()) {
+                    receive();
+                }
+            } catch (Lost lost) {
+                if (lost.code == TIMED_OUT) { // Otherwise the reply counts, and the next request throws.
+                    throw lost;
+                }
+            }
+        }
+    }
+
+    /** Waits briefly. awaitSender handles all errors. */
+    private boolean isStillSending() {
+        try {
+            sender.get(WATCH_MILLIS, TimeUnit.MILLISECONDS);
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+        } catch (ExecutionException | TimeoutException error) {
+            return error instanceof TimeoutException;
+        }
+        return false;
     }
 
     synchronized void cancel() {
