@@ -99,7 +99,9 @@ static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large
     zhitm_large_ *block = zhitm_take_spare_(spares, page, size, size);
     for (zhitm_large_ *own = *page; own && !block; own = own->next) {
         if (own->size >= size && own->size / 4 <= size && zhit_try_lock_(&own->is_taken)) {
-            return ZHITM_FILL_BLOCK_(own->memory, own->size) ? own : (zhitm_drop_large_(own), (zhitm_large_ *)NULL);
+            block = ZHITM_FILL_BLOCK_(own->memory, own->size) ? own : NULL;
+            zhitm_drop_large_(block ? NULL : own);
+            return block;
         }
     }
     if (!block &&
