@@ -211,10 +211,12 @@ class Encoder:
         return None
 
     def _enum(self, member: enum.Enum) -> Marker:
-        """Only C servers need the number. Replies do without it, because a replay compares them with those of older releases."""
+        """Only C servers need the numbers. Replies do without them, because a replay compares them with those of older releases."""
         marker: Marker = {"$": "enum", "v": _member(member), "class": self._text(_findable_name(type(member)))}
         if self.is_request and isinstance(member, int):
             marker["number"] = self.encode(int(member))
+        if self.is_request and isinstance(member, enum.Flag) and not is_listed(member):
+            marker["members"] = [self.encode(part) for name, bits in _parts(member) for part in (name, bits)]
         return marker
 
     def _instance(self, name: str, value: object, fields: dict[str, object], room: int) -> Marker:
@@ -279,6 +281,15 @@ def _member(member: enum.Enum) -> str | int:
     if isinstance(member, enum.Flag):
         return member.value
     raise TypeError(f"cannot send {member!r:.100}: {full_name(type(member))} does not list this member; send its value")
+
+
+def _parts(flags: enum.Flag) -> Iterator[tuple[str, int]]:
+    """Yields the members that make up a combination. A member with several bits counts only if the single ones lack one of them."""
+    rest = flags.value
+    for name, member in sorted(type(flags).__members__.items(), key=lambda item: bin(item[1].value).count("1")):
+        if member.value & rest and not member.value & ~flags.value:
+            rest &= ~member.value
+            yield name, member.value
 
 
 def full_name(kind: type) -> str:

@@ -162,7 +162,7 @@ def check_messages(raw):
 
     listed, types = ask(do="list"), ask(do="list", accept=["types"])["types"]
     equal(set(listed), {"value", "records"})
-    for line in "Both.name() -> text", "Both.kind() -> text?", "both(int number=...) -> Both?", "pair(pair=...)", "tell(stream body)":
+    for line in "Both.name() -> text", "Both.kind() -> text?", "both(int number=...) -> Both", "pair(pair=...)", "tell(stream body)":
         equal(listed["value"].count(line), 1)
     assert {"name": "Both", "bases": ["Left", "Right"]} in types["classes"] and {"name": "NotFound"} in types["errors"]
     parameters = [{"name": "pair", "type": "tuple<int, text|bytes>", "default": [1, "a, b)"]}]
