@@ -174,17 +174,21 @@ fn workers_replace_a_killed_broker_and_lose_no_hit() {
 #[test]
 fn a_broker_that_dies_each_time_it_serves_is_started_after_a_pause_that_is_logged() {
     let mut host = host_with_elected_broker("cat");
-    let mut last = 0;
-    for _ in 0..6 {
-        last = eventually("a broker that serves", || {
-            let pid = host.broker_state().pid;
-            (pid != last && host.elected_broker() == Some(pid)).then_some(pid)
-        });
-        signal(last, Signal::KILL);
-    }
     let log = host.runtime_dir().join("broker.log");
-    host.worker()
-        .wait_for_stderr(&format!("the reason may be in {}", log.display()));
+    let note = format!("the reason may be in {}", log.display());
+    // For the worker, a broker has served only if the worker has reached it. On a busy machine, some brokers live too long to count.
+    let mut last = 0;
+    eventually("the note on the pause", || {
+        if host.worker().has_said(&note) {
+            return Some(());
+        }
+        let pong = host.pong_now()?;
+        if pong.pid != last && pong.workers.iter().any(|worker| worker.slots == 2) {
+            last = pong.pid;
+            signal(last, Signal::KILL);
+        }
+        None
+    });
     host.client(&["x"]).run().code(0).wrote("x\n");
     host.stop();
 }
