@@ -38,7 +38,8 @@ LOG_LINES = 40  # So many of the last lines of each log are shown if a test fail
 
 # zhit logs these notes if the machine is slow.
 SLOWNESS = re.compile(
-    r"^.*(is still in its setup after|unless it is still starting|it may still be starting|been silent for .* still waiting|the broker is silent).*\n",
+    r"^.*(is still in its setup after|taken no connection .* unless it is still starting|it may still be starting"
+    r"|been silent for .* still waiting|the broker is silent).*\n",
     re.MULTILINE,
 )
 

@@ -272,7 +272,7 @@ def test_each_executor_has_its_own_servers(mode):
         assert executor.submit(owner).result() != other.submit(owner).result()
 
 
-@both
+@also_patched
 def test_a_timeout_fails_only_its_job(engine):
     for seconds in limits(0.3):
         with zhit.Executor(1, timeout=seconds) as executor:

@@ -132,14 +132,12 @@ assert os.path.exists("ended")
 
 
 @pytest.mark.modes("children")
-@WIDE
 def test_late_teardown_is_killed_quietly(site, patch):
     run(site, patch + POOL + "touch('hold'); pool = zhit.Pool(Engine, grace=0.1); pool.start(); pool.close()")
     assert not (site.folder / "ended").exists()
 
 
 @with_both_kinds_of_servers
-@WIDE
 def test_gevent_without_its_subprocess(site):
     run(site, "import gevent.monkey; gevent.monkey.patch_all(subprocess=False)" + POOL + "pool.call('pid')")
     assert (site.folder / "ended").exists()
@@ -189,7 +187,6 @@ assert os.waitpid(child, 0)[1] == 0
     assert (site.folder / "notes").read_text() == "ab"
 
 
-@WIDE
 def test_job_finds_test_runner_in_main_greenlet(site, patch):
     """Only an isolated pool differs by a variable that its servers never read."""
     source = """
@@ -206,7 +203,6 @@ Case().debug()
 
 
 @pytest.mark.needs("unshare")
-@WIDE
 def test_first_process_of_container(site, patch):
     box = ["unshare", "--user", "--map-current-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
     if subprocess.run([*box, "true"], capture_output=True, check=False).returncode:
@@ -215,8 +211,7 @@ def test_first_process_of_container(site, patch):
 
 
 @with_both_kinds_of_servers
-@pytest.mark.parametrize("flags", [[], ["--preload"]], ids=["plain", "preload"])
-@WIDE
+@pytest.mark.parametrize("flags", [[], pytest.param(["--preload"], marks=WIDE)], ids=["plain", "preload"])
 def test_gunicorn_stops_its_gevent_workers(site, flags):
     site.write("engine.py", ENGINE)
     site.write("web.py", POOL + APPLICATION)

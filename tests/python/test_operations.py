@@ -256,7 +256,7 @@ def test_operations_have_the_local_outcome(pools, kind):
 
 
 @pytest.mark.wide("long series through servers")
-@pytest.mark.modes("program")
+@pytest.mark.modes("program", "children")
 @both_formats
 @pytest.mark.parametrize("is_late", [False, True], ids=["in_the_block", "after_the_block"])
 def test_operations_through_servers(pools, kind, is_late):

@@ -327,7 +327,7 @@ def test_a_message_has_a_largest_size(page):
 
 
 @both_formats
-@without_servers
+@pytest.mark.modes("in_process", "python39", "python314", "children")
 def test_only_living_handles_count_for_the_limit(page):
     fails(ValueError, "(HANDLES)", page.queues, handles.HANDLES + 1)
     for _ in range(2):  # Neither a failed call nor dropped handles keep their places, also if the next request is refused.

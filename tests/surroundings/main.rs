@@ -41,10 +41,12 @@ fn main() -> ExitCode {
     python::enter_environment();
     let mut upgrades = upgrade::trials();
     let trials = [
-        // The first one compiles the previous release, which takes the longest.
+        // The longest tests begin first. This one compiles the previous release.
         vec![upgrades.remove(0)],
-        completions::trials(),
+        python::trials(),
+        libraries::trials(),
         conformance::trials(),
+        completions::trials(),
         containers::trials(),
         debuggers::trials(),
         directory::trials(),
@@ -52,12 +54,10 @@ fn main() -> ExitCode {
         examples::trials(),
         joining::trials(),
         kernels::trials(),
-        libraries::trials(),
         namespaces::trials(),
         packaging::trials(),
         postgres::trials(),
         prometheus::trials(),
-        python::trials(),
         remote::trials(),
         stacks::trials(),
         tls::trials(),

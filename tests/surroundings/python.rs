@@ -126,6 +126,8 @@ fn run(path: &Path, marks: &str) -> Result<(), String> {
         }
     }
     let status = pytest.wait().expect("cannot wait for pytest");
-    assert!(matches!(status.code(), Some(0 | NO_CASES)), "pytest has failed");
+    // All wide cases of a file may belong to modes. But each mode has cases in the folder.
+    let is_empty = status.code() == Some(NO_CASES) && path.is_file();
+    assert!(status.success() || is_empty, "pytest has failed");
     result
 }

@@ -218,7 +218,6 @@ class ClientPlayer(Player):
             readable, writable, _ = select.select([self.results, *listening], [self.commands] if self.unwritten else [], [], LOOK_SECONDS)
             for descriptor in listening.keys() & readable:
                 self._accept(listening[descriptor])
-                self.was_late |= bool(listening[descriptor].tls) and time.monotonic() > self.looked_at + LATE_SECONDS
             self.looked_at = now
             if self.results in readable:
                 data = os.read(self.results, PIECE)
@@ -236,6 +235,7 @@ class ClientPlayer(Player):
             client = Client(address.accept(self.patience), self.transcript, self.patience)
         except OSError as error:
             self.transcript.note("failed", f"to accept a connection at {address.text}: {error}")
+            self.was_late |= bool(address.tls) and time.monotonic() > self.looked_at + LATE_SECONDS
             return
         self.transcript.note("accepted", f"a connection at {address.text}")
         client.address = address

@@ -28,7 +28,7 @@ use self::test::WIDE;
 const IN_THIS_PROCESS: &str = "--in-this-process";
 
 /// Most tests wait for other processes, so more of them than cores can run at a time.
-const TESTS_PER_CORE: usize = 3;
+const TESTS_PER_CORE: usize = 4;
 
 /// The options of test programs that have a value.
 const OPTIONS_WITH_VALUE: [&str; 6] = ["--color", "--format", "--logfile", "--skip", "--test-threads", "-Z"];

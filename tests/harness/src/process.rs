@@ -73,13 +73,12 @@ pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completi
         let mut times = File::options().append(true).create(true).open(path)?;
         times.write_all(format!("{seconds} s {name}\n").as_bytes())?;
     }
-    let failure = match status.transpose()? {
-        Some(status) if status.success() => None,
-        Some(status) => Some(format!("the process of the test has ended with {status}")),
-        None => Some(format!(
-            "the test {name} has made no progress for {limit} s\n{}",
-            describe(&room)?
-        )),
+    let failure = match status {
+        Ok(status) => {
+            let status = status?;
+            (!status.success()).then(|| format!("the process of the test has ended with {status}"))
+        }
+        Err(why) => Some(format!("the test {name} {why}\n{}", describe(&room)?)),
     };
     kill_all(&room);
     let Some(failure) = failure else {
@@ -112,20 +111,24 @@ fn command(name: &str, room: &Room) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Waits for the end of a test; `None`: its time is over. Also returns its whole seconds, without builds.
-fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Option<T>, u32) {
+/// Waits for the end of a test, or says which limit it has reached. Also returns its whole seconds, without builds.
+fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Result<T, String>, u32) {
     let (mut seconds, mut progress_at) = (0, 0);
-    for _ in 0..SECONDS_WITH_BUILDS_MAX.max(limit) {
+    let total_max = SECONDS_WITH_BUILDS_MAX.max(limit);
+    for _ in 0..total_max {
         let ended = end.recv_timeout(Duration::from_secs(1)).ok();
         seconds += u32::from(room.is_timed());
         if room.has_made_progress() {
             progress_at = seconds;
         }
         if ended.is_some() || seconds - progress_at >= limit {
-            return (ended, seconds);
+            return (
+                ended.ok_or_else(|| format!("has made no progress for {limit} s")),
+                seconds,
+            );
         }
     }
-    (None, seconds)
+    (Err(format!("has not ended within {total_max} s")), seconds)
 }
 
 /// The processes of a test, and what they have logged.

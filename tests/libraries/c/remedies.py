@@ -1,6 +1,5 @@
 """If a method has overloads, or zhit::keep cannot work, the compiler says what to write."""
 # needs: g++
-# wide: further errors of the compiler
 
 import re
 

@@ -23,8 +23,7 @@ CHARTS = [{"pears": [1, number, 2], "figs": [3, 3, 5]} for number in range(3)]
 
 
 def post(lines):
-    """It needs no limit of time, because the pool has one for each step."""
-    with contextlib.closing(http.client.HTTPConnection(*address, timeout=None)) as web:
+    with contextlib.closing(http.client.HTTPConnection(*address, timeout=10 * PATIENCE)) as web:
         web.request("POST", "/chart", json.dumps(lines), {"Content-Type": "application/json"})
         response = web.getresponse()
         return response.status, response.read()

@@ -337,15 +337,15 @@ impl Process {
     /// Waits until stderr contains this text.
     #[track_caller]
     pub(crate) fn wait_for_stderr(&mut self, text: &str) {
-        self.wait_until(&format!("{text:?} on stderr"), |process| {
+        self.wait_until(&format!("{text:?} on stderr"), Moved::default(), |process| {
             process.stderr.text().contains(text)
         });
     }
 
-    /// Waits until stdout contains this text.
+    /// Waits until stdout contains this text. Other output is no progress, because it may never end.
     #[track_caller]
     pub(crate) fn wait_for_line(&mut self, text: &str) {
-        self.wait_until(&format!("{text:?} on stdout"), |process| {
+        self.wait_until(&format!("{text:?} on stdout"), Moved::default(), |process| {
             process.stdout.text().contains(text)
         });
     }
@@ -353,29 +353,26 @@ impl Process {
     /// Waits until the process has written this many bytes to stdout.
     #[track_caller]
     pub(crate) fn wait_for_stdout(&mut self, bytes: usize) {
-        self.wait_until(&format!("{bytes} bytes on stdout"), |process| {
+        self.wait_until(&format!("{bytes} bytes on stdout"), self.moved.clone(), |process| {
             process.stdout.output().count >= bytes
         });
     }
 
     #[track_caller]
-    fn wait_until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let moved = self.moved.clone();
-        while_changing(
-            &format!("{}: {what}", self.what),
-            || moved.bytes(),
-            || {
-                let running = self.is_running();
-                let is_reached = holds(self);
-                assert!(
-                    is_reached || running || !self.stderr.is_complete(),
-                    "{} ended without {what}; its stderr:\n{}",
-                    self.what,
-                    self.stderr.text()
-                );
-                is_reached.then_some(())
-            },
-        );
+    fn wait_until(&mut self, what: &str, progress: Moved, holds: impl Fn(&Self) -> bool) {
+        let awaited = format!("{}: {what}", self.what);
+        let check = || {
+            let running = self.is_running();
+            let is_reached = holds(self);
+            assert!(
+                is_reached || running || !self.stderr.is_complete(),
+                "{} ended without {what}; its stderr:\n{}",
+                self.what,
+                self.stderr.text()
+            );
+            is_reached.then_some(())
+        };
+        while_changing(&awaited, move || progress.bytes(), check);
     }
 
     /// Waits until the process has ended, and returns its output.
