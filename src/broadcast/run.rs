@@ -78,6 +78,22 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
     Ok(bytes.into())
 }
 
+/// Why `host` is unreachable, if it is this machine, outside a cluster without keys. It may have workers, so it counts even without a
+/// broker. The brokers of the cluster take it for a host that their layout lacks, and would advise to add it.
+fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
+    (options.is_outside && host == options.place.host).then(|| {
+        let why = "this machine is no host of the cluster, and has no broker that answers";
+        let others = options.config.hosts.iter().filter(|other| *other != host);
+        match others.cloned().collect::<Vec<_>>().as_slice() {
+            [] => why.to_owned(),
+            others => format!(
+                "{why}; to ask only the cluster, use --to {}",
+                shell::quote(fold(others))
+            ),
+        }
+    })
+}
+
 struct Runner<'a> {
     options: &'a BroadcastOptions,
     /// For each host, its index in `Config::hosts`.
@@ -175,7 +191,10 @@ impl<'a> Runner<'a> {
             let (coordinator, actions) = (&mut self.coordinator, &mut self.actions);
             match (self.places.get(host.as_str()), received) {
                 (Some(place), Ok(message)) => coordinator.on_message(now, *place, message, actions),
-                (Some(place), Err(why)) => coordinator.on_host_unreachable(now, *place, why, actions),
+                (Some(place), Err(why)) => {
+                    let why = explain_outside(self.options, &host).unwrap_or(why);
+                    coordinator.on_host_unreachable(now, *place, why, actions);
+                }
                 (None, _) => {}
             }
         }
@@ -302,7 +321,7 @@ impl<'a> Runner<'a> {
         self.bar.finish();
         if !self.is_pointless() {
             let notes = omitted::notes(&self.coordinator).into_iter();
-            let notes = notes.chain(self.unknown_hosts()).chain(self.own_host_outside());
+            let notes = notes.chain(self.unknown_hosts());
             notes.for_each(|text| note(&format_args!("broadcast: {text}")));
         }
         self.report.closed(clock::now(), &self.coordinator, &mut self.pending);
@@ -326,20 +345,6 @@ impl<'a> Runner<'a> {
         let place = &self.options.place;
         (!missing.is_empty() && !self.coordinator.is_pool_private())
             .then(|| place.explain_unknown_hosts(&fold(&missing), broker, self.home))
-    }
-
-    /// The note about a machine outside of a cluster without keys. It may have workers, so it counts even if it has no broker.
-    fn own_host_outside(&self) -> Option<String> {
-        let here = &self.options.place.host;
-        let is_silent = self.options.is_outside && self.coordinator.silent_hosts().any(|host| host == here);
-        let hosts = self.options.config.hosts.iter().filter(|host| *host != here);
-        let hosts: Vec<String> = hosts.cloned().collect();
-        (is_silent && !hosts.is_empty()).then(|| {
-            let hosts = shell::quote(fold(&hosts));
-            format!(
-                "{here} is this machine, and the layout has no such host; to ask only the cluster, use --to {hosts}"
-            )
-        })
     }
 
     /// Returns the exit code, and explains it if no worker was asked.

@@ -100,8 +100,8 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
             format,
         }));
     }
-    let waits_outside = args.wait_ready.is_some() && is_outside(&place, layout);
     let defaults = defaults(place, timing, layout);
+    let waits_outside = args.wait_ready.is_some() && defaults.is_outside;
     Ok(Command::Ping(PingOptions {
         is_guest: defaults.is_guest || waits_outside,
         target,
@@ -125,6 +125,7 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
 pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOptions {
     PingOptions {
         is_guest: is_guest(&place, layout),
+        is_outside: is_outside(&place, layout),
         others: other_hosts(&place, layout),
         place,
         timing,

@@ -133,6 +133,9 @@ fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
     let home = runtime::RuntimePath::from_env(&place.cluster, &place.dir)?;
     if let Some(dir) = RuntimeDir::open_existing(&home)? {
         takeover::stop_broker(&dir, stop)?;
+        if runtime::has_workers(&home).unwrap_or(false) {
+            term::note(&"broker: this host still has workers, which start the next broker; end them first");
+        }
     }
     Ok(match stop.stage() {
         0 => Exit::Success,

@@ -123,6 +123,8 @@ pub struct PingOptions {
     pub workers: Option<u32>,
     /// The pool of these workers, or of the Hits to list or watch; `None`: any pool.
     pub pool: Option<String>,
+    /// Whether this machine is outside the cluster, with or without keys.
+    pub is_outside: bool,
     /// The command that starts a worker here.
     pub worker_command: String,
     /// What the command does.

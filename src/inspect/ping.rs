@@ -41,9 +41,11 @@ pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit,
     }
     let screen = Screen::stdout();
     let host = prober.remote_target().unwrap_or(&options.place.host);
+    // With the name or the key of this machine, the command would start no worker on another host.
+    let fits = prober.remote_target().is_none() || !(options.place.is_given || options.is_outside);
     let mut series = Series {
         is_without_broker: prober.needs_no_broker(options)?,
-        report: Report::new(options.format, screen, host, &options.worker_command),
+        report: Report::new(options.format, screen, host, fits.then_some(&options.worker_command)),
         options,
         prober,
         screen,

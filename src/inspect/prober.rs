@@ -38,6 +38,8 @@ pub(super) struct Prober<'a> {
     /// The number of the questions that were sent last.
     nonce: u64,
     own_host: String,
+    /// Whether this machine is outside the cluster.
+    is_outside: bool,
     /// The host to ping.
     target_host: String,
     /// Whether the command shows all hosts, so that it must know of hosts that its layout lacks.
@@ -67,6 +69,7 @@ impl<'a> Prober<'a> {
             nonce: 0,
             target_host: target_host.clone(),
             own_host,
+            is_outside: options.is_outside,
             shows_all_hosts: options.target.is_none() && matches!(options.task, Task::Ping | Task::Hits),
         })
     }
@@ -141,6 +144,10 @@ impl<'a> Prober<'a> {
                 match &mut message {
                     Ok(Message::State(state)) if host == self.own_host => name_user(state),
                     Ok(Message::Pong(pong)) if host == self.own_host => failed_starts::add_to(pong, self.home()),
+                    // The brokers of the cluster would advise to add this machine to their layout.
+                    Err(why) if host == self.own_host && self.is_outside => {
+                        "this machine is no host of the cluster, and has no broker that answers".clone_into(why);
+                    }
                     _ => {}
                 }
                 inquiry.record(host, message, |nonce| Some(now.since(*sent_at.get(&nonce)?)));

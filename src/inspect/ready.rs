@@ -101,9 +101,7 @@ fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Resu
 /// The error if too few workers were ready within the `patience`.
 fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<'_>) -> String {
     let pool = options.pool.as_deref();
-    let (of_pool, option) = pool.map_or_else(Default::default, |pool| {
-        (format!(" of pool {pool}"), format!(" --pool {pool}"))
-    });
+    let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
     let what = match options.workers {
         Some(wanted) => format!(
             "only {} of {}{of_pool} became ready",
@@ -112,18 +110,21 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
         ),
         None => format!("no slot{of_pool} was ready"),
     };
-    let (place, host) = match prober.remote_target() {
-        Some(host) => (format!("on {host}"), host),
-        None if found.is_of_cluster => ("on the hosts that answer".to_owned(), "a host of the cluster"),
-        None => (
-            format!("according to the broker at {}", prober.home().broker_socket().display()),
-            "this host",
-        ),
+    let place = match prober.remote_target() {
+        Some(host) => format!("on {host}"),
+        None if found.is_of_cluster => "on the hosts that answer".to_owned(),
+        None => format!("according to the broker at {}", prober.home().broker_socket().display()),
     };
     let zhit = shell::zhit();
-    let advice = match found.unstarted {
-        0 => format!("start a worker on {host}: {zhit} worker{option}"),
-        unstarted => format!("{} did not start; see {zhit} ping", count(unstarted.into(), "server")),
+    // The flags of this command, such as --host and --key, fit only a worker on this machine.
+    let advice = match (found.unstarted, prober.remote_target(), pool) {
+        (0, Some(host), _) => format!("start a worker{of_pool} on {host}"),
+        (0, ..) if found.is_of_cluster && options.is_outside => {
+            format!("start a worker{of_pool} on a host of the cluster")
+        }
+        (0, _, Some(pool)) => format!("start a worker on this host: {zhit} worker --pool {pool}"),
+        (0, _, None) => format!("start a worker on this host: {}", options.worker_command),
+        (unstarted, ..) => format!("{} did not start; see {zhit} ping", count(unstarted.into(), "server")),
     };
     format!("{what} within {patience}, {place}; {advice}")
 }

@@ -29,8 +29,8 @@ pub(super) struct Report {
     screen: Screen,
     /// The host to ping. Its name is needed if there is no answer.
     host: String,
-    /// The command that starts a worker here.
-    worker_command: String,
+    /// The command that starts a worker on this host, if it is known.
+    worker_command: Option<String>,
     /// Process id and term of the broker that has answered last.
     last_broker: Option<(u32, Term)>,
     statistics: Statistics,
@@ -40,12 +40,12 @@ pub(super) struct Report {
 
 impl Report {
     /// Creates a report about `host`. `screen` says how stdout shows colours.
-    pub(super) fn new(format: Format, screen: Screen, host: &str, worker_command: &str) -> Self {
+    pub(super) fn new(format: Format, screen: Screen, host: &str, worker_command: Option<&str>) -> Self {
         Self {
             format,
             screen,
             host: host.to_owned(),
-            worker_command: worker_command.to_owned(),
+            worker_command: worker_command.map(str::to_owned),
             last_broker: None,
             statistics: Statistics::default(),
             has_problem: false,
@@ -162,7 +162,10 @@ impl Report {
         }
         text += &self.counts(pong);
         if pong.workers_total == 0 {
-            text.extend(["; start a worker: ", &self.worker_command]);
+            match &self.worker_command {
+                Some(command) => text.extend(["; start a worker: ", command]),
+                None => text += "; start a worker there",
+            }
         }
         text + "\n"
     }

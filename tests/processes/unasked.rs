@@ -105,6 +105,10 @@ fn the_advice_for_another_cluster_has_its_layout() {
     complete.wrote(&format!("{name}\tin the layout\nother\tin the layout\n"));
     sh(&host, "zhit ping --complete client --cluster f").wrote(&format!("{name}\truns here\n"));
 
+    sh(&host, &format!("zhit --cluster {name} broker --stop"))
+        .code(0)
+        .says("this host still has workers");
+    sh(&host, &format!("zhit --cluster {name} ping --wait-ready 2m")).code(0);
     host.take_worker().end_by(Signal::TERM).code(0);
     for _ in 0..2 {
         sh(&host, &format!("zhit --cluster {name} broker --stop"))
@@ -127,7 +131,21 @@ fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
     let too_few = sh(&cluster.hosts[0], "zhit ping beta --wait-ready 2s --workers 2");
     too_few
         .code(5)
-        .says("only 1 of 2 workers became ready within 2.0s, on beta");
+        .says("only 1 of 2 workers became ready within 2.0s, on beta; start a worker on beta\n");
+    let empty = sh(&cluster.hosts[0], "zhit --host alpha ping gamma").code(0).text();
+    assert!(empty.contains("; start a worker there\n"), "{empty}");
+    sh(&lap, "zhit --host lap ping --wait-ready 2s --workers 3")
+        .code(5)
+        .says("; start a worker on a host of the cluster\n");
+    let outside = "lap: this machine is no host of the cluster";
+    sh(&lap, "zhit ping --hits").code(3).says(outside);
+    let all = sh(&lap, "zhit broadcast x")
+        .code(3)
+        .says("lap unreachable: this machine is no host");
+    let flags = between(&all.stderr, "to ask only the cluster, use ", "\n");
+    sh(&lap, &format!("zhit broadcast x {flags}"))
+        .code(0)
+        .says("expected 2 = 2 ok");
     let misspelt = sh(&lap, "zhit client --pool defualt --wait 2s x").code(5);
     assert!(!misspelt.stderr.contains("lap"), "{}", misspelt.stderr);
     cluster.stop();

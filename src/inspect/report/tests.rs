@@ -41,11 +41,11 @@ fn lost(report: &mut Report, seq: u32, waited: Duration) -> String {
 }
 
 fn text() -> Report {
-    Report::new(Format::Text, Screen::PLAIN, "alpha", "zhit worker")
+    Report::new(Format::Text, Screen::PLAIN, "alpha", Some("zhit worker"))
 }
 
 fn json() -> Report {
-    Report::new(Format::Json, Screen::PLAIN, "alpha", "zhit worker")
+    Report::new(Format::Json, Screen::PLAIN, "alpha", Some("zhit worker"))
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_narrow_terminal_shows_reasons_the_last_crash_and_old_servers() {
         [(1, ProcessState::Finishing), (1, ProcessState::Serving)],
     );
     let pong = pong(vec![broken(1, 90_000, "hang"), broken(2, 62_000, "SIGSEGV"), full]);
-    let mut report = Report::new(Format::Text, Screen::terminal(80, false), "alpha", "");
+    let mut report = Report::new(Format::Text, Screen::terminal(80, false), "alpha", None);
     let wanted = " ms
 pool cad, alpha/w1, alpha/w2: the server exited soon after its start (exit 127);
   read the worker's log
