@@ -270,6 +270,35 @@ inline void throw_if_failed(zhit_call *call) {
     }
 }
 
+/** What a page keeps between its calls. */
+struct page_extras {
+    std::vector<std::unique_ptr<std::streambuf>> streams; /* a ring of the last ones, because a library may keep one */
+    size_t stream_count = 0;
+    std::unordered_map<const void *, size_t> nulls; /* how many null pointers it has got in each field of a record */
+};
+
+inline page_extras &extras_of(zhit_call *call) {
+    call->page->free_extras = detail::destroy<page_extras>;
+    void *&extras = call->page->extras;
+    return *static_cast<page_extras *>(extras = extras ? extras : new page_extras);
+}
+
+inline void note_null(zhit_call *call, const void *pointer) {
+    if (!pointer && call->field) {
+        extras_of(call).nulls[call->field]++;
+    }
+}
+
+/** A server may not expect null in a field. So a page may only send it back. */
+inline void check_null(zhit_call *call, int index) {
+    const zhitm_argument_ &given = call->arguments[index];
+    if (call->field && !given.json && (given.is_missing || !extras_of(call).nulls.count(call->field))) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_, "the field %s %s", static_cast<const field *>(call->field)->name.c_str(),
+                    given.is_missing ? "is missing" : "must not be null, unless this page has got null in it");
+        throw_if_failed(call);
+    }
+}
+
 [[noreturn]] inline void refuse_argument(zhit_call *call, int index, const std::string &wanted) {
     zhit_refuse(call, index, wanted.c_str());
     throw std::runtime_error("the call has failed");
@@ -502,6 +531,7 @@ template <class T> void *address_of(const T *object) {
 
 /** The object of a handle. Unless T is const, the page must be allowed to change it. */
 template <class T> T *object_at(zhit_call *call, int index) {
+    check_null(call, index);
     if (!std::is_const_v<T> && zhit_will_change(call, index) != 0) {
         throw_if_failed(call);
     }
@@ -515,6 +545,7 @@ template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
     static_assert(!is_owned || std::is_destructible_v<T>,
                   "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
     auto *give = is_owned ? zhit_return_handle : std::is_const_v<T> ? zhit_return_constant : zhit_return_borrowed;
+    note_null(call, detail::address_of(object));
     give(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
 }
 
@@ -531,7 +562,9 @@ template <class V> auto lent_object([[maybe_unused]] V &&value) {
 
 inline void read_record(zhit_call *call, int index, const registration &entry, void *record) {
     for (const field &each : entry.fields) {
+        const void *outer = std::exchange(call->field, &each);
         each.read(call, zhit_field(call, index, each.name.c_str()), record, each.member.get());
+        call->field = outer;
     }
 }
 
@@ -539,9 +572,15 @@ inline void read_record(zhit_call *call, int index, const registration &entry, v
 template <class T>
 constexpr bool gives_up_fields = std::conjunction_v<std::is_aggregate<T>, std::is_nothrow_move_constructible<T>>;
 
+inline void write_field(zhit_call *call, const field &chosen, const void *record, bool moves) {
+    const void *outer = std::exchange(call->field, &chosen);
+    chosen.write(call, record, chosen.member.get(), moves && !chosen.is_repeated);
+    call->field = outer;
+}
+
 template <class T, bool Moves> void give_field(zhit_call *call, const void *record, int index) {
     const field &chosen = registered<T>().fields[static_cast<size_t>(index)];
-    chosen.write(call, record, chosen.member.get(), Moves && gives_up_fields<T> && !chosen.is_repeated);
+    write_field(call, chosen, record, Moves && gives_up_fields<T>);
 }
 
 /** If the record is temporary, its large fields move. */
@@ -550,7 +589,7 @@ inline void write_record(zhit_call *call, const registration &entry, const void 
     throw_if_failed(call);
     for (const field &each : entry.fields) {
         zhit_return_key(call, each.name.c_str());
-        each.write(call, record, each.member.get(), moves && !each.is_repeated);
+        write_field(call, each, record, moves);
     }
     zhit_end_map(call);
 }
@@ -680,6 +719,7 @@ using share = std::shared_ptr<const void>;
 
 template <class Object, class V> void write_share(zhit_call *call, V &&pointer) {
     void *object = detail::address_of(pointer.get());
+    note_null(call, object);
     zhit_return_shared(call, registered<plain<Object>>().name.c_str(), object, new share(std::forward<V>(pointer)),
                        [](void *held) { delete static_cast<share *>(held); });
 }
@@ -689,6 +729,7 @@ template <class T> struct shipped<std::shared_ptr<T>> : any_pointer<T> {
     static constexpr bool is_keepable = true;
 
     static std::shared_ptr<T> read(zhit_call *call, int index) {
+        check_null(call, index);
         const auto *held = static_cast<share *>(zhit_share(call, index));
         if (!held && zhit_has(call, index)) {
             zhit_refuse(call, index,
@@ -716,6 +757,7 @@ template <class T, class Deleter> struct shipped<std::unique_ptr<T, Deleter>> : 
         if (!std::has_virtual_destructor_v<T> && type && type != wanted) {
             refuse_argument(call, index, "exactly " + wanted + ", because that has no virtual destructor");
         }
+        check_null(call, index);
         zhit_take(call, index);
         throw_if_failed(call);
         return std::unique_ptr<T, Deleter>(static_cast<T *>(zhit_handle(call, index)));
@@ -997,6 +1039,7 @@ template <> struct shipped<const char *> : traits {
         return use.may_be_null ? type + "?" : type;
     }
     static const char *read(zhit_call *call, int index) {
+        check_null(call, index);
         const char *text = zhit_text(call, index);
         if (text && call->arguments[index].parameter->takes_bytes && strlen(text) < zhit_length(call, index)) {
             zhitm_value_ value;
@@ -1006,6 +1049,7 @@ template <> struct shipped<const char *> : traits {
         return text;
     }
     template <class How> static void write(zhit_call *call, const char *text) {
+        note_null(call, text);
         How::as_bytes &&text ? zhit_return_bytes(call, text, strlen(text)) : zhit_return_text(call, text);
     }
 };
@@ -1877,15 +1921,17 @@ struct sequential : std::streambuf {
 
 struct upload : sequential {
     std::istream stream{this};
-    bool is_capped = false; /* in_avail has reached its limit, and no piece has followed */
+    bool is_capped = false;  /* in_avail may not have seen the end, and no piece has followed */
+    bool has_waited = false; /* the library has used a read that waits */
 
     explicit upload(zhit_call *running) : sequential(running, putback_bytes + piece_bytes) {
     }
     void finish() {
         if (is_capped && gptr() == egptr()) {
-            zhitm_warn_once_(method, ZHITM_LOOKAHEAD_,
-                             "stops reading after the 65,536 bytes that in_avail and readsome see at most; if it needs "
-                             "the whole stream, give the library a std::stringstream");
+            zhitm_warn_once_(
+                method, ZHITM_LOOKAHEAD_,
+                "stops reading where in_avail and readsome see no more, which may be before the end; if it needs "
+                "the whole stream, read until peek returns EOF, or give the library a std::stringstream");
         }
     }
     /** Empties the buffer, except for its last bytes, which stay for unget. */
@@ -1913,11 +1959,14 @@ struct upload : sequential {
         return egptr() - gptr();
     }
     int_type underflow() override {
+        has_waited = true;
         return gptr() < egptr() || fill(1) > 0 ? traits_type::to_int_type(*gptr()) : traits_type::eof();
     }
-    /** This waits, because for a file, 0 means the end. */
+    /** For a file, 0 means the end, so this waits. But in a dialog, the page may send more only after an answer. */
     std::streamsize showmanyc() override {
-        is_capped = fill(piece_bytes) == std::streamsize{piece_bytes};
+        bool is_dialog = call && (binding_of(call).facts->sends_pieces || binding_of(call).facts->has_call);
+        std::streamsize least = is_dialog || has_waited ? 1 : piece_bytes;
+        is_capped = (is_dialog && has_waited) || fill(least) >= least;
         return call ? egptr() - gptr() : -1;
     }
     int_type pbackfail(int_type other) override {
@@ -1940,6 +1989,7 @@ struct upload : sequential {
         if (!call || size - done < std::streamsize{piece_bytes}) {
             return done + std::streambuf::xsgetn(to + done, size - done);
         }
+        has_waited = true;
         std::streamsize direct = receive(to + done, size - done, size - done);
         std::streamsize kept = direct < putback_bytes ? direct : putback_bytes;
         keep_last(putback_bytes - kept);
@@ -1990,21 +2040,13 @@ struct download : sequential {
     }
 };
 
-/** The last streams of a page. They outlive their calls, because a library may keep one. */
-struct page_streams {
-    std::vector<std::unique_ptr<sequential>> ring;
-    size_t count = 0;
-};
-
 template <class Buffer> struct stream_argument {
     Buffer *buffer;
 
     stream_argument(zhit_call *call, int) {
-        call->page->free_streams = detail::destroy<page_streams>;
-        void *&all = call->page->streams;
-        auto &[ring, count] = *static_cast<page_streams *>(all = all ? all : new page_streams);
+        auto &ring = extras_of(call).streams;
+        size_t count = extras_of(call).stream_count++;
         auto &place = count < ended_streams_max ? ring.emplace_back() : ring[count % ended_streams_max];
-        count++;
         place.reset(buffer = new Buffer(call));
         buffer->state = &buffer->stream;
         buffer->stream.exceptions(std::ios::badbit);
@@ -2239,16 +2281,14 @@ template <class T> constexpr bool is_single_pass = !std::is_void_v<category<T>> 
 /** Notices a cursor that reuses its borrowed item. The address is no proof, because a list may have an object twice. */
 struct reuse_check {
     std::unordered_map<const void *, size_t> hashes; /* of the items of this batch */
-    const void *last = nullptr;
 
-    void add(zhit_call *call, std::string_view item, bool must_differ, bool may_repeat) {
+    void add(zhit_call *call, std::string_view item, bool may_repeat) {
         if (call->result_count == 0) {
             hashes.clear();
         }
         size_t hash = std::hash<std::string_view>()(item);
         auto [known, is_new] = hashes.emplace(item.data(), hash);
-        bool is_last = std::exchange(last, item.data()) == item.data();
-        if (!is_new && (known->second != hash || (is_last && must_differ))) {
+        if (!is_new && known->second != hash) {
             call->before_item.result_count = 0; /* the page must not get the earlier items either */
             throw error("InvalidBinding",
                         "cannot send the items in a batch: the iterator reuses their object; add zhit::one_by_one");
@@ -2315,14 +2355,14 @@ template <class Set, class How, class Range, class... P> struct walk {
         decltype(auto) item = self.item();
         if constexpr (is_lending && !is_single) {
             const auto *object = detail::lent_object(std::forward<decltype(item)>(item));
-            if (detail::is_part_of(self.at, object)) {
+            if (detail::is_part_of(self.at, object) && (converter<decltype(item)>::is_own || call->result_count > 0)) {
+                call->before_item.result_count = 0;
                 throw error("InvalidBinding", "cannot borrow an item: it is a part of its iterator; remove "
                                               "zhit::borrowed, or add zhit::one_by_one");
             }
             if constexpr (may_reuse) {
                 if (object) {
                     self.lent.add(call, {reinterpret_cast<const char *>(object), sizeof *object},
-                                  is_single_pass<decltype(at)> && converter<decltype(item)>::is_own,
                                   is_forward<decltype(at)>);
                 }
             }
@@ -2697,7 +2737,7 @@ template <class T> struct type_builder {
         static_assert(std::is_constructible_v<T, P...> || std::is_aggregate_v<T>,
                       "zhit: this class has no such public constructor; list its parameters, as in constructor<int>");
         auto create = [](P... values) {
-            if constexpr (detail::shares_itself<T>) {
+            if (detail::shares_itself<T> && detail::running_call) {
                 zhitm_warn_once_(
                     detail::running_call->signature, ZHITM_NOT_SHARED_,
                     "creates its object with new, so shared_from_this fails and weak_from_this is empty; bind "

@@ -2763,8 +2763,8 @@ typedef struct zhitm_page_ {
     int is_open;
     int is_broadcast;
     zhitm_handles_ handles;
-    void *streams; /* of zhit.hpp, which outlive their calls */
-    void (*free_streams)(void *streams);
+    void *extras; /* of zhit.hpp */
+    void (*free_extras)(void *extras);
 
     /* The memory that its calls reuse. */
     zhitm_arena_ arena;
@@ -2805,6 +2805,7 @@ typedef struct zhitm_argument_ {
         void *pointer;
     } as;
     size_t length;
+    int is_missing;
 } zhitm_argument_;
 
 /** A buffer of the reply. */
@@ -2883,6 +2884,7 @@ struct zhit_call {
     int is_sibling;
     zhitm_constancy_ constancy; /* of the objects that it returns */
     int has_temporaries;        /* of zhit.hpp. A borrowed view may point into them */
+    const void *field;          /* of a record, while zhit.hpp converts it */
     int has_returned;
 
     /* The request `next`. */
@@ -4482,6 +4484,7 @@ static inline int zhitm_convert_(const zhitm_place_ *place, size_t index) {
     argument.json = argument.json ? argument.json : place->parameter->default_json;
     argument.parameter = place->parameter;
     if (place->parameter->is_optional && (!argument.json || *argument.json == 'n')) {
+        argument.is_missing = !argument.json;
         argument.json = NULL;
     } else if (!argument.json) {
         return ZHITM_REFUSE_AT_(place, ZHITM_TYPE_ERROR_, " is missing");
@@ -5800,8 +5803,8 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
     if (page->large) {
         zhitm_pass_on_large_(&page->service->spares, page->large);
     }
-    if (page->streams) {
-        page->free_streams(page->streams);
+    if (page->extras) {
+        page->free_extras(page->extras);
     }
     free(page->handles.handles);
     free((void *)page->handles.objects.buckets);

@@ -2,6 +2,7 @@
 #include "zhit.hpp"
 
 #include <fstream>
+#include <thread>
 
 using Bytes = zhit::view<const char>;
 using Step = std::pair<std::string, int>;
@@ -72,6 +73,18 @@ static void bind_streams(zhit::server &server) {
     server.function("at_once(body)", [](std::istream &in) {
         std::vector<char> bytes(static_cast<size_t>(in.rdbuf()->in_avail()));
         return in.readsome(bytes.data(), static_cast<std::streamsize>(bytes.size()));
+    });
+    server.function("echo(body)", [](std::istream &in, std::ostream &out) {
+        char bytes[100];
+        while (in.read(bytes, 1)) {
+            out.write(bytes, 1 + in.readsome(bytes + 1, sizeof bytes - 1)).flush();
+        }
+    });
+    server.function("copy(body)", [](std::istream &in, std::ostream &out) {
+        char bytes[100];
+        while (std::streamsize size = in.readsome(bytes, sizeof bytes)) {
+            out.write(bytes, size).flush();
+        }
     });
     server.function("replace(body)", [](std::istream &in) { return in.ignore().putback('!').get(); });
     server.function("rewind(body)", [](std::istream &in) {
@@ -144,6 +157,19 @@ template <class Tag, bool Counts> struct Picker : Tag {
         return rows[*at];
     }
 };
+/** It gives a pointer to its own row. */
+struct Holder {
+    Row row;
+    void operator++() {
+        row.number++;
+    }
+    bool operator!=(size_t end) const {
+        return row.number != end;
+    }
+    Row *operator*() {
+        return &row;
+    }
+};
 struct Untagged {};
 template <class Category> struct Tagged : std::iterator_traits<Row *> {
     using iterator_category = Category;
@@ -194,6 +220,7 @@ struct Config {
     std::shared_ptr<Margin> other = std::make_shared<Margin>();
 };
 struct Node : std::enable_shared_from_this<Node> {};
+struct Leaf : Node {};
 
 static void bind_docs(zhit::server &server) {
     server.record<Source>("Source").field("text", &Source::text);
@@ -232,6 +259,7 @@ static void bind_tables(zhit::server &server) {
     bind_picker<Untagged, false>(table, "untagged");
     bind_picker<Tagged<std::input_iterator_tag>, false>(table, "input");
     bind_picker<Tagged<std::forward_iterator_tag>, false>(table, "forward");
+    table.generator("held()", [](Table &) { return Holder(); }, [](Table &) { return size_t{3}; }, zhit::borrowed);
     table.generator(
              "twice()", [](Table &self) { return std::vector<Row *>(2, self.rows); }, zhit::borrowed)
         .method(
@@ -261,6 +289,10 @@ static void bind_shares(zhit::server &server) {
     server.function("dpi_of(config)", [](const std::shared_ptr<Config> &shared) { return shared->dpi; });
     server.function("read_dpi(config)", [](const std::shared_ptr<const Config> &shared) { return shared->dpi; });
     server.type<Node>("Node").constructor<>("node()").method("share()", zhit::overload<>(&Node::shared_from_this));
+    server.type<Leaf>("Leaf").constructor<>("far_leaf()");
+    server.options.around = [](zhit_call *call) {
+        strstr(zhit_method_of(call)->signature, "far_leaf") ? std::thread(zhit_run, call).join() : zhit_run(call);
+    };
     server.function("adopt_node(node)",
                     [](std::unique_ptr<Node> node) { return std::shared_ptr<Node>(std::move(node)); });
 }

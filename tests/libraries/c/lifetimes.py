@@ -91,11 +91,13 @@ def check_cursors(page):
         return [row.number() for row in loop(order)]
 
     table = page.table()
-    for loop, order in (table.counted, [0, 0]), (table.counted, [0, 1, 0]), (table.input, [1, 1]):
+    for loop, order in (table.counted, [0, 0]), (table.counted, [0, 1, 0]):
         with raises(zhit.Raised, "add zhit::one_by_one"):
             next(loop(order))
+    with raises(zhit.Raised, "a part of its iterator"):
+        next(table.held())
     equal(numbers(table.singly, 0, 0, 0), [0, 1, 2])
-    equal((numbers(table.input, 1, 2, 0), numbers(table.forward, 1, 1, 2), len(list(table.twice()))), ([1, 2, 0], [1, 1, 2], 2))
+    equal((numbers(table.input, 1, 1, 0), numbers(table.forward, 1, 1, 2), len(list(table.twice()))), ([1, 1, 0], [1, 1, 2], 2))
     equal(numbers(table.untagged, 2, 2, 2), [2, 2, 2])
     first, second = itertools.islice(page.from_text("ab").rows(), 2)
     equal(second.letter(), ord("b"))
@@ -111,6 +113,8 @@ def check_batches(_):
         table = ask(method="table")["v"]
         loops = [ask(method=name, object=table, args=[[0, 1, 2]])["v"] for name in ("counted", "singly")]
         equal([len(ask(do="next", object=loop, batch=10)) for loop in loops], [3, 1])
+        held = ask(method="held", object=table)["v"]
+        equal([ask(method="number", object=ask(do="next", object=held)["v"]) for _ in range(3)], [0, 1, 2])
 
 
 def check_shares(page):
@@ -126,6 +130,7 @@ def check_shares(page):
     with raises(zhit.Raised, "needs a factory with std::make_shared"):
         page.node().share()
     page.adopt_node(page.node()).share()
+    page.far_leaf()  # `around` runs this constructor on another thread.
 
 
 with Site() as site:
@@ -136,4 +141,4 @@ with Site() as site:
             check(opened)
     eventually("the server has warned", lambda: "returns std::make_shared" in site.log("worker"))
     warned = [line.split("zhit: warning: ")[1].split("(")[0] for line in site.log("worker").splitlines() if "zhit: warning" in line]
-    equal((warned, "Sanitizer" in site.log("worker")), (["Table.untagged", "Margin.peek", "dpi_of", "node"], False))
+    equal((warned, "Sanitizer" in site.log("worker")), (["Table.input", "Table.untagged", "Margin.peek", "dpi_of", "node"], False))

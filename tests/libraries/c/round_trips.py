@@ -38,6 +38,18 @@ def check_refusals(page):
         page.length({"name": None})
 
 
+def check_nulls(page):
+    whole = page.make(1)
+    for field in "pointer", "font":
+        with raises(TypeError, f"{field} must not be null"):
+            page.compare(1, {**whole, field: None})
+    nulls = page.make_rows(0, 1)[0]
+    equal(page.compare(0, nulls), "")
+    for field in "pointer", "font":
+        with raises(TypeError, f"{field} is missing"):
+            page.compare(0, {name: value for name, value in nulls.items() if name != field})
+
+
 def check_flags(page):
     right = Same.READ | Same.WRITE | Same.OTHER, Plain.READ | Plain.WRITE, Swapped.READ, Swapped.FOUR | Swapped.EIGHT, Swapped(0)
     equal([page.mode(flags) for flags in right], [11, 3, 1, 12, 0])
@@ -67,6 +79,6 @@ def check_blocks(page):
 with Site() as site:
     site.worker("--slots", "2", "--server", "--", fixtures.c(fixtures.TESTS / "c/round_trips.cpp", *fixtures.WARNINGS))
     pool = zhit.Pool(address=site.listener("--wait", "30s"))
-    for check in check_generated_values, check_refusals, check_flags, check_blocks:
+    for check in check_generated_values, check_refusals, check_nulls, check_flags, check_blocks:
         with pool.open() as opened:
             check(opened)

@@ -42,9 +42,21 @@ def check_limits(page):
     with contextlib.closing(Page(address)) as raw:
         equal([upload(raw, "at_once", bytes(length), 100) for length in (0, 5000, LOOKAHEAD - 1)], [0, 5000, LOOKAHEAD - 1])
     equal((page.at_once(bytes(2 * LOOKAHEAD)), page.replace(b"ab"), page.rewind(b"abc")), (LOOKAHEAD, ord("!"), None))
-    eventually("the server has warned", lambda: "at_once(stream body) -> int64 stops reading after the 65,536" in site.log("worker"))
+    eventually("the server has warned", lambda: "at_once(stream body) -> int64 stops reading where in_avail" in site.log("worker"))
     with raises(zhit.Raised, "cannot go back more than 1024 bytes"):
         page.rewind(bytes(300_000))
+
+
+def check_dialogs(_):
+    """The page sends each piece only after the answer to the one before."""
+    for method in "echo", "copy":
+        with contextlib.closing(Page(address)) as raw:
+            raw.send(json.dumps({"method": method, "args": [{"$": "stream", "v": 0}], "accept": ["pieces"]}).encode() + b"\n", b"D")
+            for piece in b"a", b"bcd", b"e":
+                raw.send(piece, b"D")
+                answer = frame(b"D", b'{"piece":%d}\n%s' % (len(piece), piece))
+                equal(raw.file.read(len(answer)), answer)
+            assert "error" not in json.loads(raw.ask(b""))
 
 
 def check_late_uses(page):
@@ -57,7 +69,7 @@ def check_late_uses(page):
 with Site() as site:
     site.worker("--slots", "2", "--server", "--", fixtures.c(fixtures.TESTS / "c/lifetimes.cpp", *fixtures.WARNINGS, "-fsanitize=address"))
     address = site.listener("--wait", "30s")
-    for check in check_generated_steps, check_limits, check_late_uses:
+    for check in check_generated_steps, check_limits, check_dialogs, check_late_uses:
         with zhit.Pool(address=address).open() as opened:
             check(opened)
     eventually("the destructor has warned", lambda: "has a stream that is used after its call" in site.log("worker"))

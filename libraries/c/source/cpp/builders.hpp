@@ -20,7 +20,7 @@ template <class T> struct type_builder {
         static_assert(std::is_constructible_v<T, P...> || std::is_aggregate_v<T>,
                       "zhit: this class has no such public constructor; list its parameters, as in constructor<int>");
         auto create = [](P... values) {
-            if constexpr (detail::shares_itself<T>) {
+            if (detail::shares_itself<T> && detail::running_call) {
                 zhitm_warn_once_(
                     detail::running_call->signature, ZHITM_NOT_SHARED_,
                     "creates its object with new, so shared_from_this fails and weak_from_this is empty; bind "

@@ -51,16 +51,14 @@ template <class T> constexpr bool is_single_pass = !std::is_void_v<category<T>> 
 /** Notices a cursor that reuses its borrowed item. The address is no proof, because a list may have an object twice. */
 struct reuse_check {
     std::unordered_map<const void *, size_t> hashes; /* of the items of this batch */
-    const void *last = nullptr;
 
-    void add(zhit_call *call, std::string_view item, bool must_differ, bool may_repeat) {
+    void add(zhit_call *call, std::string_view item, bool may_repeat) {
         if (call->result_count == 0) {
             hashes.clear();
         }
         size_t hash = std::hash<std::string_view>()(item);
         auto [known, is_new] = hashes.emplace(item.data(), hash);
-        bool is_last = std::exchange(last, item.data()) == item.data();
-        if (!is_new && (known->second != hash || (is_last && must_differ))) {
+        if (!is_new && known->second != hash) {
             call->before_item.result_count = 0; /* the page must not get the earlier items either */
             throw error("InvalidBinding",
                         "cannot send the items in a batch: the iterator reuses their object; add zhit::one_by_one");
@@ -127,14 +125,14 @@ template <class Set, class How, class Range, class... P> struct walk {
         decltype(auto) item = self.item();
         if constexpr (is_lending && !is_single) {
             const auto *object = detail::lent_object(std::forward<decltype(item)>(item));
-            if (detail::is_part_of(self.at, object)) {
+            if (detail::is_part_of(self.at, object) && (converter<decltype(item)>::is_own || call->result_count > 0)) {
+                call->before_item.result_count = 0;
                 throw error("InvalidBinding", "cannot borrow an item: it is a part of its iterator; remove "
                                               "zhit::borrowed, or add zhit::one_by_one");
             }
             if constexpr (may_reuse) {
                 if (object) {
                     self.lent.add(call, {reinterpret_cast<const char *>(object), sizeof *object},
-                                  is_single_pass<decltype(at)> && converter<decltype(item)>::is_own,
                                   is_forward<decltype(at)>);
                 }
             }

@@ -64,15 +64,17 @@ struct sequential : std::streambuf {
 
 struct upload : sequential {
     std::istream stream{this};
-    bool is_capped = false; /* in_avail has reached its limit, and no piece has followed */
+    bool is_capped = false;  /* in_avail may not have seen the end, and no piece has followed */
+    bool has_waited = false; /* the library has used a read that waits */
 
     explicit upload(zhit_call *running) : sequential(running, putback_bytes + piece_bytes) {
     }
     void finish() {
         if (is_capped && gptr() == egptr()) {
-            zhitm_warn_once_(method, ZHITM_LOOKAHEAD_,
-                             "stops reading after the 65,536 bytes that in_avail and readsome see at most; if it needs "
-                             "the whole stream, give the library a std::stringstream");
+            zhitm_warn_once_(
+                method, ZHITM_LOOKAHEAD_,
+                "stops reading where in_avail and readsome see no more, which may be before the end; if it needs "
+                "the whole stream, read until peek returns EOF, or give the library a std::stringstream");
         }
     }
     /** Empties the buffer, except for its last bytes, which stay for unget. */
@@ -100,11 +102,14 @@ struct upload : sequential {
         return egptr() - gptr();
     }
     int_type underflow() override {
+        has_waited = true;
         return gptr() < egptr() || fill(1) > 0 ? traits_type::to_int_type(*gptr()) : traits_type::eof();
     }
-    /** This waits, because for a file, 0 means the end. */
+    /** For a file, 0 means the end, so this waits. But in a dialog, the page may send more only after an answer. */
     std::streamsize showmanyc() override {
-        is_capped = fill(piece_bytes) == std::streamsize{piece_bytes};
+        bool is_dialog = call && (binding_of(call).facts->sends_pieces || binding_of(call).facts->has_call);
+        std::streamsize least = is_dialog || has_waited ? 1 : piece_bytes;
+        is_capped = (is_dialog && has_waited) || fill(least) >= least;
         return call ? egptr() - gptr() : -1;
     }
     int_type pbackfail(int_type other) override {
@@ -127,6 +132,7 @@ struct upload : sequential {
         if (!call || size - done < std::streamsize{piece_bytes}) {
             return done + std::streambuf::xsgetn(to + done, size - done);
         }
+        has_waited = true;
         std::streamsize direct = receive(to + done, size - done, size - done);
         std::streamsize kept = direct < putback_bytes ? direct : putback_bytes;
         keep_last(putback_bytes - kept);
@@ -177,21 +183,13 @@ struct download : sequential {
     }
 };
 
-/** The last streams of a page. They outlive their calls, because a library may keep one. */
-struct page_streams {
-    std::vector<std::unique_ptr<sequential>> ring;
-    size_t count = 0;
-};
-
 template <class Buffer> struct stream_argument {
     Buffer *buffer;
 
     stream_argument(zhit_call *call, int) {
-        call->page->free_streams = detail::destroy<page_streams>;
-        void *&all = call->page->streams;
-        auto &[ring, count] = *static_cast<page_streams *>(all = all ? all : new page_streams);
+        auto &ring = extras_of(call).streams;
+        size_t count = extras_of(call).stream_count++;
         auto &place = count < ended_streams_max ? ring.emplace_back() : ring[count % ended_streams_max];
-        count++;
         place.reset(buffer = new Buffer(call));
         buffer->state = &buffer->stream;
         buffer->stream.exceptions(std::ios::badbit);

@@ -157,6 +157,35 @@ inline void throw_if_failed(zhit_call *call) {
     }
 }
 
+/** What a page keeps between its calls. */
+struct page_extras {
+    std::vector<std::unique_ptr<std::streambuf>> streams; /* a ring of the last ones, because a library may keep one */
+    size_t stream_count = 0;
+    std::unordered_map<const void *, size_t> nulls; /* how many null pointers it has got in each field of a record */
+};
+
+inline page_extras &extras_of(zhit_call *call) {
+    call->page->free_extras = detail::destroy<page_extras>;
+    void *&extras = call->page->extras;
+    return *static_cast<page_extras *>(extras = extras ? extras : new page_extras);
+}
+
+inline void note_null(zhit_call *call, const void *pointer) {
+    if (!pointer && call->field) {
+        extras_of(call).nulls[call->field]++;
+    }
+}
+
+/** A server may not expect null in a field. So a page may only send it back. */
+inline void check_null(zhit_call *call, int index) {
+    const zhitm_argument_ &given = call->arguments[index];
+    if (call->field && !given.json && (given.is_missing || !extras_of(call).nulls.count(call->field))) {
+        zhitm_fail_(call, ZHITM_TYPE_ERROR_, "the field %s %s", static_cast<const field *>(call->field)->name.c_str(),
+                    given.is_missing ? "is missing" : "must not be null, unless this page has got null in it");
+        throw_if_failed(call);
+    }
+}
+
 [[noreturn]] inline void refuse_argument(zhit_call *call, int index, const std::string &wanted) {
     zhit_refuse(call, index, wanted.c_str());
     throw std::runtime_error("the call has failed");

@@ -205,6 +205,7 @@ static inline int zhitm_convert_(const zhitm_place_ *place, size_t index) {
     argument.json = argument.json ? argument.json : place->parameter->default_json;
     argument.parameter = place->parameter;
     if (place->parameter->is_optional && (!argument.json || *argument.json == 'n')) {
+        argument.is_missing = !argument.json;
         argument.json = NULL;
     } else if (!argument.json) {
         return ZHITM_REFUSE_AT_(place, ZHITM_TYPE_ERROR_, " is missing");

@@ -39,8 +39,8 @@ static inline void zhitm_free_page_(zhitm_page_ *page) {
     if (page->large) {
         zhitm_pass_on_large_(&page->service->spares, page->large);
     }
-    if (page->streams) {
-        page->free_streams(page->streams);
+    if (page->extras) {
+        page->free_extras(page->extras);
     }
     free(page->handles.handles);
     free((void *)page->handles.objects.buckets);

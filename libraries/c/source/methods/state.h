@@ -39,8 +39,8 @@ typedef struct zhitm_page_ {
     int is_open;
     int is_broadcast;
     zhitm_handles_ handles;
-    void *streams; /* of zhit.hpp, which outlive their calls */
-    void (*free_streams)(void *streams);
+    void *extras; /* of zhit.hpp */
+    void (*free_extras)(void *extras);
 
     /* The memory that its calls reuse. */
     zhitm_arena_ arena;
@@ -81,6 +81,7 @@ typedef struct zhitm_argument_ {
         void *pointer;
     } as;
     size_t length;
+    int is_missing;
 } zhitm_argument_;
 
 /** A buffer of the reply. */
@@ -159,6 +160,7 @@ struct zhit_call {
     int is_sibling;
     zhitm_constancy_ constancy; /* of the objects that it returns */
     int has_temporaries;        /* of zhit.hpp. A borrowed view may point into them */
+    const void *field;          /* of a record, while zhit.hpp converts it */
     int has_returned;
 
     /* The request `next`. */

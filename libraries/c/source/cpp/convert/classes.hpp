@@ -11,6 +11,7 @@ template <class T> void *address_of(const T *object) {
 
 /** The object of a handle. Unless T is const, the page must be allowed to change it. */
 template <class T> T *object_at(zhit_call *call, int index) {
+    check_null(call, index);
     if (!std::is_const_v<T> && zhit_will_change(call, index) != 0) {
         throw_if_failed(call);
     }
@@ -24,6 +25,7 @@ template <class Owner, class T> void write_pointer(zhit_call *call, T *object) {
     static_assert(!is_owned || std::is_destructible_v<T>,
                   "zhit: this class has no public destructor; return a std::unique_ptr with its deleter");
     auto *give = is_owned ? zhit_return_handle : std::is_const_v<T> ? zhit_return_constant : zhit_return_borrowed;
+    note_null(call, detail::address_of(object));
     give(call, registered<plain<T>>().name.c_str(), detail::address_of(object));
 }
 
@@ -40,7 +42,9 @@ template <class V> auto lent_object([[maybe_unused]] V &&value) {
 
 inline void read_record(zhit_call *call, int index, const registration &entry, void *record) {
     for (const field &each : entry.fields) {
+        const void *outer = std::exchange(call->field, &each);
         each.read(call, zhit_field(call, index, each.name.c_str()), record, each.member.get());
+        call->field = outer;
     }
 }
 
@@ -48,9 +52,15 @@ inline void read_record(zhit_call *call, int index, const registration &entry, v
 template <class T>
 constexpr bool gives_up_fields = std::conjunction_v<std::is_aggregate<T>, std::is_nothrow_move_constructible<T>>;
 
+inline void write_field(zhit_call *call, const field &chosen, const void *record, bool moves) {
+    const void *outer = std::exchange(call->field, &chosen);
+    chosen.write(call, record, chosen.member.get(), moves && !chosen.is_repeated);
+    call->field = outer;
+}
+
 template <class T, bool Moves> void give_field(zhit_call *call, const void *record, int index) {
     const field &chosen = registered<T>().fields[static_cast<size_t>(index)];
-    chosen.write(call, record, chosen.member.get(), Moves && gives_up_fields<T> && !chosen.is_repeated);
+    write_field(call, chosen, record, Moves && gives_up_fields<T>);
 }
 
 /** If the record is temporary, its large fields move. */
@@ -59,7 +69,7 @@ inline void write_record(zhit_call *call, const registration &entry, const void 
     throw_if_failed(call);
     for (const field &each : entry.fields) {
         zhit_return_key(call, each.name.c_str());
-        each.write(call, record, each.member.get(), moves && !each.is_repeated);
+        write_field(call, each, record, moves);
     }
     zhit_end_map(call);
 }
@@ -189,6 +199,7 @@ using share = std::shared_ptr<const void>;
 
 template <class Object, class V> void write_share(zhit_call *call, V &&pointer) {
     void *object = detail::address_of(pointer.get());
+    note_null(call, object);
     zhit_return_shared(call, registered<plain<Object>>().name.c_str(), object, new share(std::forward<V>(pointer)),
                        [](void *held) { delete static_cast<share *>(held); });
 }
@@ -198,6 +209,7 @@ template <class T> struct shipped<std::shared_ptr<T>> : any_pointer<T> {
     static constexpr bool is_keepable = true;
 
     static std::shared_ptr<T> read(zhit_call *call, int index) {
+        check_null(call, index);
         const auto *held = static_cast<share *>(zhit_share(call, index));
         if (!held && zhit_has(call, index)) {
             zhit_refuse(call, index,
@@ -225,6 +237,7 @@ template <class T, class Deleter> struct shipped<std::unique_ptr<T, Deleter>> : 
         if (!std::has_virtual_destructor_v<T> && type && type != wanted) {
             refuse_argument(call, index, "exactly " + wanted + ", because that has no virtual destructor");
         }
+        check_null(call, index);
         zhit_take(call, index);
         throw_if_failed(call);
         return std::unique_ptr<T, Deleter>(static_cast<T *>(zhit_handle(call, index)));

@@ -41,6 +41,7 @@ template <> struct shipped<const char *> : traits {
         return use.may_be_null ? type + "?" : type;
     }
     static const char *read(zhit_call *call, int index) {
+        check_null(call, index);
         const char *text = zhit_text(call, index);
         if (text && call->arguments[index].parameter->takes_bytes && strlen(text) < zhit_length(call, index)) {
             zhitm_value_ value;
@@ -50,6 +51,7 @@ template <> struct shipped<const char *> : traits {
         return text;
     }
     template <class How> static void write(zhit_call *call, const char *text) {
+        note_null(call, text);
         How::as_bytes &&text ? zhit_return_bytes(call, text, strlen(text)) : zhit_return_text(call, text);
     }
 };
