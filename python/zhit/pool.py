@@ -40,7 +40,7 @@ else:
 T = TypeVar("T")
 R = TypeVar("R")
 
-_ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int, float, bool)  # pickle asks nobody about these.
+_ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int, float, bool)  # pickle calls no hook for these.
 
 
 class _Arguments(TypedDict, total=False):

@@ -82,7 +82,7 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
 /// broker. The brokers of the cluster take it for a host that their layout lacks, and would advise to add it.
 fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     (options.is_outside && host == options.place.host).then(|| {
-        let why = "this machine is no host of the cluster, and has no broker that answers";
+        let why = "this machine is not a host of the cluster, and has no broker that answers";
         let others = options.config.hosts.iter().filter(|other| *other != host);
         match others.cloned().collect::<Vec<_>>().as_slice() {
             [] => why.to_owned(),

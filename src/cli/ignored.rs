@@ -1,4 +1,4 @@
-//! Warns of typed flags that have no effect on their command. They are no errors, because released scripts have them.
+//! Warns of typed flags that have no effect on their command. They are not errors, because released scripts have them.
 //!
 //! `cli/tests/flags.txt` says for each flag where it has an effect, and its test compares this with the rules here. Only a running client
 //! can compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
@@ -24,7 +24,7 @@ use crate::runtime::{RuntimePath, expects_broker};
 use crate::term::Screen;
 use crate::worker::WorkerOptions;
 
-/// The flags on a command line, without those that repeat their default or their variable.
+/// The flags on a command line, without flags that repeat their default or their variable.
 #[derive(Debug, Default)]
 pub(super) struct Typed {
     command: String,

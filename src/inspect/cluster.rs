@@ -34,7 +34,7 @@ impl Prober<'_> {
         Ok(self.ask_hosts(&hosts, wait, !is_without_broker)?)
     }
 
-    /// Whether the command asks only the hosts of the cluster, because this machine is none of them, and has no broker.
+    /// Whether the command asks only the hosts of the cluster, because this machine is not one of them, and has no broker.
     pub(super) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
         let is_outside = options.is_guest && options.target.is_none() && !options.others.is_empty();
         Ok(is_outside && !expects_broker(self.home())?)

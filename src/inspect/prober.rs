@@ -146,7 +146,7 @@ impl<'a> Prober<'a> {
                     Ok(Message::Pong(pong)) if host == self.own_host => failed_starts::add_to(pong, self.home()),
                     // The brokers of the cluster would advise to add this machine to their layout.
                     Err(why) if host == self.own_host && self.is_outside => {
-                        "this machine is no host of the cluster, and has no broker that answers".clone_into(why);
+                        "this machine is not a host of the cluster, and has no broker that answers".clone_into(why);
                     }
                     _ => {}
                 }

@@ -137,11 +137,11 @@ fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
     sh(&lap, "zhit --host lap ping --wait-ready 2s --workers 3")
         .code(5)
         .says("; start a worker on a host of the cluster\n");
-    let outside = "lap: this machine is no host of the cluster";
+    let outside = "lap: this machine is not a host of the cluster";
     sh(&lap, "zhit ping --hits").code(3).says(outside);
     let all = sh(&lap, "zhit broadcast x")
         .code(3)
-        .says("lap unreachable: this machine is no host");
+        .says("lap unreachable: this machine is not a host");
     let flags = between(&all.stderr, "to ask only the cluster, use ", "\n");
     sh(&lap, &format!("zhit broadcast x {flags}"))
         .code(0)

@@ -21,7 +21,7 @@ FILES = ("certificate", "ca")
 MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 ENDS_WITH_HEX = ("reply", "progress", "key", "failed", "busy", "lost", "error", "ask", "watch", "cancel")
 LOOK_SECONDS = 0.1  # So often a wait looks for requests on unexpected connections.
-LATE_SECONDS = 2  # After a slower handshake, a client may give up. Those of zhit wait for 3 s.
+LATE_SECONDS = 2  # After a slower handshake, a client may give up. zhit's clients wait for 3 s.
 SHOWN_LETTERS = 200
 
 

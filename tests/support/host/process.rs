@@ -342,7 +342,7 @@ impl Process {
         });
     }
 
-    /// Waits until stdout contains this text. Other output is no progress, because it may never end.
+    /// Waits until stdout contains this text. Other output does not count as progress, because it may never end.
     #[track_caller]
     pub(crate) fn wait_for_line(&mut self, text: &str) {
         self.wait_until(&format!("{text:?} on stdout"), Moved::default(), |process| {
