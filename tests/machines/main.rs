@@ -9,12 +9,12 @@ mod support {
     pub(crate) mod seeds;
 }
 
+mod all_orders;
 mod broadcasts;
 mod codec;
 mod departures;
 mod hits;
 mod leadership;
 mod queues;
-mod recovery;
 mod scale;
 mod streams;

@@ -84,7 +84,7 @@ fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
     site.stop();
 }
 
-#[test(alone)]
+#[test]
 fn replacing_servers_under_load_loses_no_hit() {
     const SERVERS: usize = 5;
     let mut site = Site::new(4, &["--max-hits", "20"], &[]);

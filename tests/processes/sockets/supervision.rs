@@ -304,7 +304,7 @@ fn a_new_server_starts_in_the_latest_release() {
 }
 
 /// A Hit that has reached a server may have run. All others get another server.
-#[test(alone)]
+#[test]
 fn killing_servers_under_load_loses_only_running_hits() {
     const SERVERS: usize = 5;
     let site = Site::new(4, &[], &[]);
