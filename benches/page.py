@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from c_server import measure as c
 from forwarded import measure as forwarded
@@ -12,7 +12,8 @@ from full import measure as full
 from jobs import measure as jobs
 from pool import CALLS, PROCESSES, THREADS
 from pool import measure as pool
-from rounds import FAULTS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
+from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, Figure, Ratio
+from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, ROW_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
 from roundtrip import measure as roundtrip
 from rpc import chart
 from rpc import measure as rpc
@@ -48,27 +49,36 @@ def table(head: Iterable[str], lines: Iterable[list[str]]) -> str:
     return "\n".join([row(titles), "|---" * len(titles) + "|", *map(row, lines)])
 
 
+def ratio(ours: Figure, theirs: Figure) -> str:
+    return str(Ratio.of(ours, theirs))
+
+
+def rates(ours: Figure, theirs: Figure) -> list[str]:
+    return [f"{ours:,.0f}", f"{theirs:,.0f}", ratio(ours, theirs)]
+
+
 def rivals(figures: Figures) -> Figures:
     """Returns the figures of the peers that call another process."""
     return {peer: value for peer, value in figures.items() if peer not in ("zhit", "lock")}
 
 
 def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
-    def line(title: str, figures: Figures, show: Callable[[float], str]) -> list[str]:
-        return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS)]
+    def line(title: str, figures: Mapping[str, float], show: Callable[[float], str], last: str = "–") -> list[str]:
+        return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS), last]
 
     yield paragraph(
         f"The pages and the server use `zhit.h`. They talk directly over a Unix socket, through HAProxy (`mode tcp`), or through "
         f"`zhit serve` with threads or with processes. A page connects, makes {c.CALLS} calls and closes. The pages and the server have "
-        "a core each, or share one core with everything else. Clients in other languages add their own time."
+        "a core each, or share one core with everything else. Clients in other languages add their own time. The ratio compares "
+        "zhit's processes with HAProxy."
     )
-    lines = [line(name, figures, duration) for name, figures in results.times.items()]
+    lines = [line(name, figures, duration, ratio(figures[c.PROCESSES], figures[c.HAPROXY])) for name, figures in results.times.items()]
     lines += [line("memory, idle", results.idle, megabytes), line("memory, peak with large bodies", results.peak, megabytes)]
     for fault, recoveries in results.recoveries.items():
         lines.append(line(f"recovery from a {fault}", {name: one.seconds for name, one in recoveries.items()}, duration))
-        lost: Figures = {name: one.lost for name, one in recoveries.items()}
+        lost = {name: one.lost for name, one in recoveries.items()}
         lines.append(line(f"other pages lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
-    yield table((NAMES.get(subject, subject) for subject in c.SUBJECTS), lines)
+    yield table([*(NAMES.get(subject, subject) for subject in c.SUBJECTS), "ratio"], lines)
     yield paragraph(
         "Memory is the resident memory of all processes of HAProxy or zhit, without your server. Idle slots need memory, too: "
         f"with `--slots {sizes.many_slots}`, zhit has {megabytes(results.idle_with_many_slots)}."
@@ -76,13 +86,13 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
     yield paragraph(
         "During a recovery, open pages hold all other slots, so the next page needs the slot of the faulty call. A plain socket and "
         "HAProxy neither restart a server nor end a call that hangs. While one of the processes hangs, a page on the others takes "
-        f"{results.beside_hang['beside'] / results.beside_hang['without']:.2f} times its usual time."
+        f"{ratio(results.beside_hang['beside'], results.beside_hang['without'])} of its usual time."
     )
 
 
 def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     def speed(peer: str) -> list[str]:
-        times = (duration(results.speed[name][peer]) for name in ("call", "page", "large"))
+        times = (duration(results.speed[name][peer]) for name in ("call", "page", "reply", "large"))
         return [NAMES.get(peer, peer), *times, f"{results.speed['pdfium'][peer]:.0f}"]
 
     def robustness(peer: str) -> list[str]:
@@ -97,7 +107,15 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
         "step. `multiprocessing.managers` and Pyro5 (with marshal) have one process with a lock, and RPyC forks for each page. A plain "
         "lock runs the class in the web server itself."
     )
-    yield table(("call", "page", "large body", "PDF requests a second"), map(speed, pool.PEERS))
+    columns = {
+        "call": "call",
+        "page": "page",
+        "reply": f"reply of {MEDIUM_BYTES // 1000} KB",
+        "large": "large body",
+        "pdfium": "PDF requests a second",
+    }
+    ratios = [f"zhit / {pool.PINNED}", *(ratio(results.speed[name]["zhit"], results.speed[name][pool.PINNED]) for name in columns)]
+    yield table(columns.values(), [*map(speed, pool.PEERS), ratios])
     yield paragraph(
         f"For the last column, {THREADS} threads send requests. Each opens a file with pypdfium2, and renders it {CALLS} times."
     )
@@ -106,7 +124,9 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
         "frame": f"DataFrame of {sizes.frame_rows:,} rows",
         "dict": f"{megabytes(sizes.large_bytes)} in a dict",
     }
-    yield table(kinds.values(), ([NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in kinds)] for peer in pool.PAIR))
+    lines = [[NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in kinds)] for peer in pool.PAIR]
+    lines.append([" / ".join(pool.PAIR), *(ratio(*(results.fetches[kind][peer] for peer in pool.PAIR)) for kind in kinds)])
+    yield table(kinds.values(), lines)
     yield paragraph(
         "These pages make one call that returns a large result, which the server has built before. The rows are a list of dicts with four "
         "keys, the DataFrame has four columns of numbers, and the last dict holds bytes."
@@ -120,9 +140,6 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
 
 
 def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
-    def rates(ours: float, theirs: float) -> list[str]:
-        return [f"{ours:,.0f}", f"{theirs:,.0f}", f"{ours / theirs:.2f}"]
-
     def costs(turn: full.Turn) -> list[str]:
         return [duration(turn.cpu_seconds), f"{turn.switches:.1f}"]
 
@@ -150,13 +167,18 @@ def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
         "stated CPU time. `zhit.Pool` creates an instance for each item, and the others call a function."
     )
     yield table(
-        tuple(NAMES.get(peer, peer) for peer in jobs.PEERS),
-        ([str(batch), *(f"{rates[peer]:,.0f}" for peer in jobs.PEERS)] for batch, rates in rows.items()),
+        (title for ours, theirs in jobs.PAIRS for title in (NAMES[ours], theirs, "ratio")),
+        ([str(batch), *(cell for ours, theirs in jobs.PAIRS for cell in rates(one[ours], one[theirs]))] for batch, one in rows.items()),
     )
 
 
 def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
-    return table(subjects, ([name, *(duration(times[one]) if one in times else "–" for one in subjects)] for name, times in rows.items()))
+    """The ratio compares zhit with the first subject."""
+
+    def line(name: str, times: Figures) -> list[str]:
+        return [name, *(duration(times[one]) if one in times else "–" for one in subjects), ratio(times["zhit"], times[subjects[0]])]
+
+    return table([*subjects, f"zhit / {subjects[0]}"], (line(name, times) for name, times in rows.items()))
 
 
 def roundtrip_section(rows: dict[str, Figures]) -> Iterator[str]:
@@ -181,7 +203,7 @@ def rpc_section(results: rpc.Results) -> Iterator[str]:
     def cells(times: Figures) -> Iterator[str]:
         yield duration(times["zhit"])
         for peer in rpc.PEERS:
-            yield from (duration(times[peer]), f"{times['zhit'] / times[peer]:.2f}")
+            yield from (duration(times[peer]), ratio(times["zhit"], times[peer]))
 
     yield paragraph(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads. Each page has one of them to itself; the peers get "
@@ -198,8 +220,8 @@ def rpc_section(results: rpc.Results) -> Iterator[str]:
     yield paragraph(
         "zhit and Python's gRPC use Unix sockets. Ice and Debian's gRPC for Java have none, and use loopback TCP. The pages of a peer "
         "share one connection. gRPC's server has the synchronous API. Ice has no streams, so several calls of 1 MB overlap. .NET awaits "
-        f"its calls, and the other clients block. All processes run with `{rpc.ALLOCATOR[0]}` and `{rpc.ALLOCATOR[1]}`, "
-        "so that glibc reuses large blocks."
+        "its calls, and the other clients block. All processes have the allocator's defaults, so the time for a large value also depends "
+        "on the rows before it."
     )
 
 
@@ -223,6 +245,12 @@ class Page:
         yield paragraph(
             "All figures come from `benches/run.py PROGRAM`. The programs take turns, and each time is the median of the "
             "rounds. Memory is measured once."
+        )
+        yield paragraph(
+            "A ratio comes from the quotients of the single rounds, so it can differ a little from that of the two medians. Its spread "
+            f"is the interval for a confidence of {100 * CONFIDENCE:.0f} %. A row gets at least {LEAST_ROUNDS} rounds. It gets more until "
+            f"its ratios are within ± {100 * NARROW:.0f} %, but at most {MOST_ROUNDS}, and none after {ROW_SECONDS} s. The spread covers "
+            "the noise of one run, and not another machine or another day."
         )
         yield paragraph(
             f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} "

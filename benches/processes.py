@@ -13,8 +13,8 @@ MARK = "BENCHMARK_FOLDER"
 
 
 def environment(folder: str) -> dict[str, str]:
-    """Returns variables that mark a process, and keep it away from the user's own layout and brokers."""
-    env = {name: value for name, value in os.environ.items() if not name.startswith("ZHIT_")}
+    """Returns variables that mark a process, and keep it away from the user's own layout, brokers and settings of the allocator."""
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("ZHIT_", "MALLOC_", "GLIBC_TUNABLES", "PYTHONMALLOC"))}
     return {**env, MARK: folder, "TMPDIR": folder, "ZHIT_RUNTIME_DIR": f"{folder}/run", "ZHIT_ETC": folder, "XDG_CONFIG_HOME": folder}
 
 

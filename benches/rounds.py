@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterable
+import time
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import mean, median
+from statistics import mean
 from typing import TypeVar
+
+from ratios import LEAST_ROUNDS, NARROW, Figure, Ratio
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit")
 SMALL_BYTES = 64
+MEDIUM_BYTES = 500_000  # An image, or a document.
+MOST_ROUNDS = 30
+ROW_SECONDS = 30  # After this time, a row gets no further rounds.
 TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
 FAULTS = ("crash", "hang")
@@ -20,7 +26,7 @@ LEAST_PAGES = 2 * GROUP_PAGES  # `rate` needs a first and a last group.
 
 S = TypeVar("S")
 T = TypeVar("T")
-Figures = dict[str, float]  # For each subject.
+Figures = dict[str, Figure]  # For each subject.
 Turns = dict[tuple[str, str], Callable[[], float]]  # For each row and subject of a table.
 
 
@@ -72,25 +78,37 @@ TINY = Sizes(
 @dataclass(frozen=True)
 class Plan:
     program: str
-    rounds: int
+    rounds: int  # At most.
     scale: float  # The factor for the length of a turn.
     sizes: Sizes = Sizes()
 
-    def in_turns(self, title: str, subjects: Iterable[S], turn: Callable[[S], T]) -> dict[S, list[T]]:
+    def in_turns(
+        self, title: str, subjects: Iterable[S], turn: Callable[[S], T], is_settled: Callable[[dict[S, list[T]]], bool] = lambda _: True
+    ) -> dict[S, list[T]]:
         """Returns the result of each round for each subject. Every second round has the reverse order."""
-        print(f"measuring {title}", file=sys.stderr)
         results: dict[S, list[T]] = {subject: [] for subject in subjects}
+        print(f"measuring {title}", file=sys.stderr)
+        end = time.monotonic() + ROW_SECONDS
         for number in range(self.rounds):
+            if number >= LEAST_ROUNDS and number % 2 == 0 and (time.monotonic() > end or is_settled(results)):
+                break
             for subject in list(results)[:: -1 if number % 2 else 1]:
                 results[subject].append(turn(subject))
         return results
 
-    def medians(self, title: str, subjects: Iterable[str], turn: Callable[[str], float]) -> Figures:
-        return {subject: median(values) for subject, values in self.in_turns(title, subjects, turn).items()}
+    def medians(self, title: str, subjects: Iterable[S], turn: Callable[[S], float], pairs: Sequence[tuple[S, S]]) -> dict[S, Figure]:
+        """Goes on until the ratio of each pair is narrow, if the limits allow that."""
 
-    def table(self, title: str, turns: Turns) -> dict[str, Figures]:
-        """Returns the medians for each row. All cells take turns."""
-        rows: dict[str, Figures] = {}
-        for (row, subject), values in self.in_turns(title, turns, lambda cell: turns[cell]()).items():
-            rows.setdefault(row, {})[subject] = median(values)
-        return rows
+        def is_settled(results: dict[S, list[float]]) -> bool:
+            return all(Ratio.of(Figure.of(results[ours]), Figure.of(results[theirs])).spread <= NARROW for ours, theirs in pairs)
+
+        return {subject: Figure.of(values) for subject, values in self.in_turns(title, subjects, turn, is_settled).items()}
+
+    def table(self, turns: Turns, peer: str) -> dict[str, Figures]:
+        """Measures one row after the other, to compare zhit with this peer."""
+
+        def figures(row: str) -> Figures:
+            cells = {subject: turn for (title, subject), turn in turns.items() if title == row}
+            return self.medians(row, cells, lambda subject: cells[subject](), [("zhit", peer)])
+
+        return {row: figures(row) for row in dict.fromkeys(row for row, _ in turns)}

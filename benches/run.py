@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
 
-Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take about 11 minutes, and need two cores
+Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take 15 to 30 minutes, and need two cores
 without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
 keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python and jobs need some of the Debian packages in
 benches/packages.txt. .ci/install installs these packages and the SDK.
@@ -28,12 +28,11 @@ import page
 import readme
 from c_server.measure import cores
 from pool.measure import Exited
-from rounds import CACHE, TINY, Plan
+from rounds import CACHE, MOST_ROUNDS, TINY, Plan
 from sections import SECTIONS, Section, version
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGE, README = ROOT / "docs/benchmarks.md", ROOT / "README.md"
-ROUNDS = 5
 QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
 
 
@@ -48,12 +47,12 @@ def describe(plan: Plan, peers: list[str]) -> str:
         commit += " with changes"
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
-    rounds = f"{plan.rounds} rounds" if plan.rounds == ROUNDS else "**a single short round, whose figures are not reliable**"
+    rounds = "" if plan.rounds > 1 else ", **a single short round, whose figures are not reliable**"
     programs = ", ".join([f"zhit {version(plan.program, '--version')} ({commit})", *peers])
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
     )
-    return page.paragraph(f"{time.strftime('%Y-%m-%d', time.gmtime())}, {rounds}: {programs}; {machine}.")
+    return page.paragraph(f"{time.strftime('%Y-%m-%d', time.gmtime())}{rounds}: {programs}; {machine}.")
 
 
 def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
@@ -100,7 +99,7 @@ def main() -> None:
         "--page", type=Path, metavar="FILE", help="write the page here, and its picture beside it [default: docs/benchmarks.md]"
     )
     length = parser.add_mutually_exclusive_group()
-    length.add_argument("--quick", action="store_true", help=f"one short round instead of {ROUNDS}, for rough figures")
+    length.add_argument("--quick", action="store_true", help="one short round, for rough figures")
     length.add_argument("--smoke", action="store_true", help="run each section once with tiny sizes, and fail if one fails")
     length.add_argument("--readme", action="store_true", help="measure nothing, and write the README's table from docs/benchmarks.md")
     options = parser.parse_intermixed_args()
@@ -127,7 +126,7 @@ def main() -> None:
     if options.smoke:
         run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page)
     else:
-        plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, ROUNDS, 1)
+        plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, MOST_ROUNDS, 1)
         run(plan, sections, options.page or PAGE)
 
 

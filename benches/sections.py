@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 import re
 import subprocess
 from collections.abc import Callable, Iterable
@@ -14,6 +15,7 @@ from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
 from pool import measure as pool
+from ratios import Ratio
 from rounds import TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
 from rpc import build, chart
@@ -44,9 +46,12 @@ def version(*words: str | Path) -> str:
     return found[0] if found else "of an unknown version"
 
 
-def aim(name: str, result: float, relation: str, limit: float) -> str:
-    is_met = {"below": result < limit, "at most": result <= limit, "at least": result >= limit, "above": result > limit}[relation]
-    return f"{name:54} {result:5.2f}  {'met' if is_met else 'missed':6}  (aim: {relation} {limit:g})"
+def aim(name: str, result: Ratio | float, relation: str, limit: float) -> str:
+    """The aim is open if the interval of a ratio includes the limit."""
+    compare = {"below": operator.lt, "at most": operator.le, "at least": operator.ge, "above": operator.gt}[relation]
+    ends, text = ((result.low, result.high), str(result)) if isinstance(result, Ratio) else ((result, result), f"{result:.2f}")
+    verdict = ("missed", "open", "met")[sum(compare(end, limit) for end in ends)]
+    return f"{name:54} {text:12} {verdict:6}  (aim: {relation} {limit:g})"
 
 
 def python_peers(python: Path, *names: str, requirements: Path = pool.REQUIREMENTS) -> list[str]:
@@ -59,7 +64,7 @@ def report_c(plan: Plan) -> Report:
     times, longest = results.times, results.longest_beside_hang
     aims = [
         *(
-            aim(f"{row}, processes / threads", times[row][c.PROCESSES] / times[row][c.THREADS], "at most", 1.1)
+            aim(f"{row}, processes / threads", Ratio.of(times[row][c.PROCESSES], times[row][c.THREADS]), "at most", 1.1)
             for row in ("page", "page on one core")
         ),
         aim(
@@ -68,7 +73,7 @@ def report_c(plan: Plan) -> Report:
             "at most",
             1,
         ),
-        aim("page beside a hang / without", results.beside_hang["beside"] / results.beside_hang["without"], "at most", 1.1),
+        aim("page beside a hang / without", Ratio.of(results.beside_hang["beside"], results.beside_hang["without"]), "at most", 1.1),
         f"the longest page took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
     ]
     return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results, plan.sizes), aims)
@@ -79,13 +84,14 @@ def report_python(plan: Plan) -> Report:
     results = pool.measure(plan, python)
     speed = results.speed
     aims = [
-        aim(f"{row}, zhit / {peer}", speed[row]["zhit"] / speed[row][peer], relation, limit)
+        aim(f"{row}, zhit / {peer}", Ratio.of(speed[row]["zhit"], speed[row][peer]), relation, limit)
         for row, peer, relation, limit in [
             ("page", "Pyro5", "below", 1),
             ("call", "Pyro5", "at most", 1.2),
             ("large", min(page.rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
             ("call", "managers", "at most", 1),
-            ("pdfium", pool.PINNED, "at least", 0.95),
+            ("reply", pool.PINNED, "at most", 1),
+            ("pdfium", pool.PINNED, "at least", 1),
             ("pdfium", "lock", "at least", 1.6),
         ]
     ]
@@ -103,8 +109,13 @@ def report_full(plan: Plan) -> Report:
     for milliseconds in full.MILLISECONDS:
         one, eight = (in_c[full.Load(pages, milliseconds)] for pages in (1, 8))
         aims.append(aim(f"C, {milliseconds} ms, 8 at a time / 1 at a time", eight["zhit"].rate / one["zhit"].rate, "at least", 1))
-        aims.append(aim(f"C, {milliseconds} ms, 8 at a time, zhit / HAProxy", eight["zhit"].rate / eight[c.HAPROXY].rate, "above", 1))
-    aims += [aim(f"{load}, zhit / {pool.PINNED}", rates["zhit"] / rates[pool.PINNED], "at least", 1) for load, rates in in_python.items()]
+        aims.append(
+            aim(f"C, {milliseconds} ms, 8 at a time, zhit / HAProxy", Ratio.of(eight["zhit"].rate, eight[c.HAPROXY].rate), "above", 1)
+        )
+    aims += [
+        aim(f"{load}, zhit / {pool.PINNED}", Ratio.of(rates["zhit"], rates[pool.PINNED]), "at least", 1)
+        for load, rates in in_python.items()
+    ]
     peers = [f"HAProxy {version('haproxy', '-v')}", *python_peers(python, "Pebble")]
     return Report(peers, page.full_section(in_c, in_python), aims)
 
@@ -113,7 +124,7 @@ def report_jobs(plan: Plan) -> Report:
     python = pool.install()
     rows = jobs.measure(plan, python)
     aims = [
-        aim(f"{batch}, {ours} / {peer}", rates[ours] / rates[peer], "at least", batch.aim())
+        aim(f"{batch}, {ours} / {peer}", Ratio.of(rates[ours], rates[peer]), "at least", batch.aim())
         for batch, rates in rows.items()
         for ours in jobs.OURS
         for peer in jobs.THEIRS
@@ -123,15 +134,15 @@ def report_jobs(plan: Plan) -> Report:
 
 def report_roundtrip(plan: Plan) -> Report:
     rows = roundtrip.measure(plan)
-    aims = [aim(f"{row}, zhit / libzmq", times["zhit"] / times["libzmq"], "at most", 1.15) for row, times in rows.items()]
-    aims.append(aim("NATS / zhit's direct route", rows[roundtrip.BROKER]["NATS"] / rows[roundtrip.DIRECT]["zhit"], "at least", 2))
+    aims = [aim(f"{row}, zhit / libzmq", Ratio.of(times["zhit"], times["libzmq"]), "at most", 1.15) for row, times in rows.items()]
+    aims.append(aim("NATS / zhit's direct route", Ratio.of(rows[roundtrip.BROKER]["NATS"], rows[roundtrip.DIRECT]["zhit"]), "at least", 2))
     peers = [f"libzmq {version('pkg-config', '--modversion', 'libzmq')}", f"NATS {version('nats-server', '--version')}"]
     return Report(peers, page.roundtrip_section(rows), aims)
 
 
 def report_forwarded(plan: Plan) -> Report:
     rows = forwarded.measure(plan)
-    aims = [aim(f"{row}, zhit / HAProxy", times["zhit"] / times[c.HAPROXY], "at most", 1.3) for row, times in rows.items()]
+    aims = [aim(f"{row}, zhit / HAProxy", Ratio.of(times["zhit"], times[c.HAPROXY]), "at most", 1.3) for row, times in rows.items()]
     peers = [f"HAProxy {version('haproxy', '-v')}", f"Redis {version('redis-server', '--version')}"]
     return Report(peers, page.forwarded_section(rows), aims)
 
@@ -139,7 +150,7 @@ def report_forwarded(plan: Plan) -> Report:
 def report_rpc(plan: Plan) -> Report:
     results = rpc.measure(plan)
     aims = [
-        aim(f"{language}, {row}, zhit / {rpc.peer_name(language, rpc.ICE)}", times["zhit"] / times[rpc.ICE], "at most", 1)
+        aim(f"{language}, {row}, zhit / {rpc.peer_name(language, rpc.ICE)}", Ratio.of(times["zhit"], times[rpc.ICE]), "at most", 1)
         for language, rows in results.items()
         for row, times in rows.items()
     ]

@@ -16,6 +16,7 @@ from pathlib import Path
 from statistics import median, median_high
 
 import processes
+from ratios import Figure
 from rounds import FAULTS, PATIENCE_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Plan
 
 SLOTS = 4
@@ -24,6 +25,7 @@ CALLS = 5
 TURN_SECONDS = 0.3
 PLAIN, HAPROXY, THREADS, PROCESSES = "plain socket", "HAProxy", f"--slots {SLOTS}", f"--processes {SLOTS}"
 SUBJECTS = (PLAIN, HAPROXY, THREADS, PROCESSES)
+PAIRS = ((PROCESSES, HAPROXY), (PROCESSES, THREADS))
 SOCKET = "page.sock"
 HAPROXY_SETTINGS = """global
   maxconn {connections}
@@ -62,12 +64,12 @@ class Recovery:
 @dataclass(frozen=True)
 class Results:
     times: dict[str, Figures]  # For each load.
-    idle: Figures
-    peak: Figures
+    idle: dict[str, float]
+    peak: dict[str, float]
     idle_with_many_slots: float
     recoveries: dict[str, dict[str, Recovery]]  # For each fault.
     beside_hang: Figures  # The time of a page on the other processes, "without" and "beside" a hang.
-    longest_beside_hang: Figures
+    longest_beside_hang: dict[str, float]
 
 
 def cores() -> list[int]:
@@ -202,11 +204,11 @@ def measure(plan: Plan) -> Results:
             for subject in sites:
                 turn(SMALL_LOADS["page"], subject)  # Warms up.
             loads = {**SMALL_LOADS, "large body": Load(plan.sizes.large_bytes, 1, 2)}
-            times = {name: plan.medians(f"a {name} in C", sites, partial(turn, load)) for name, load in loads.items()}
+            times = {name: plan.medians(f"a {name} in C", sites, partial(turn, load), PAIRS) for name, load in loads.items()}
             peak = {subject: site.memory("VmHWM") for subject, site in proxies.items()}
             play = partial(sites[PROCESSES].play_beside_hang, plan.sizes.beside_seconds)
             beside = plan.in_turns("pages beside a hang", ("without", "beside"), lambda name: play(name == "beside"))
-            usual = {name: median(map(median, turns)) for name, turns in beside.items()}
+            usual = {name: Figure.of([*map(median, turns)]) for name, turns in beside.items()}
             longest = {name: max(map(max, turns)) for name, turns in beside.items()}
         with started(plan.program, programs, f"--slots {plan.sizes.many_slots}") as site:
             time.sleep(plan.sizes.settle_seconds)

@@ -81,4 +81,4 @@ def measure(plan: Plan) -> dict[str, Figures]:
         program, server = site.compile(C_SERVER / "server.c"), site.folder / "server.sock"
         site.start(program, server, at=server)
         turns = redis_turns(plan, site) | body_turns(plan, site, server) | remote_turns(plan, site, program, server)
-        return plan.table("forwarded bytes", turns)
+        return plan.table(turns, HAPROXY)

@@ -18,7 +18,7 @@ def main() -> None:
     parser.add_argument("program", metavar="PROGRAM", help="the path of zhit")
     parser.add_argument("language", choices=("c", "python"))
     parser.add_argument("rows", nargs="*", metavar="ROW", help="a part of a row's title, such as 'of 0 ms, 8' [default: all]")
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=1, help="the most rounds of a row")
     parser.add_argument("--seconds", type=float, default=full.TURN_SECONDS, help="the length of a turn")
     parser.add_argument("--alone", action="store_true", help="measure only zhit")
     options = parser.parse_intermixed_args()

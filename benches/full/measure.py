@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import processes
 import servers
 from c_server import measure as c
 from pool import CALLS, PROCESSES, THREADS
 from pool import measure as pool
+from ratios import Figure
 from rounds import LEAST_PAGES, PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, rate
 
 HERE = Path(__file__).resolve().parent
 MILLISECONDS = (0, 2, 15)
 TURN_SECONDS = 0.3
 SUBJECTS = ("zhit", c.HAPROXY)
-
-T = TypeVar("T")
 
 
 class Load(NamedTuple):
@@ -34,7 +33,7 @@ class Load(NamedTuple):
 
 
 class Turn(NamedTuple):
-    rate: float
+    rate: Figure
     cpu_seconds: float  # Of zhit or HAProxy, for each page.
     switches: float  # Their context switches for each page.
 
@@ -49,15 +48,17 @@ WARM_UP = Load(8, 2)
 
 
 def in_turns(
-    plan: Plan, title: str, loads: Sequence[Load], subjects: Iterable[str], play: Callable[[str, Load, float], T]
-) -> dict[Load, dict[str, list[T]]]:
-    """`play` gets the subject, the load and the seconds."""
-    loads = [load for load in loads if load.pages <= plan.sizes.most_pages]
+    plan: Plan, language: str, loads: Sequence[Load], subjects: Sequence[str], play: Callable[[str, Load, float], float]
+) -> dict[Load, Figures]:
+    """`play` gets the subject, the load and the seconds, and returns pages a second."""
     for subject in subjects:
         play(subject, WARM_UP, TURN_SECONDS * min(plan.scale, 1))
-    cells = [(subject, load) for load in loads for subject in subjects]
-    results = plan.in_turns(title, cells, lambda cell: play(*cell, TURN_SECONDS * plan.scale))
-    return {load: {subject: results[subject, load] for subject in subjects} for load in loads}
+
+    def row(load: Load) -> Figures:
+        pairs = [(subjects[0], peer) for peer in subjects[1:]]
+        return plan.medians(f"{load} in {language}", subjects, lambda subject: play(subject, load, TURN_SECONDS * plan.scale), pairs)
+
+    return {load: row(load) for load in loads if load.pages <= plan.sizes.most_pages}
 
 
 def start(site: servers.Servers, zhit: str, subject: str) -> None:
@@ -83,17 +84,20 @@ def measure_c(plan: Plan, loads: Sequence[Load] = C_LOADS, subjects: Sequence[st
         for subject, site in sites.items():
             start(site, plan.program, subject)
 
-        def play(subject: str, load: Load, seconds: float) -> Turn:
+        costs: dict[tuple[str, Load], list[tuple[float, float]]] = {}
+
+        def play(subject: str, load: Load, seconds: float) -> float:
             site = sites[subject]
             between = c.Site(site.folder, site.folder).between()
             request = str(load.milliseconds).ljust(SMALL_BYTES)
             cpu, switches = sum(map(processes.cpu_seconds, between)), sum(map(processes.switches, between))
             ends = site.output("./pages", site.folder / c.SOCKET, seconds * 1000, LEAST_PAGES, load.pages, request).split()
             cpu, switches = sum(map(processes.cpu_seconds, between)) - cpu, sum(map(processes.switches, between)) - switches
-            return Turn(rate(float(end) / 1e6 for end in ends), cpu / len(ends), switches / len(ends))
+            costs.setdefault((subject, load), []).append((cpu / len(ends), switches / len(ends)))
+            return rate(float(end) / 1e6 for end in ends)
 
-        rows = in_turns(plan, "full pools in C", loads, sites, play)
-    return {load: {subject: Turn(*map(median, zip(*turns))) for subject, turns in row.items()} for load, row in rows.items()}
+        rows = in_turns(plan, "C", loads, subjects, play)
+    return {load: {name: Turn(pages, *map(median, zip(*costs[name, load]))) for name, pages in row.items()} for load, row in rows.items()}
 
 
 def measure_python(plan: Plan, python: Path, loads: Sequence[Load] = PYTHON_LOADS, peers: Sequence[str] = pool.FULL) -> InPython:
@@ -103,5 +107,4 @@ def measure_python(plan: Plan, python: Path, loads: Sequence[Load] = PYTHON_LOAD
         def play(peer: str, load: Load, seconds: float) -> float:
             return float(everyone[peer].ask("full", seconds * (2 if load == LONG_PAGES else 1), *load))
 
-        rows = in_turns(plan, "full pools in Python", loads, everyone, play)
-    return {load: {peer: median(rates) for peer, rates in row.items()} for load, row in rows.items()}
+        return in_turns(plan, "Python", loads, peers, play)

@@ -14,6 +14,7 @@ from rounds import Figures, Plan
 OURS = ("zhit", "zhit.Executor")
 THEIRS = ("pebble", "ProcessPoolExecutor")
 PEERS = OURS + THEIRS
+PAIRS = tuple(zip(OURS, THEIRS))
 CHUNKSIZE = 64
 
 
@@ -46,4 +47,4 @@ def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
 
         for peer in PEERS:
             turn(BATCHES[0], plan.scale / 4, peer)  # Warms up.
-        return {batch: plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale)) for batch in BATCHES}
+        return {batch: plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale), PAIRS) for batch in BATCHES}

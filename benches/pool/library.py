@@ -24,6 +24,9 @@ class Library:
     def echo(self, value: Any) -> Any:
         return value
 
+    def image(self, size: int) -> bytes:
+        return image(size)
+
     def work(self, milliseconds: float) -> float:
         return work(milliseconds)
 
@@ -62,6 +65,10 @@ class Locked:
         with self.lock:
             return self.library.echo(value)
 
+    def image(self, size: int) -> bytes:
+        with self.lock:
+            return self.library.image(size)
+
     def render(self, scale: float) -> bytes:
         with self.lock:
             return self.library.render(scale)
@@ -98,6 +105,10 @@ def work(milliseconds: float) -> float:
 def echo(value: Any) -> Any:
     """A call, for pools that keep no state between calls."""
     return value
+
+
+def image(size: int) -> bytes:
+    return b"x" * size
 
 
 def job(data: bytes, calls: Calls) -> list[Any]:

@@ -21,13 +21,13 @@ from statistics import median
 from typing import Any
 
 import processes
-from rounds import CACHE, FAULTS, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
+from rounds import CACHE, FAULTS, MEDIUM_BYTES, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
 
 HERE = Path(__file__).resolve().parent
 REQUIREMENTS = HERE / "requirements.txt"
 PINNED = "pinned pebble"
 PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
-TURN_SECONDS = {"call": 0.15, "page": 0.2, "large": 0.2, "pdfium": 0.8}
+TURN_SECONDS = {"call": 0.15, "page": 0.2, "reply": 0.15, "large": 0.2, "pdfium": 0.8}
 PAIR = ("zhit", "pebble")  # Only these get large results.
 FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
 RESULT_SECONDS = 0.3
@@ -125,21 +125,26 @@ def measure_recovery(plan: Plan, python: Path, fault: str) -> dict[str, float | 
     return outcomes
 
 
+def measure_speed(plan: Plan, everyone: dict[str, Pages], row: str, *arguments: int) -> Figures:
+    def turn(scale: float, peer: str) -> float:
+        return float(everyone[peer].ask(row, TURN_SECONDS[row] * scale, *arguments))
+
+    for peer in everyone:
+        turn(plan.scale / 4, peer)  # Warms up.
+    return plan.medians(f"{row} in Python", everyone, partial(turn, plan.scale), [("zhit", PINNED)])
+
+
 def measure(plan: Plan, python: Path) -> Results:
+    """Large values get processes of their own. After such a value, glibc keeps more memory, which speeds up the other rows."""
+    with contextlib.ExitStack() as stack:
+        everyone = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in PEERS}
+        arguments = {"call": [], "page": [], "pdfium": [plan.sizes.pdf_lines, plan.sizes.pdf_curves], "reply": [MEDIUM_BYTES]}
+        speed = {row: measure_speed(plan, everyone, row, *words) for row, words in arguments.items()}
     with contextlib.ExitStack() as stack:
         everyone = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in PEERS}
         # This comes first, because a process reuses the memory of earlier calls.
         memory = {peer: pages.ask("memory", plan.sizes.large_bytes) for peer, pages in everyone.items()}
-        arguments = {"large": [plan.sizes.large_bytes], "pdfium": [plan.sizes.pdf_lines, plan.sizes.pdf_curves]}
-
-        def turn(row: str, scale: float, peer: str) -> float:
-            return float(everyone[peer].ask(row, TURN_SECONDS[row] * scale, *arguments.get(row, [])))
-
-        speed = {}
-        for row in TURN_SECONDS:
-            for peer in PEERS:
-                turn(row, plan.scale / 4, peer)  # Warms up.
-            speed[row] = plan.medians(f"{row} in Python", PEERS, partial(turn, row, plan.scale))
+        speed["large"] = measure_speed(plan, everyone, "large", plan.sizes.large_bytes)
         sizes = {"rows": plan.sizes.rows, "frame": plan.sizes.frame_rows, "dict": plan.sizes.large_bytes}
         fetches = {
             (kind, peer): partial(everyone[peer].ask, "fetch", RESULT_SECONDS * plan.scale, kind, size)
@@ -148,5 +153,5 @@ def measure(plan: Plan, python: Path) -> Results:
         }
         for kind, peer in fetches:
             everyone[peer].ask("fetch", 0, kind, sizes[kind])
-        times = plan.table("large results in Python", dict(fetches))
+        times = plan.table(dict(fetches), PAIR[1])
     return Results(speed, times, memory, {fault: measure_recovery(plan, python, fault) for fault in FAULTS})

@@ -53,6 +53,12 @@ def page(peer: Peer, seconds: float) -> float:
     return time_of(lambda: peer.page(b"", SMALL_CALLS), [SMALL] * len(SMALL_CALLS), seconds)
 
 
+def reply(peer: Peer, seconds: float, size: int) -> float:
+    with peer.open(b"") as library:
+        image = library.image
+        return time_of(lambda: image(size), b"x" * size, seconds)
+
+
 def large(peer: Peer, seconds: float, size: int) -> float:
     return call(peer, seconds, os.urandom(size))
 
@@ -163,6 +169,7 @@ def main() -> None:
     functions: dict[str, Callable[..., Any]] = {
         "call": call,
         "page": page,
+        "reply": reply,
         "large": large,
         "memory": memory,
         "pdfium": pdfium,

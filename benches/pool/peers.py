@@ -24,7 +24,7 @@ from rpyc.utils.factory import unix_connect
 from rpyc.utils.server import ForkingServer
 
 from . import PROCESSES
-from .library import Calls, Jobs, Library, Locked, Pinned, echo, job, work
+from .library import Calls, Jobs, Library, Locked, Pinned, echo, image, job, work
 
 SOCKET = "peer.sock"
 
@@ -89,7 +89,7 @@ class JobPool(Peer):
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any: ...
 
     def open(self, data: bytes) -> AbstractContextManager[Any]:
-        return contextlib.nullcontext(SimpleNamespace(echo=lambda value: self.run(echo, value)))
+        return contextlib.nullcontext(SimpleNamespace(echo=partial(self.run, echo), image=partial(self.run, image)))
 
     def page(self, data: bytes, calls: Calls) -> list[Any]:
         results: list[Any] = self.run(job, data, calls)

@@ -43,4 +43,4 @@ def measure(plan: Plan) -> dict[str, Figures]:
             (BROKER, "NATS"): partial(site.median, peers, "nats-call", port, count, text),
             (BROKER, "zhit"): partial(zhit, "handler"),
         }
-        return plan.table("round trips", turns)
+        return plan.table(turns, "libzmq")

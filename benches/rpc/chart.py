@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import log
 
+from ratios import Ratio
 from rounds import Figures
 
 from rpc.measure import PEERS, Results, peer_name
@@ -42,7 +43,7 @@ def legend(left: float, language: str) -> Iterator[str]:
 def bars(rows: dict[str, Figures], axis: float, scale: float) -> Iterator[str]:
     for row, times in enumerate(rows.values()):
         for place, peer in enumerate(PEERS):
-            ratio = times["zhit"] / times[peer]
+            ratio = Ratio.of(times["zhit"], times[peer]).value
             end, y = axis + log(ratio) * scale, TOP + row * ROW + 4 + place * BAR
             yield box(min(axis, end), y + 1, abs(end - axis), BAR - 2, peer)
             number = f"{ratio:.2f}"
@@ -53,7 +54,7 @@ def bars(rows: dict[str, Figures], axis: float, scale: float) -> Iterator[str]:
 
 def draw(results: Results) -> str:
     names = list(next(iter(results.values())))
-    ratios = [times["zhit"] / times[peer] for rows in results.values() for times in rows.values() for peer in PEERS]
+    ratios = [Ratio.of(times["zhit"], times[peer]).value for rows in results.values() for times in rows.values() for peer in PEERS]
     least, most = min(0.5, *ratios), max(1.5, *ratios)
     scale = (PANEL - 2 * NUMBER) / log(most / least)
     width, height = LABELS + PANEL * len(results), TOP + ROW * len(names) + 2 * MARGIN

@@ -12,7 +12,8 @@ from functools import partial
 
 import servers
 from pool.measure import Pages
-from rounds import TINY, Figures, Plan, Sizes, Turns
+from ratios import Figure
+from rounds import TINY, Figures, Plan, Sizes
 
 from rpc import build
 
@@ -25,9 +26,8 @@ PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
 ICE, GRPC = PEERS = ("Ice", "gRPC")
 SUBJECTS = ("zhit", *PEERS)
 CLIENTS = {PYTHON: SUBJECTS, JAVA: SUBJECTS, DOTNET: ("zhit",)}
-# By default, glibc adapts these limits, so the time for a large value would depend on the earlier calls.
-ALLOCATOR = (f"MALLOC_MMAP_THRESHOLD_={32 << 20}", f"MALLOC_TRIM_THRESHOLD_={256 << 20}")
 
+Client = tuple[str, str]  # Its language and subject.
 Results = dict[str, dict[str, Figures]]  # For each language and row. .NET has the times of Java's peers.
 
 
@@ -54,7 +54,7 @@ def loads(sizes: Sizes) -> dict[str, Load]:
 
 def start_server(site: servers.Servers, plan: Plan, programs: build.Programs, language: str, subject: str) -> str:
     """Returns the address, which is a Unix socket if the client supports that."""
-    start, server = partial(site.start, "env", *ALLOCATOR), programs.servers[subject]
+    start, server = site.start, programs.servers[subject]
     path, port = site.folder / "shop.sock", servers.free_port()
     if subject == ICE:
         start(server, SLOTS, port, at=port)
@@ -85,23 +85,27 @@ def measure(plan: Plan) -> Results:
             for subject in subjects:
                 site = stack.enter_context(servers.temporary())
                 address = start_server(site, plan, programs, language, subject)
-                process = site.start("env", *ALLOCATOR, *client_command(programs, language, subject), address, has_pipes=True)
+                process = site.start("env", *client_command(programs, language, subject), address, has_pipes=True)
                 clients[language, subject] = Pages(process, site.folder / "log")
         for client in clients.values():
             client.result()
         for row, load in loads(plan.sizes).items():
-            turns: Turns = {}
-            for (language, subject), client in clients.items():
-                warm_up = partial(client.ask, load.name, min(load.size, WARM_STREAM_BYTES))
-                warm_up(0, True)
-                if language != PYTHON:
-                    warm_up(load.jit_seconds * plan.scale, False)
-                turns[language, subject] = partial(client.ask, load.name, load.size, TURN_SECONDS * plan.scale, False)
-            times = plan.table(f"Ice and gRPC: {row}", turns)
-            times[DOTNET] = times[JAVA] | times[DOTNET]
-            for language, figures in times.items():
-                results[language][row] = figures
+            for languages in (PYTHON,), (JAVA, DOTNET):
+                group = {key: client for key, client in clients.items() if key[0] in languages}
+                times = measure_row(plan, f"{row} from {' and '.join(languages)}", load, group)
+                for language in languages:
+                    results[language][row] = {"zhit": times[language, "zhit"], **{peer: times[languages[0], peer] for peer in PEERS}}
     return results
+
+
+def measure_row(plan: Plan, title: str, load: Load, clients: dict[Client, Pages]) -> dict[Client, Figure]:
+    for (language, _), client in clients.items():
+        warm_up = partial(client.ask, load.name, min(load.size, WARM_STREAM_BYTES))
+        warm_up(0, True)
+        if language != PYTHON:
+            warm_up(load.jit_seconds * plan.scale, False)
+    pairs = [(ours, theirs) for ours in clients for theirs in clients if ours[1] == "zhit" and theirs[1] in PEERS]
+    return plan.medians(title, clients, lambda key: clients[key].ask(load.name, load.size, TURN_SECONDS * plan.scale, False), pairs)
 
 
 def peer_name(language: str, peer: str) -> str:

@@ -1,0 +1,50 @@
+"""The statistics of the benchmarks, with simulated machines."""
+
+import random
+from pathlib import Path
+
+import pytest
+
+
+@pytest.fixture
+def benches(monkeypatch):
+    monkeypatch.syspath_prepend(Path(__file__).parents[2] / "benches")
+    import ratios
+    import rounds
+
+    return ratios, rounds
+
+
+def race(benches, seed, factor, noise):
+    """The machine's speed drifts, and now and then something disturbs a turn. Returns the ratio and the number of rounds."""
+    (ratios, rounds), chance, speed = benches, random.Random(seed), 1.0
+
+    def turn(subject):
+        nonlocal speed
+        speed *= chance.lognormvariate(0, noise / 2)
+        return speed * chance.lognormvariate(0, noise) * (factor if subject == "ours" else 1) * (2 if chance.random() < noise else 1)
+
+    figures = rounds.Plan("", rounds.MOST_ROUNDS, 1).medians("", ("ours", "theirs"), turn, [("ours", "theirs")])
+    return ratios.Ratio.of(figures["ours"], figures["theirs"]), len(figures["ours"].rounds)
+
+
+def test_a_tenth_is_told_from_noise(benches):
+    found = {factor: [race(benches, seed, factor, 0.05)[0] for seed in range(100)] for factor in (1, 1.1)}
+    assert sum(ratio.low <= 1 <= ratio.high for ratio in found[1]) >= 90
+    assert sum(ratio.low > 1 for ratio in found[1.1]) >= 90
+
+
+def test_rounds_go_on_until_the_ratio_is_narrow_or_the_limit_is_reached(benches, monkeypatch):
+    ratios, rounds = benches
+    (calm, few), (usual, more), (wild, most) = (race(benches, 1, 2, noise) for noise in (0.001, 0.06, 0.5))
+    assert ratios.LEAST_ROUNDS == few < more < most == rounds.MOST_ROUNDS
+    assert max(calm.spread, usual.spread) <= ratios.NARROW < wild.spread
+    assert str(calm) == "2.00 ± 0 %"
+    monkeypatch.setattr(rounds, "ROW_SECONDS", -1)
+    assert race(benches, 1, 2, 0.5)[1] == ratios.LEAST_ROUNDS
+
+
+def test_too_few_rounds_claim_no_spread(benches):
+    ratios, _ = benches
+    ratio = ratios.Ratio.of(ratios.Figure.of([3] * 5), ratios.Figure.of([2] * 5))
+    assert (str(ratio), ratio.low < 1 < ratio.high) == ("1.50", True)
