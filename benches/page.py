@@ -184,7 +184,7 @@ def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
 def roundtrip_section(rows: dict[str, Figures]) -> Iterator[str]:
     yield paragraph(
         "`zhit ping --hops` calls the builtin `echo` on both routes of `zhit client`. The peers are minimal C programs that reserve "
-        "nothing; NATS uses loopback TCP. Only zhit polls before it sleeps."
+        "nothing; NATS uses loopback TCP."
     )
     yield times_table(roundtrip.SUBJECTS, rows)
 

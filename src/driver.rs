@@ -11,7 +11,6 @@ use zhit_core::session::{Outbox, Session};
 
 use crate::net::broker_client::BrokerClient;
 use crate::net::link::Link;
-use crate::net::spin::Spin;
 use crate::net::{NetError, Poll, Ready, Sent};
 use crate::os::clock;
 
@@ -54,7 +53,6 @@ pub(crate) struct Driver {
     pub(crate) outbox: Outbox,
     /// The direct connection to the slot, with its address.
     slot: Option<(SlotAddress, Link)>,
-    spin: Spin,
     /// Whether the broker was told if the client has ended without a slot.
     has_reported: bool,
 }
@@ -65,7 +63,6 @@ impl Driver {
             session,
             outbox: Outbox::new(),
             slot: None,
-            spin: Spin::default(),
             has_reported: false,
         }
     }
@@ -191,8 +188,7 @@ impl Driver {
         if let Some((_, slot)) = &self.slot {
             slot.watch(&mut poll, self.session.direct_endpoint().is_some());
         }
-        let expects = self.session.outcome().is_none() && self.session.is_outstanding();
-        let ready = self.spin.wait(poll, timeout, expects)?;
+        let ready = poll.wait(Some(timeout))?;
         if broker.has_connected(&ready, key) {
             self.session.on_route(clock::now());
         }

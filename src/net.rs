@@ -17,7 +17,6 @@ mod others;
 mod poll;
 mod remote;
 mod socket;
-pub mod spin;
 mod srv;
 
 pub use context::Context;

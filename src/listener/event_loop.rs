@@ -19,7 +19,6 @@ use super::socket::open_socket;
 use super::table::Id;
 use super::tcp::TcpClients;
 use crate::layout::ServerAddress;
-use crate::net::spin::Spin;
 use crate::net::{Context, Interest, NetError, Poll};
 use crate::os::{Waker, clock, flood, notify};
 use crate::runtime::RuntimeDir;
@@ -68,7 +67,6 @@ pub(super) struct Listener<'a> {
     found: Found,
     /// When the work of each interval is due.
     tick_at: Moment,
-    spin: Spin,
     /// The previous process of this listener, while it still has Hits.
     predecessor: Option<Predecessor>,
 }
@@ -96,7 +94,6 @@ impl<'a> Listener<'a> {
             has_logged_deletion: false,
             found: Found::default(),
             tick_at: Moment::ZERO,
-            spin: Spin::default(),
             predecessor,
         })
     }
@@ -362,8 +359,7 @@ impl<'a> Listener<'a> {
         }
         let brokers = shared.brokers.clients.iter();
         let brokers: Vec<_> = brokers.map(|broker| broker.watch(&mut poll)).collect();
-        let expects = std::mem::take(&mut shared.expects_answer);
-        let ready = self.spin.wait(poll, due.since(now), expects)?;
+        let ready = poll.wait(Some(due.since(now)))?;
         if ready.readable(woken) {
             waker.drain();
         }

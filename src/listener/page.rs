@@ -181,7 +181,6 @@ impl Page {
                 since = now.before(waited);
             }
         }
-        shared.expects_answer |= in_backlog_until.is_none();
         Box::new(Waiting {
             connection,
             read,

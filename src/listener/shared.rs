@@ -33,8 +33,6 @@ pub(super) struct Shared<'a> {
     pub(super) readers: Readers,
     pub(super) kept_hits: KeptHits,
     pub(super) workers: WatchedWorkers<'a>,
-    /// Whether a slot may answer within microseconds.
-    pub(super) expects_answer: bool,
     /// When clients that have sent nothing are disconnected, because the listener exits.
     pub(super) first_byte_until: Option<Moment>,
 }
@@ -57,7 +55,6 @@ impl<'a> Shared<'a> {
             readers: Readers::default(),
             kept_hits: KeptHits::default(),
             workers: WatchedWorkers::new(dir)?,
-            expects_answer: false,
             first_byte_until: None,
         })
     }

@@ -133,17 +133,12 @@ impl<'a> Poll<'a> {
                 return Ok(Ready(Vec::new()));
             }
         }
-        Ok(self.into_ready())
+        Ok(Ready(self.found))
     }
 
-    /// Whether something is ready now. Then [`into_ready`](Self::into_ready) returns what.
+    /// Whether something is ready now.
     pub fn check_ready(&mut self) -> Result<bool, NetError> {
         self.check(Some(Duration::ZERO))
-    }
-
-    /// The result of the last check.
-    pub fn into_ready(self) -> Ready {
-        Ready(self.found)
     }
 
     /// Waits once, and returns whether something is ready. After a signal, `found` is empty.

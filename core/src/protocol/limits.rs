@@ -135,10 +135,6 @@ pub const DIRECT_AFTER_BYTES: u64 = 64 * 1024;
 /// the pause stays the same.
 pub const DIRECT_FAILURES_MAX: u32 = 20;
 
-/// How long to poll for an expected message before sleeping. Waking up takes about as long on an idle machine, so
-/// polling in vain at most doubles the delay.
-pub const SPIN_FOR: Duration = Duration::from_micros(50);
-
 /// After this time without a broker, a command tries another host. A dead broker is usually replaced within
 /// milliseconds.
 pub const BROKER_ABSENCE_MAX: Duration = Duration::from_millis(250);

@@ -21,7 +21,6 @@ use super::listener_link::ListenerLink;
 use super::page_io::{PageIo, client_of};
 use super::runner::Runner;
 use super::served::Served;
-use crate::net::spin::Spin;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
 use crate::os::{Waker, WatchedProcess, clock, has_ended, program_name, user_name, user_of};
 use crate::sockets::pump::{self, Pumping};
@@ -79,7 +78,6 @@ pub(in crate::worker) struct SlotThread {
     /// A lease that waits for the connection to the server.
     waiting_open: Option<Open>,
     waker: Waker,
-    spin: Spin,
     membership: Membership,
 }
 
@@ -108,7 +106,6 @@ impl SlotThread {
             opener: None,
             waiting_open: None,
             waker,
-            spin: Spin::default(),
             membership: Membership::Counted { _ticket: ticket },
             worker,
         })
@@ -602,24 +599,11 @@ impl SlotThread {
         let pumping = self.start_pump();
         let now = clock::now();
         let timeout = self.longest_wait(now);
-        let expects_message = self.expects_message(pumping.is_some());
-        let mut spin = std::mem::take(&mut self.spin);
         let (poll, sources) = self.register(now, pumping.is_some());
-        let ready = spin.wait(poll, timeout, expects_message)?;
-        self.spin = spin;
+        let ready = poll.wait(Some(timeout))?;
         self.note_input(&ready, sources.page);
         self.end_pump(pumping, ready.is_empty());
         self.dispatch(&ready, &sources)
-    }
-
-    /// Whether the client may send its next request within microseconds. Then the slot polls before it sleeps.
-    fn expects_message(&mut self, is_pumped: bool) -> bool {
-        match self.page {
-            Page::None | Page::Connecting(_) => self.slot.serving().is_some() && !self.slot.is_running(),
-            // If the page has waited, the pool is full, and its servers need the processors.
-            Page::Served(_) => !is_pumped && self.slot.hit().is_some_and(|hit| hit.lease().waited_ms == 0),
-            Page::Lent(_) => false,
-        }
     }
 
     /// Lists all that can end the wait. While the pump has the connections of page and server, this thread leaves them out.
