@@ -49,6 +49,7 @@ SIGNAL_SECONDS = 1.0  # Python overlooks a signal that arrives directly before a
 REPEAT_SECONDS = 1.0  # A second SIGTERM within this time is a copy of the first, which a wrapper has passed on.
 UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimited`. Only its used part takes memory.
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
+KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
 
@@ -190,6 +191,7 @@ def serve(
     kind = _LastingServer if setup or teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     _enlarge_stacks()
+    _keep_freed_memory()
     server.run()
 
 
@@ -889,6 +891,17 @@ def _enlarge_stacks() -> None:
     """Gives new threads at least the stack of the main thread. Without a limit, glibc would give them only 2 MB."""
     limit = getrlimit(RLIMIT_STACK)[0]
     threading.stack_size(max(threading.stack_size(), UNLIMITED_STACK_BYTES if limit == RLIM_INFINITY else limit))
+
+
+def _keep_freed_memory() -> None:
+    """glibc returns freed memory to the kernel, and the next call then needs a page fault for each 4 KiB. After a large block is freed, it
+    keeps up to twice that size in each heap. Unlike `mallopt`, this still lets it adapt to larger blocks."""
+    from posix import environ  # A `Pool` notes each use of `os.environ`, and shares its servers only if callers agree in these variables.
+
+    is_tuned = any(name.startswith(b"MALLOC_") for name in environ) or b"glibc.malloc" in environ.get(b"GLIBC_TUNABLES", b"")
+    if environ.get(b"ZHIT_MEMORY_LIMIT") == b"0" and not is_tuned:
+        with contextlib.suppress(MemoryError):
+            bytes(KEPT_BYTES // 2)
 
 
 def _prepare_log() -> None:

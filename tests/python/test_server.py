@@ -2,6 +2,7 @@
 
 zhit.py and server.py work without the package: as programs, and as modules."""
 
+import platform
 import sys
 from contextlib import closing
 
@@ -11,7 +12,7 @@ from common import Page, command_reports_each_outcome, stop
 from support import LIBRARIES, equal, eventually
 
 SERVER = """
-import gc, logging, os, signal, socket, sys, threading, time
+import gc, logging, os, resource, signal, socket, sys, threading, time
 sys.path.insert(0, sys.argv[1])
 import server
 
@@ -69,6 +70,11 @@ def crash_beside_a_child():
 def fail(error):
     raise error
 
+def faults_of(megabytes):
+    before = resource.getrusage(resource.RUSAGE_THREAD).ru_minflt
+    [bytearray(250_000) for _ in range(4 * megabytes)]
+    return str(resource.getrusage(resource.RUSAGE_THREAD).ru_minflt - before)
+
 def take_events():
     return " ".join(events.pop(0) for _ in range(len(events)))
 
@@ -90,9 +96,9 @@ def ask(address, request):
         return hit.ask(request).decode()
 
 
-def start(site):
+def start(site, *flags):
     site.env["ZHIT_LOG"] = "info"
-    site.worker("--slots", "1", "--server", "--", sys.executable, site.write("library.py", SERVER), LIBRARIES / "python")
+    site.worker(*flags, "--slots", "1", "--server", "--", sys.executable, site.write("library.py", SERVER), LIBRARIES / "python")
     return site.listener("--wait", "60s")
 
 
@@ -173,6 +179,23 @@ def test_long_texts_and_buffers_pass(address):
         equal(error_of(hit, "fail(server.Failed(9, '\U0001f600' * 100_000))").code, 9)
         equal(hit.ask("server.progress(0, 0, '\U0001f600' * 100_000) or memoryview(b'abcd')[::2]"), b"ac")
         equal(len(hit.ask("bytes(20_000_000)")), 20_000_000)
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other allocators have other rules")
+@pytest.mark.parametrize(
+    ("flags", "variables", "keeps"),
+    [
+        ([], {}, True),
+        (["--max-memory", "1GiB"], {}, False),
+        ([], {"MALLOC_ARENA_MAX": "2"}, False),
+        ([], {"GLIBC_TUNABLES": "glibc.malloc.arena_max=2"}, False),
+    ],
+)
+def test_a_little_freed_memory_stays_unless_the_user_limits_it(site, flags, variables, keeps):
+    site.env.update(variables)
+    with zhit.Hit(start(site, *flags)) as hit:
+        small, large = (max(int(hit.ask(f"faults_of({megabytes})")) == 0 for _ in range(5)) for megabytes in (5, 40))
+    equal((small, large), (keeps, False))
 
 
 def test_a_child_does_not_hide_a_crash(site):

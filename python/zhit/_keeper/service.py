@@ -24,7 +24,7 @@ COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
 LAST_LINES = 20  # So many lines of output explain a failed start.
 
 # A child program of a server has inherited these. They do not describe its own pool.
-_OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|LEND|SERVER_SOCKET)")
+_OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
 
 # The program's advice is for users of `zhit serve`. Users of a pool have no flags, and write no server.
 _REWORDED = {

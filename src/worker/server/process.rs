@@ -51,6 +51,7 @@ pub(super) struct Equipment {
     pub(super) slots: u32,
     /// Whether its output stays unchanged.
     pub(super) has_plain_output: bool,
+    pub(super) max_memory: Option<u64>,
 }
 
 /// Why a process cannot start.
@@ -86,6 +87,7 @@ impl Process {
             .current_dir(dir)
             .env("ZHIT_PROCESS", equipment.number.to_string())
             .env("ZHIT_SLOTS", equipment.slots.to_string())
+            .env("ZHIT_MEMORY_LIMIT", equipment.max_memory.unwrap_or(0).to_string())
             .env("ZHIT_SERVER_SOCKET", &equipment.path);
         if context
             .foreground

@@ -30,7 +30,7 @@ use super::restart::SETTLED_AFTER;
 use super::servers::Servers;
 use super::silence::Silence;
 use super::socket::ServerSocket;
-use crate::layout::{Handler, ServerAddress, ServerSource};
+use crate::layout::{Handler, ServerAddress, ServerSource, Upkeep};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock, is_dumping_core};
 use crate::runtime::state::WorkerFile;
@@ -258,7 +258,7 @@ impl Supervisor {
         let must_close = server.framing == SocketFraming::Zhit;
         let started = match &server.source {
             ServerSource::Started { program, upkeep } => self
-                .start_process(now, id, program, must_close, upkeep.has_plain_output)
+                .start_process(now, id, program, must_close, upkeep)
                 .map(Some),
             ServerSource::Connected(_) => Ok(None),
         };
@@ -291,7 +291,7 @@ impl Supervisor {
         id: ServerId,
         program: &Handler,
         lends: bool,
-        has_plain_output: bool,
+        upkeep: &Upkeep,
     ) -> Result<OwnedFd, StartError> {
         let sockets = self.prepare_socket(id);
         let (listener, path, connection) =
@@ -311,7 +311,8 @@ impl Supervisor {
             group_record: ahead.flatten().unwrap_or_else(|| self.file.server_group(id)),
             number,
             slots,
-            has_plain_output,
+            has_plain_output: upkeep.has_plain_output,
+            max_memory: upkeep.max_memory,
         };
         let mut process = Process::start(&self.servers.context, program, equipment)?;
         info!(
