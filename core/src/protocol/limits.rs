@@ -283,6 +283,10 @@ pub const SOCKET_TEXT_BYTES_MAX: u32 = 64 * 1024;
 /// sides can work at the same time, and hundreds of large bodies need little memory.
 pub const CALLER_BYTES_MAX: usize = 96 * 1024;
 
+/// The same for replies, if the slot's own thread has the connection. An image then passes in two turns instead of six. A slot has
+/// only one such page, whereas a listener has thousands.
+pub const SERVED_REPLY_BYTES_MAX: u64 = 256 * 1024;
+
 /// How long a TCP client may be silent until its first request is complete. Otherwise a single byte would hold a slot for ever.
 pub const FIRST_REQUEST_SILENCE_MAX: Duration = Duration::from_secs(60);
 

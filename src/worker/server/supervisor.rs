@@ -257,9 +257,9 @@ impl Supervisor {
         };
         let must_close = server.framing == SocketFraming::Zhit;
         let started = match &server.source {
-            ServerSource::Started { program, upkeep } => self
-                .start_process(now, id, program, must_close, upkeep)
-                .map(Some),
+            ServerSource::Started { program, upkeep } => {
+                self.start_process(now, id, program, must_close, upkeep).map(Some)
+            }
             ServerSource::Connected(_) => Ok(None),
         };
         match started {

@@ -6,7 +6,7 @@ use tracing::warn;
 use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::lender::Cause;
-use zhit_core::protocol::limits::{CALLER_BYTES_MAX, SEQ_UNKNOWN};
+use zhit_core::protocol::limits::{SEQ_UNKNOWN, SERVED_REPLY_BYTES_MAX};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Message, Moment, SocketFraming, Timing};
@@ -48,7 +48,7 @@ impl Served {
             interval: timing.interval,
             liveness: timing.liveness,
             routing: Routing::Direct,
-            replies_max: CALLER_BYTES_MAX as u64,
+            replies_max: SERVED_REPLY_BYTES_MAX,
             // If the page speaks first, its first byte is here already, and this has no effect.
             server_speaks_first: handover.framing == SocketFraming::Raw,
             ..Config::default()

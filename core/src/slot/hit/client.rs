@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::{Hit, Phase, Resume};
-use crate::protocol::limits::{CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, WINDOW_BYTES};
+use crate::protocol::limits::{
+    CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, SERVED_REPLY_BYTES_MAX, WINDOW_BYTES,
+};
 use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::stream::{Receiver, Sender, Violation};
@@ -279,7 +281,7 @@ impl Hit {
     fn begin_streams_of_caller(&mut self, first_seq: u64) {
         self.opened.first_seq = first_seq;
         self.requests = Receiver::new(first_seq, CALLER_BYTES_MAX as u64, true);
-        self.replies = Sender::new(first_seq, CALLER_BYTES_MAX as u64);
+        self.replies = Sender::new(first_seq, SERVED_REPLY_BYTES_MAX);
     }
 
     /// The longest time for each request of the client.
