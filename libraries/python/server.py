@@ -278,6 +278,7 @@ class _Server:
         self._ended = threading.Event()
         self._connections: set[_Connection] = set()
         self._threads: set[threading.Thread] = set()
+        self._kind = (int(listener.family), int(listener.type), listener.proto)  # Of each connection, so Python need not ask the kernel.
         listener.setblocking(False)
         _sockets.add(listener)
 
@@ -327,7 +328,7 @@ class _Server:
             return None
         try:
             # gevent may have replaced socket.socket, and its own class works on a single thread.
-            client = cast(socket.socket, _socket.socket(fileno=cast(Any, self.listener)._accept()[0]))
+            client = cast(socket.socket, _socket.socket(*self._kind, cast(Any, self.listener)._accept()[0]))
         except BlockingIOError:
             return None
         except OSError as error:  # Too many open files: try again when some Hits have ended.
@@ -496,10 +497,12 @@ class _LastingServer(_Server):
                 self._handed_over.silence()
                 return self._take_waiting()
             elif file != self._stopped.file:
-                if connection := self._accept():
-                    self._silent[connection.socket.fileno()] = connection
-                    self._events.register(connection.socket, self._once)
+                connection = self._accept()
                 self._events.modify(self.listener, self._once)
+                if not connection or (not self.is_private and connection.begins_hit()):  # Its first bytes have usually arrived.
+                    return connection
+                self._silent[connection.socket.fileno()] = connection
+                self._events.register(connection.socket, self._once)
         return None
 
     def _dispatch(self, connection: _Connection) -> None:
@@ -639,6 +642,7 @@ class _Connection:
         self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
         self._cancelled = -1  # The number in the last C frame.
         self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
+        self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
         self._flush_at = 0.0
         self._reading, self._sending = threading.Lock(), threading.RLock()
 
@@ -652,6 +656,7 @@ class _Connection:
             if len(start) < end or "broadcast" in (options := _parse_options(start[:1], start[HEAD.size : end])):
                 return False
             self.socket.recv(end)
+            self._has_request = len(start) > end
         except OSError:
             return False
         self.slot, self.label = options.get("slot", self.slot), options.get("label", "")
@@ -660,7 +665,7 @@ class _Connection:
     def has_input(self) -> bool:
         """Waits for the first byte, and leaves it in the socket. Returns false if the stream ends instead."""
         try:
-            return bool(self.socket.recv(1, socket.MSG_PEEK))
+            return self._has_request or bool(self.socket.recv(1, socket.MSG_PEEK))
         except ConnectionError:
             return False
 

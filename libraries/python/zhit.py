@@ -307,7 +307,7 @@ class _Connection:
             raise
         self._parser, self._cancel_sent, self._is_last = _Parser(), 0, False
         self._can_read = self._can_write = self._is_open = True
-        self.owner, _open_hits[id(self)] = process, self
+        self.owner, _open_hits[id(self)] = process, weakref.ref(self, partial(_open_hits.pop, id(self)))
 
     def _use(self, connection: socket.socket) -> None:
         if connection.gettimeout() != 0:
@@ -1086,12 +1086,12 @@ class _Poller:
 
 # Forks
 
-_open_hits: weakref.WeakValueDictionary[int, _Connection] = weakref.WeakValueDictionary()
+_open_hits: dict[int, weakref.ref[_Connection]] = {}  # By their ids. A WeakValueDictionary would cost each page four more calls.
 
 
 def _hits() -> list[_Connection]:
     """Returns the open Hits. Other threads may open and close Hits meanwhile."""
-    return [hit for reference in _open_hits.valuerefs() if (hit := reference()) is not None]
+    return [hit for reference in list(_open_hits.values()) if (hit := reference()) is not None]
 
 
 def _before_fork() -> None:

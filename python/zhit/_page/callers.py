@@ -156,7 +156,7 @@ class _Caller:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
         if "late" in reply:
             announce_late(reply["late"], self.served.name)
-        if received or "strays" in reply:
+        if "strays" in reply or (received and reply.get("value") is not received[0]):  # A handle alone has no copy around it.
             strays.announce(reply, received)
         if notes:
             notes.is_ordinary = "ordinary" in reply
