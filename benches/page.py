@@ -251,6 +251,7 @@ class Page:
             f"is the interval for a confidence of {100 * CONFIDENCE:.0f} %. A row gets at least {LEAST_ROUNDS} rounds. It gets more until "
             f"its ratios are within ± {100 * NARROW:.0f} %, but at most {MOST_ROUNDS}, and none after {ROW_SECONDS} s. The spread covers "
             "the noise of one run, and not another machine or another day."
+            " The early end lowers the confidence a little."
         )
         yield paragraph(
             f"A *page* is one HTTP request of a web application; only its use of the server is measured. A *call* sends {SMALL_BYTES} "

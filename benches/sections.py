@@ -135,7 +135,8 @@ def report_jobs(plan: Plan) -> Report:
 def report_roundtrip(plan: Plan) -> Report:
     rows = roundtrip.measure(plan)
     aims = [aim(f"{row}, zhit / libzmq", Ratio.of(times["zhit"], times["libzmq"]), "at most", 1.15) for row, times in rows.items()]
-    aims.append(aim("NATS / zhit's direct route", Ratio.of(rows[roundtrip.BROKER]["NATS"], rows[roundtrip.DIRECT]["zhit"]), "at least", 2))
+    # These two rows have not taken turns, so their ratio has no spread.
+    aims.append(aim("NATS / zhit's direct route", rows[roundtrip.BROKER]["NATS"] / rows[roundtrip.DIRECT]["zhit"], "at least", 2))
     peers = [f"libzmq {version('pkg-config', '--modversion', 'libzmq')}", f"NATS {version('nats-server', '--version')}"]
     return Report(peers, page.roundtrip_section(rows), aims)
 
