@@ -11,7 +11,7 @@ REMEMBERED = 10_000  # Beyond so many texts, a warning may appear again.
 _printed: dict[str, object] = {}
 
 
-def warn(text: str, write: Callable[[str], object] | None = None) -> None:
+def warn(name: str, text: str, write: Callable[[str], object] | None = None) -> None:
     """Writes one line to the stderr of this process, or passes it to `write`. A broken stderr must not fail the program."""
     line = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in f"zhit: warning: {text}") + "\n"
     with contextlib.suppress(Exception):
@@ -22,9 +22,9 @@ def warn(text: str, write: Callable[[str], object] | None = None) -> None:
             sys.stderr.flush()
 
 
-def warn_once(text: str) -> None:
+def warn_once(name: str, text: str) -> None:
     """Skips a text that this process has printed, also on another thread."""
     if len(_printed) > REMEMBERED:
         _printed.clear()
     if _printed.setdefault(text, mark := object()) is mark:
-        warn(text)
+        warn(name, text)

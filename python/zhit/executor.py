@@ -149,8 +149,9 @@ class Executor(concurrent.futures.Executor):
         is_wrapped = "submit" in vars(self) and type(self).submit is _SUBMIT
         if not is_wrapped and maps.is_replaced(self.submit, _SUBMIT):  # Needed by: subclasses for 0.6.0 with another meaning of `submit`.
             warn_once(
+                "map-skips-submit",
                 f"map does not call the submit of {type(self).__name__}; if its jobs need that, "
-                "write map = concurrent.futures.Executor.map in the class"
+                "write map = concurrent.futures.Executor.map in the class",
             )
         results = maps.Results(
             self.__jobs,

@@ -166,7 +166,9 @@ class Pool(Generic[P, T]):
             raise ValueError("cannot use kill_memory with address: these servers belong to zhit serve; pass --kill-memory to it instead")
         if box := checked(sandbox):
             if in_process:
-                warn_once(f"the pool of {name} ignores sandbox, because it runs in_process; only its results are checked")
+                warn_once(
+                    "sandbox-in-process", f"the pool of {name} ignores sandbox, because it runs in_process; only its results are checked"
+                )
             elif address is not None:
                 raise ValueError("cannot use sandbox with address: these servers belong to zhit serve; pass --sandbox to it instead")
             self._served.guard = box._guard()
@@ -177,9 +179,15 @@ class Pool(Generic[P, T]):
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
             if journals:
-                warn_once(f"the pool of {name} ignores {', '.join(journals)}, because it has an address; pass these flags to zhit serve")
+                warn_once(
+                    "ignored-with-address",
+                    f"the pool of {name} ignores {', '.join(journals)}, because it has an address; pass these flags to zhit serve",
+                )
             if (certificate or ca) and "tls://" not in os.fsdecode(address):
-                warn_once(f"the pool of {name} ignores certificate and ca, and encrypts nothing, because its address lacks tls://")
+                warn_once(
+                    "unencrypted-address",
+                    f"the pool of {name} ignores certificate and ca, and encrypts nothing, because its address lacks tls://",
+                )
             self._options = Options(pool=pool, wait=wait, timeout=timeout)
             at_a_time = slots or processes or jobs.JOBS_AT_ADDRESS
         elif certificate or ca:
@@ -286,7 +294,9 @@ class Pool(Generic[P, T]):
             raise TypeError("cannot map without items: write pool.map(method, items)")
         name, chunksize = self._name_of(method), serve_flags.count("chunksize", chunksize)
         if maps.is_replaced(self.submit, _SUBMIT):
-            warn_once(f"map({name}) does not call the pool's replaced submit; if the jobs need it, call submit for each item")
+            warn_once(
+                "map-skips-submit", f"map({name}) does not call the pool's replaced submit; if the jobs need it, call submit for each item"
+            )
         return maps.Results(
             self._jobs,
             self._options,
@@ -361,7 +371,10 @@ _SUBMIT = Pool.submit
 
 def _warn_of_copies(pool: str, handles: list[str]) -> None:
     if copied := [kind.__name__ for kind in _ALWAYS_COPIED if classes.name_of(kind) in handles]:
-        warn_once(f"the pool of {pool} copies each plain {' and '.join(copied)} despite handles; use a subclass, or change it in a method")
+        warn_once(
+            "handles-copied",
+            f"the pool of {pool} copies each plain {' and '.join(copied)} despite handles; use a subclass, or change it in a method",
+        )
 
 
 def _checked_name(target: object, is_elsewhere: bool) -> str:

@@ -150,7 +150,7 @@ class Group:
                 self.fail(failure)
             elif failure and not self._is_over():
                 self._last_failure = failure
-                warn_once(f"cannot start a server of {self._name}: {failures.summary(failure())}")
+                warn_once("server-start-failed", f"cannot start a server of {self._name}: {failures.summary(failure())}")
                 self._pause()
         with self._changed:
             self.threads.pop(threading.current_thread(), None)

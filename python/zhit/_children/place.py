@@ -85,11 +85,15 @@ class Children(PerProcess):
     def _warn(self) -> None:
         if self._is_fallback:
             warn_once(
+                "program-missing",
                 "cannot find the program zhit, so each process starts its own servers, without reports and monitoring; "
-                f"install the wheel for Linux, or set {VARIABLE}=1"
+                f"install the wheel for Linux, or set {VARIABLE}=1",
             )
         if self._ignored:
-            warn_once(f"the pool of {self.origin.name} ignores {', '.join(self._ignored)}, because it runs without the program zhit")
+            warn_once(
+                "ignored-without-program",
+                f"the pool of {self.origin.name} ignores {', '.join(self._ignored)}, because it runs without the program zhit",
+            )
 
     def _lease(self, options: Options, wake: Wake) -> Steps[Lease]:
         wait, timeout = (seconds(name, options.named.get(name, getattr(self._limits, name))) for name in ("wait", "timeout"))

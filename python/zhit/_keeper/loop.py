@@ -131,7 +131,9 @@ class Keeper:
         if self._basis and self._serves:
             moment = f"{INTERRUPT_SECONDS} s after Ctrl-C" if self._life.is_interrupted else f"{END_SECONDS} s after their last user"
             name = self._basis.plan["recipe"]["name"]
-            self._output.warn(f"the servers of {name} still run {moment}, and are killed; their calls or teardown have not finished")
+            self._output.warn(
+                "servers-killed", f"the servers of {name} still run {moment}, and are killed; their calls or teardown have not finished"
+            )
 
     def _start(self) -> None:
         assert self._basis
@@ -222,8 +224,9 @@ class Keeper:
         server.close()
         if server.teardowns and self._life.state is not State.CUT and not self._life.is_interrupted:
             self._output.warn(
+                "teardown-interrupted",
                 f"a server of {self._basis.plan['recipe']['name']} was killed or has crashed during its teardown; "
-                f"if teardown needs more than {self._life.grace_seconds:g} s, pass a longer grace= to zhit.Pool"
+                f"if teardown needs more than {self._life.grace_seconds:g} s, pass a longer grace= to zhit.Pool",
             )
 
     def _on_report(self, server: Server, line: FromServer) -> None:
@@ -247,7 +250,7 @@ class Keeper:
         elif "read" in line and self._basis.add_read(line["read"]) and self._serving():
             texts = (user.plan and self._basis.late_warning(user.plan, line["read"]) for user in self._users)
             if text := next(filter(None, texts), None):
-                self._output.warn(text)
+                self._output.warn("settings-read-late", text)
 
     # Users
 

@@ -42,8 +42,8 @@ class Output:
     def say(self, text: str) -> None:
         self._add_own(f"zhit: {text}\n")
 
-    def warn(self, text: str) -> None:
-        _warning.warn(text, self._add_own)
+    def warn(self, name: str, text: str) -> None:
+        _warning.warn(name, text, self._add_own)
 
     def flush(self) -> None:
         with self._changes:
@@ -69,7 +69,10 @@ class Output:
             with self._changes:
                 self._bytes -= len(self._waiting.popleft())
                 if self._dropped_lines and self._bytes <= WAITING_BYTES // 2:  # Otherwise, a flood would give a note for every few lines.
-                    self.warn(f"{self._dropped_lines} lines of the servers are missing, because the reader of stderr was too slow")
+                    self.warn(
+                        "output-dropped",
+                        f"{self._dropped_lines} lines of the servers are missing, because the reader of stderr was too slow",
+                    )
                     self._dropped_lines = 0
                 self._changes.notify_all()
 

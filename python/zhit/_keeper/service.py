@@ -89,7 +89,10 @@ class Service:
         replay = f"--replay-with={plan['replay']}"
         with contextlib.suppress(subprocess.TimeoutExpired):  # Then the start shows whether the program knows this flag.
             if not self._run("serve", replay, "--help"):
-                output.warn(f"cannot use record_failed: {self._program} is too old, and would record the key of the pool; upgrade it")
+                output.warn(
+                    "record-failed-unsupported",
+                    f"cannot use record_failed: {self._program} is too old, and would record the key of the pool; upgrade it",
+                )
                 return others
         return [*plan["flags"], replay]
 

@@ -154,7 +154,7 @@ class Seat:
         elif "serves" in line:
             if (warning := line.get("warning")) and warning not in _warnings:
                 _warnings.add(warning)
-                warn(warning)
+                warn("environment-differs", warning)
             failed_starts.withdraw_class(self.name)
             _settle(self.served, line["serves"])
             if not line["ready"]:
@@ -282,7 +282,10 @@ def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
         for seat in seats:
             seconds = INTERRUPT_SECONDS if is_interrupted else seat.end_seconds
             if not seat.has_ended(max(0, began_at + seconds - time.monotonic())):
-                warn(f"the pool of {seat.name} has not ended within {seconds:g} s, so its teardown may be incomplete; check zhit ping")
+                warn(
+                    "pool-not-ended",
+                    f"the pool of {seat.name} has not ended within {seconds:g} s, so its teardown may be incomplete; check zhit ping",
+                )
     except KeyboardInterrupt:
         if not is_interrupted:
             close_and_wait(seats, is_interrupted=True)

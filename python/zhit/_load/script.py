@@ -51,7 +51,11 @@ class Script:
     def check_guard(self) -> None:
         with contextlib.suppress(*_UNREADABLE):  # The servers report it.
             if not _analyse(self.source).has_guard:
-                _warn_once(self.path, f"{self.path} has no main guard, so each server repeats the statements before the use of the pool")
+                _warn_once(
+                    "no-main-guard",
+                    self.path,
+                    f"{self.path} has no main guard, so each server repeats the statements before the use of the pool",
+                )
 
     def warn_of_settings(self) -> None:
         """For an executor whose servers do not run the script. The user cannot change the script of an installed tool."""
@@ -60,8 +64,9 @@ class Script:
         with contextlib.suppress(*_UNREADABLE):
             if (analysis := _analyse(self.source)).has_guard and analysis.first_effect:
                 warn_once(
+                    "script-not-imported",
                     f"the servers of an Executor do not run {self.path}, so jobs may miss the effect of its line {analysis.first_effect}; "
-                    "pass import_script=True to run the script's top level there, or import_script=False if jobs do not need it"
+                    "pass import_script=True to run the script's top level there, or import_script=False if jobs do not need it",
                 )
 
     def defines(self, qualname: str, cls: Target | None) -> bool:
@@ -106,16 +111,23 @@ def warn_unless_imported(main: Script | None) -> None:
         frame = frame.f_back
     if not main or (frame and frame.f_globals["__file__"] != main._file):
         cause = f"it runs inside of {main.path}" if main else "this program has no source file"
-        warn_once(f"import_script=True cannot import your script, because {cause}; make the settings of jobs in an initializer")
+        warn_once(
+            "script-not-importable",
+            f"import_script=True cannot import your script, because {cause}; make the settings of jobs in an initializer",
+        )
 
 
 def warn_of_skip(path: str, line: int) -> None:
-    _warn_once(path, f"the servers skip statements of {path}, the first in line {line}, so the class may see other values there")
+    _warn_once(
+        "script-statements-skipped",
+        path,
+        f"the servers skip statements of {path}, the first in line {line}, so the class may see other values there",
+    )
 
 
-def _warn_once(path: str, text: str) -> None:
+def _warn_once(name: str, path: str, text: str) -> None:
     if _warned.setdefault(path, mark := object()) is mark:
-        warn(f'{text}; put the work of the script below `if __name__ == "__main__":`, or move the class into a module')
+        warn(name, f'{text}; put the work of the script below `if __name__ == "__main__":`, or move the class into a module')
 
 
 def find(qualname: str, cls: Target | None) -> Script | None:

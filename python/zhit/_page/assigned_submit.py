@@ -37,8 +37,9 @@ class Watcher:
                 return
         self._submit = None
         warn_once(
+            "map-skips-submit",
             "map skips the submit that you have assigned, because it has failed, or has changed a job or its future; "
-            "if the jobs need it, write concurrent.futures.Executor.map(executor, ...)"
+            "if the jobs need it, write concurrent.futures.Executor.map(executor, ...)",
         )
 
 

@@ -17,25 +17,33 @@ def copy_back(files: list[Any], reply: Reply, method: str) -> None:
     """`files` are the request's files, in its order. A method that has only read a file does not move its position."""
     if "files" not in reply:  # The server has version 0.4.0, or could not read the request.
         if "error" not in reply and (empty := next(filter(_is_empty, files), None)) is not None:
-            warn_once(f"the {_kind(empty)} of {method} stays empty, because the server's zhit is too old to copy it back; upgrade it")
+            warn_once(
+                "file-copy-unsupported",
+                f"the {_kind(empty)} of {method} stays empty, because the server's zhit is too old to copy it back; upgrade it",
+            )
         return
     for file, report in zip(files, reply["files"]):
         if "content" in report and not file.closed:
             _fill(file, report["content"], report["position"])
         if report.get("kept"):
             warn_once(
+                "file-kept",
                 f"the server keeps a copy of the {_kind(file)} of {method} beyond the call, so the page does not get what it writes later; "
-                f"if you need that, {_ADVICE}"
+                f"if you need that, {_ADVICE}",
             )
         elif report.get("closed") and _is_empty(file):
-            warn_once(f"the {_kind(file)} of {method} stays empty, because the server has closed its copy; leave it open, or {_ADVICE}")
+            warn_once(
+                "file-closed",
+                f"the {_kind(file)} of {method} stays empty, because the server has closed its copy; leave it open, or {_ADVICE}",
+            )
 
 
 def announce_late(methods: list[str], served: str) -> None:
     for method in methods:
         warn_once(
+            "file-changed-late",
             f"the server has changed its copy of the BytesIO of {method}() in the pool of {served} after that call, "
-            f"so the page does not get the change; {_ADVICE}"
+            f"so the page does not get the change; {_ADVICE}",
         )
 
 

@@ -52,7 +52,10 @@ class _Arguments:
             self.text = new
         if self.values is not None:
             if (text := _filled(self.template, self.values)) is None:
-                warn_once(f"a filter of the logger {fields['name']} has set arguments that do not fit, so zhit ignores them; {_REMEDY}")
+                warn_once(
+                    "log-arguments-unfit",
+                    f"a filter of the logger {fields['name']} has set arguments that do not fit, so zhit ignores them; {_REMEDY}",
+                )
             fields["msg"] = self.text = self.text if text is None else text
 
 
@@ -129,7 +132,10 @@ def _class_for(base: Any) -> Any:
             if arguments := _for_filter(self):
                 if arguments.values is not None:
                     return arguments.values
-                warn_once(f"a filter of the logger {self.name} gets no arguments, because the record's text has been edited; {_REMEDY}")
+                warn_once(
+                    "log-text-edited",
+                    f"a filter of the logger {self.name} gets no arguments, because the record's text has been edited; {_REMEDY}",
+                )
             return super().__dict__["args"]
 
         @args.setter
@@ -199,8 +205,9 @@ def handle(logger: logging.Logger, note: RecordNote) -> None:
         _current.reset(token)
     _resume(logger, handlers, record, frames)
     warn_once(
+        "log-filter-failed",
         f"a filter of the logger {logger.name} has got only the text of a record, because it has raised {kind} for "
-        f"the arguments, in which a server's objects have only their text; {_REMEDY}"
+        f"the arguments, in which a server's objects have only their text; {_REMEDY}",
     )
 
 

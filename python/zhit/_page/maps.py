@@ -104,6 +104,7 @@ class Results(Iterator[Any]):
         else:
             self._finish = functools.partial(
                 warn,
+                "map-unread",
                 f"nobody has read the results of map({name}), and its input has no length, so only its first "
                 f"{len(self._feed.futures) * chunksize} items have run; read the results, or pass a list",
             )
@@ -161,11 +162,13 @@ def _finish(jobs: Jobs, name: str, feed: _Feed, reader: weakref.ref[Results]) ->
     while running and feed.items is not None:
         concurrent.futures.wait([running.popleft()])
         if jobs.outages != outages:
-            warn(f"cannot run the remaining items of map({name}): no server works; read its results to get the error")
+            warn(
+                "map-without-servers", f"cannot run the remaining items of map({name}): no server works; read its results to get the error"
+            )
             return
         if reader() is None:
             feed.futures.clear()
         if future := feed.submit_next():
             running.append(future)
     if feed.problem and reader() is None:
-        warn(f"cannot run the remaining items of map({name}): {feed.problem!r:.200}")
+        warn("map-input-failed", f"cannot run the remaining items of map({name}): {feed.problem!r:.200}")

@@ -98,7 +98,10 @@ class CallableAttribute(Unknown):
             reply = proxy._caller.ask(proxy._message({"do": "get", "name": name, "truth": True}))
             if reply["value"] is not None or "callable" not in reply:
                 return bool(reply["value"])
-        warn_once(f"{name} of {proxy!r} counts as true, because its server is too old or cannot be asked now; test it in a method")
+        warn_once(
+            "member-counts-as-true",
+            f"{name} of {proxy!r} counts as true, because its server is too old or cannot be asked now; test it in a method",
+        )
         return True
 
     def __eq__(self, other: object) -> bool:

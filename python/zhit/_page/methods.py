@@ -43,7 +43,9 @@ def job_method_name(method: Any, cls: type | None, target: object) -> str:
     if is_bound and instances.has_state(owner):
         _check_instance(owner, label, cls or target)
         if inspect.ismethod(getattr(kind, "setup", None)):
-            warn_once(f"{label} runs on a new instance, which may differ from yours after the server's setup; pass {label} itself")
+            warn_once(
+                "bound-method", f"{label} runs on a new instance, which may differ from yours after the server's setup; pass {label} itself"
+            )
     return name
 
 

@@ -117,7 +117,10 @@ def _identity(name: str, reason: str) -> Method:
         if Remote.__eq__(self, other) is True:
             return name == "__eq__"
         if other is not None and not _are_two_pages(self, other):
-            warn_once(f"== and != compare identities, because zhit cannot use __eq__ of {self!r} {reason}; or compare with `is`")
+            warn_once(
+                "equality-by-identity",
+                f"== and != compare identities, because zhit cannot use __eq__ of {self!r} {reason}; or compare with `is`",
+            )
         return NotImplemented
 
     return compare
@@ -128,7 +131,8 @@ def _are_two_pages(proxy: Remote, other: object) -> bool:
     if not isinstance(other, Remote) or other._caller is proxy._caller or proxy._number is not None or other._number is not None:
         return False
     warn_once(
-        f"cannot use __eq__ of {proxy!r} with another page's instance, so the two count as different; compare attributes, or use `is`"
+        "equality-across-pages",
+        f"cannot use __eq__ of {proxy!r} with another page's instance, so the two count as different; compare attributes, or use `is`",
     )
     return True
 
@@ -175,7 +179,7 @@ def _format(self: Remote, spec: str) -> Any:
 def _announced_placeholder(self: Remote) -> str:
     """An error would fail each page that logs its proxy."""
     if self._caller.link:
-        warn_once(f"str gives the placeholder {self!r} {WITHOUT_PICKLE}")
+        warn_once("str-placeholder", f"str gives the placeholder {self!r} {WITHOUT_PICKLE}")
     return repr(self)
 
 

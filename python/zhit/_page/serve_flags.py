@@ -45,7 +45,9 @@ def seconds(name: str, duration: Duration) -> float:
         raise ValueError(f"cannot use {name}={duration!r}: write a number of seconds, a timedelta, or text like '250ms', '5s' or '2m'")
     total = sum(float(number) * size for (number, _), size in zip(parts, sizes))
     if any(unit.lower() not in _UNITS for _, unit in parts):
-        warn_once(f"{name}={duration!r} counts as {total:g} s, but the program zhit refuses its unit; write ms, s, m, h or d")
+        warn_once(
+            "duration-unit", f"{name}={duration!r} counts as {total:g} s, but the program zhit refuses its unit; write ms, s, m, h or d"
+        )
     return total
 
 

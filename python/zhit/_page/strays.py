@@ -20,6 +20,7 @@ def announce(reply: Reply, received: list[object]) -> None:
     for name in names:
         _announced.add(name)
         warn_once(
+            "stray-copy",
             f"a {name.rpartition(':')[2]} has arrived as a copy that refers to an object in the server, so changes to it do not reach "
-            f"the server; to keep it there, add {name!r} to `handles` of the Pool"
+            f"the server; to keep it there, add {name!r} to `handles` of the Pool",
         )

@@ -135,8 +135,9 @@ class Transfer:
     def check_result(self, value: object) -> None:
         if self._sink is not None and not self._has_pieces and isinstance(value, (bytes, bytearray, io.BytesIO)) and value:
             warn_once(
+                "into-empty",
                 f"the file of zhit.Into stays empty, because {self._method} has returned its bytes instead of pieces; "
-                "let the method yield them, or write its result to the file"
+                "let the method yield them, or write its result to the file",
             )
 
     def _parts(self, request: list[bytes]) -> Iterator[bytes]:
@@ -195,8 +196,9 @@ class Transfer:
 def _warn_of_buffer(sink: Any) -> None:
     if isinstance(sink, imported("asyncio", "StreamWriter") or ()) and sink.transport.get_write_buffer_size() > BUFFERED_BYTES:
         warn_once(
+            "into-buffered",
             f"the StreamWriter of zhit.Into holds more than {BUFFERED_BYTES >> 20} MiB in memory; "
-            "pass zhit.Into(writer, drain=True) to wait for its reader, or drain=False to silence this warning"
+            "pass zhit.Into(writer, drain=True) to wait for its reader, or drain=False to silence this warning",
         )
 
 

@@ -149,8 +149,9 @@ def pickler_class() -> Any:
                 return by_name
             if _is_generator(kind):
                 warn_once(
+                    "copied-random-generator",
                     f"each server gets a copy of the random generator that {self._name} uses, so all draw the same numbers; "
-                    "create it in the server, or pass a seed to each job"
+                    "create it in the server, or pass a seed to each job",
                 )
             reduced = super().reducer_override(value)
             if kind is ModuleType:
