@@ -92,10 +92,12 @@ def check_cursors(page):
         return [row.number() for row in loop(order)]
 
     table = page.table()
-    for loop, order in (table.counted, [0, 0]), (table.counted, [0, 1, 0]):
-        with raises(zhit.Raised, "add zhit::one_by_one"):
-            numbers(loop, *order)
-    for row in next(table.held()), next(table.counted([0, 0])):
+    for loop in table.counted, table.scrolling:
+        equal(numbers(loop, *[0] * 40), list(range(40)))
+    equal([(row.number(), row.letter()) for row in table.held()], [(0, 0), (1, 0), (2, 0)])
+    with raises(zhit.Raised, "add zhit::one_by_one"):
+        numbers(table.counted, 0, 1, 0, 1)
+    for row, *_ in table.held(), table.counted([0, 0]), table.counted([0, 1, 0]):
         equal((row.columns(), row.table()), (7, "users"))
         for use in row.number, row.letter, functools.partial(row.set_columns, 1), functools.partial(page.number_of, row):
             with raises(zhit.Raised, "add zhit::one_by_one"):
@@ -109,14 +111,27 @@ def check_cursors(page):
         first.letter()
 
 
+def check_changed_rows(page):
+    """If the page changes a row between two steps, the row does not count as reused."""
+    for order in [1, 1], [1, 2, 1]:
+        rows = page.table().forward(order)
+        (first := next(rows)).set_columns(9)
+        equal([row.number() for row in (first, *rows)], order)
+
+
 def check_batches(_):
     def ask(**request):
         return json.loads(raw.ask(json.dumps(request).encode() + b"\n"))["value"]
 
     with contextlib.closing(Page(address)) as raw:
         table = ask(method="table")["v"]
-        loops = [ask(method=name, object=table, args=[[0, 1, 2]])["v"] for name in ("counted", "singly")]
-        equal([len(ask(do="next", object=loop, batch=10)) for loop in loops], [3, 1])
+        for name, order, sizes in (
+            ("counted", [0, 1, 2], [1, 2]),
+            ("counted", [0, 0, 0, 1, 0, 0], [1, 1, 1, 3]),
+            ("singly", [0, 1, 2], [1, 1, 1]),
+        ):
+            loop = ask(method=name, object=table, args=[order])["v"]
+            equal([len(ask(do="next", object=loop, batch=10)) for _ in sizes], sizes)
         held = ask(method="held", object=table)["v"]
         equal([ask(method="number", object=ask(do="next", object=held)["v"]) for _ in range(3)], [0, 1, 2])
 
@@ -138,7 +153,7 @@ def check_shares(page):
 with Site() as site:
     site.worker("--slots", "2", "--server", "--", fixtures.c(fixtures.TESTS / "c/lifetimes.cpp", *fixtures.WARNINGS, "-fsanitize=address"))
     pool = zhit.Pool(address=(address := site.listener("--wait", "30s")))
-    for check in check_generated_orders, check_temporaries, check_cursors, check_batches, check_shares:
+    for check in check_generated_orders, check_temporaries, check_cursors, check_changed_rows, check_batches, check_shares:
         with pool.open() as opened:
             check(opened)
     eventually("the server has warned", lambda: "returns std::make_shared" in site.log("worker"))

@@ -92,6 +92,11 @@ template <class Set, class How, class Range, class... P> struct walk {
         if (zhitm_object_ *generator = is_single && is_lending ? zhitm_self_object_(call) : nullptr) {
             zhitm_destroy_children_(&call->page->handles.objects, generator);
         }
+        if constexpr (is_lending && !is_single) {
+            if (call->result_count == 0) {
+                self.lent.begin_batch(call);
+            }
+        }
         if (std::exchange(self.has_begun, true)) {
             ++self.at;
         }
@@ -108,7 +113,7 @@ template <class Set, class How, class Range, class... P> struct walk {
         return 1;
     }
 
-    /** Returns a borrowed item, which the rest of its batch may overwrite. */
+    /** Returns a borrowed item, which the next step may overwrite. */
     template <class Item> void lend(zhit_call *call, Item &&item) {
         const auto *object = detail::lent_object(std::forward<Item>(item));
         bool is_inside = detail::is_part_of(at, object);
@@ -117,7 +122,11 @@ template <class Set, class How, class Range, class... P> struct walk {
                                           "zhit::borrowed, or add zhit::one_by_one");
         }
         converter<Item>::template write<How>(call, std::forward<Item>(item));
-        if (object && (may_reuse || is_inside)) {
+        if (!object) {
+            return;
+        }
+        lent.limit_batch(call, detail::address_of(object));
+        if (may_reuse || is_inside) {
             repetition outside = is_forward<decltype(at)> ? repetition::harmless : repetition::doubtful;
             lent.add(call, {static_cast<const char *>(detail::address_of(object)), sizeof *object},
                      is_inside ? repetition::reuse : outside);

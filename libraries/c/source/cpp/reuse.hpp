@@ -15,13 +15,38 @@ struct reuse_check {
         std::string bytes;
         std::vector<uint64_t> handles;
     };
-    std::unordered_map<const void *, lent_item> items; /* of this batch */
+    std::unordered_map<const void *, lent_item> items; /* of this batch, and of the single items before it */
+    const void *first_address = nullptr;
+    bool has_moved = false; /* the iterator has given another address */
+    bool has_cut_batch = false;
+
+    /** The call has just returned the item with this address. Until the address changes, each item ends its batch. */
+    void limit_batch(zhit_call *call, const void *address) {
+        first_address = first_address ? first_address : address;
+        has_moved = has_moved || address != first_address;
+        if (!has_moved) {
+            call->batch = 1;
+            has_cut_batch = call->is_list;
+        }
+    }
+
+    /** The check goes on after a single item. The page may have changed this item meanwhile, which is no reuse. */
+    void begin_batch(zhit_call *call) {
+        auto first = items.find(first_address);
+        bool goes_on = std::exchange(has_cut_batch, false) && first != items.end();
+        if (!goes_on || first->second.handles.size() >= ZHIT_BATCH_MAX) {
+            items.clear();
+            return;
+        }
+        lent_item &known = first->second;
+        const zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, known.handles.back());
+        if (handle && handle->object->type) { /* otherwise the object may be freed */
+            known.bytes.assign(static_cast<const char *>(first_address), known.bytes.size());
+        }
+    }
 
     /** The call has just returned this item. */
     void add(zhit_call *call, std::string_view item, repetition meaning) {
-        if (call->result_count == 1) {
-            items.clear();
-        }
         auto [place, is_new] = items.try_emplace(item.data());
         lent_item &known = place->second;
         if (meaning == repetition::reuse || known.bytes != item) {
@@ -34,7 +59,7 @@ struct reuse_check {
             known.bytes = item;
         } else if (!is_new && meaning == repetition::doubtful) {
             zhitm_warn_once_(call->signature, ZHITM_REPEATED_ITEM_,
-                             "has one object twice in a batch; if the iterator reuses it for other items, add "
+                             "has one object twice in a loop; if the iterator reuses it for other items, add "
                              "zhit::one_by_one; otherwise declare it as a forward iterator");
         }
         known.handles.push_back(call->last_handle);
