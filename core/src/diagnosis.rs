@@ -167,6 +167,7 @@ pub fn name(address: Option<impl std::fmt::Display>, pid: u32) -> String {
 pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
     let Timing { interval, patience, .. } = facts.timing;
     let (is_process, position) = (facts.address.is_none(), fleet.position(facts.id));
+    let has_keeper = fleet.policy().has_keeper;
     // Without its pid, so that the log has a repeated problem only once.
     let any_process = name(facts.address.as_ref(), 0);
     let name = name(facts.address.as_ref(), facts.pid);
@@ -183,7 +184,11 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             let mut text =
                 format!("the server exited soon after its start ({status}); its output is in the worker's log");
             if position.serves_without(facts.id) {
-                text += "; if it cannot run twice at the same time (a lock, a port, a licence), use --stop-first";
+                text += if has_keeper {
+                    "; if it cannot run twice at the same time (a lock, a port, a licence), use a Pool with stop_first=True"
+                } else {
+                    "; if it cannot run twice at the same time (a lock, a port, a licence), use --stop-first"
+                };
             }
             Verdict::if_news(Event::Failed, FAILED, text)
         }
@@ -211,7 +216,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             } else {
                 FAILED
             };
-            Verdict::always(None, level, slow_start(facts, must_close, is_held))
+            Verdict::always(None, level, slow_start(facts, must_close, is_held, has_keeper))
         }
         Symptom::Closes => {
             let text = format!("{any_process} closes each connection at once; look into its output or log");
@@ -291,7 +296,7 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Verdict {
 }
 
 /// Says why a server that has started gets no Hits yet.
-fn slow_start(facts: &Facts, must_close: bool, is_held: bool) -> String {
+fn slow_start(facts: &Facts, must_close: bool, is_held: bool, has_keeper: bool) -> String {
     let what = if must_close {
         "not closed an unused connection"
     } else {
@@ -304,6 +309,7 @@ fn slow_start(facts: &Facts, must_close: bool, is_held: bool) -> String {
         pid if facts.has_library && !must_close => {
             format!("the server (pid {pid}) is still in its setup after {span}; it gets Hits when that has ended")
         }
+        pid if has_keeper => format!("the server has {what} for {span} (pid {pid}); it may still be starting"),
         pid => format!(
             "the server has {what} for {span} (pid {pid}); unless it is still starting, it must accept connections on file \
              descriptor 3, and close each one that ends; without zhit.h or zhit.serve, a script must start it with exec"

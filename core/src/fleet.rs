@@ -89,6 +89,8 @@ pub struct Policy {
     pub belongs_to_hit: bool,
     /// Time between SIGTERM and SIGKILL. With `stops_first`, running Hits have the same time before SIGTERM.
     pub grace: Duration,
+    /// The worker serves a Python `zhit.Pool` (`--kept`). Its user has no flags and writes no server, so messages give other advice.
+    pub has_keeper: bool,
 }
 
 /// A server, for people.

@@ -65,6 +65,7 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
     let mut rules = Rules {
         typed,
         layout,
+        names_ignored: super::log::shows_warnings(),
         warnings: BTreeMap::new(),
     };
     match command {
@@ -110,6 +111,8 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
 struct Rules<'a> {
     typed: &'a Typed,
     layout: &'a Layout,
+    /// Whether a flag without an effect gets a warning. A flag with a surprising effect always does.
+    names_ignored: bool,
     /// The first warning about each flag.
     warnings: BTreeMap<&'static str, String>,
 }
@@ -123,6 +126,9 @@ impl Rules<'_> {
 
     /// These flags have no effect. `why` completes the sentence.
     fn ignore(&mut self, flags: &[&'static str], why: &str) {
+        if !self.names_ignored {
+            return;
+        }
         for flag in flags {
             self.warn(flag, || format!("has no effect {why}"));
         }
@@ -187,7 +193,7 @@ impl Rules<'_> {
     fn broadcast(&mut self, options: &BroadcastOptions) {
         let (place, config) = (&options.place, &options.config);
         self.place(place);
-        if config.batch.is_none() {
+        if config.batch.is_none() && self.names_ignored {
             let text = "cannot skip workers that are asked at the same time; add --batch, such as --batch 1";
             self.warn("stop-after", || text.to_owned());
         }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use tracing::warn;
+use tracing::{Level, warn};
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -60,6 +60,20 @@ fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bo
             quoted(&text)
         );
     }
+}
+
+/// Whether the variable allows the warnings about flags without an effect. They also appear in commands without a log.
+pub(super) fn shows_warnings() -> bool {
+    allows_warnings(&std::env::var(LOG_VARIABLE).unwrap_or_default())
+}
+
+/// A filter that is invalid, or names only other modules, allows them.
+fn allows_warnings(text: &str) -> bool {
+    let Some(filter) = filter(text) else {
+        return true;
+    };
+    let default = filter.default_level().unwrap_or(LevelFilter::WARN);
+    filter.with_default(default).would_enable(module_path!(), &Level::WARN)
 }
 
 /// Reads a log filter. `None`: it is invalid.
@@ -153,6 +167,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_level_below_warn_silences_the_warnings_about_flags() {
+        for text in ["", "warn", "debug", "verbose", "zhit::net=debug", "zhit::net=error"] {
+            assert!(allows_warnings(text), "{text:?}");
+        }
+        for text in ["error", "off", "zhit=error", "error,zhit::net=debug"] {
+            assert!(!allows_warnings(text), "{text:?}");
+        }
+    }
+
+    #[test]
     fn the_output_of_servers_appears_at_each_level() {
         for (text, expected) in [
             ("error", true),
@@ -161,11 +185,7 @@ mod tests {
             ("off", false),
         ] {
             let filter = with_servers(filter(text).unwrap());
-            assert_eq!(
-                filter.would_enable(SERVER_OUTPUT, &tracing::Level::INFO),
-                expected,
-                "{text}"
-            );
+            assert_eq!(filter.would_enable(SERVER_OUTPUT, &Level::INFO), expected, "{text}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How reports and records differ if this process serves a Python `zhit.Pool` (`zhit serve --kept`).
+//! How messages, reports and records differ if this process serves a Python `zhit.Pool` (`zhit serve --kept`).
 
 use std::sync::OnceLock;
 
@@ -12,6 +12,11 @@ pub fn announce(replay_with: Option<String>) {
 
 pub(super) fn is_kept() -> bool {
     REPLAY.get().is_some()
+}
+
+/// Chooses a part of a message. The user of a `zhit.Pool` has arguments instead of flags, and none for some flags.
+pub(super) fn wording(for_shell: &'static str, for_pool: &'static str) -> &'static str {
+    if is_kept() { for_pool } else { for_shell }
 }
 
 /// The command that takes the path of a record.

@@ -12,6 +12,7 @@ use zhit_core::text::human::count;
 use super::control::Control;
 use super::handler;
 use super::journal::Journals;
+use super::kept;
 use super::server::crashes::CrashReports;
 use super::server::{Servers, crashes};
 use super::shared::{Order, Worker};
@@ -304,9 +305,8 @@ impl Entry {
                 control_waker.wake();
             });
             let thread = thread.map_err(|error| {
-                format!(
-                    "cannot start a slot's thread: {error}; lower --slots or raise the limit of processes (ulimit -u)"
-                )
+                let remedy = kept::wording("lower --slots or raise the limit", "raise the limit");
+                format!("cannot start a slot's thread: {error}; {remedy} of processes (ulimit -u)")
             })?;
             control.slots.push((waker, thread));
         }

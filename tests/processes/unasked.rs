@@ -175,3 +175,15 @@ fn another_pool_than_that_of_a_held_hit_is_an_error_and_the_hit_goes_on() {
     close.code(0).says("--pool has no effect with --close");
     cluster.stop();
 }
+
+#[test]
+fn the_log_level_error_silences_a_flag_without_an_effect() {
+    let host = Host::new();
+    let client = |level| {
+        host.zhit(&["client", "--local", "--label", "night", "x"])
+            .env("ZHIT_LOG", level)
+            .run()
+    };
+    client("warn").code(0).says("--label has no effect");
+    client("error").code(0).quiet();
+}

@@ -12,6 +12,7 @@ struct Bench {
     fleet: Fleet,
     facts: Facts,
     now: Moment,
+    has_keeper: bool,
 }
 
 impl Bench {
@@ -25,7 +26,12 @@ impl Bench {
             has_no_deadlines: false,
         };
         let (fleet, now) = (Fleet::new(1), Moment::ZERO);
-        let mut bench = Self { fleet, facts, now };
+        let mut bench = Self {
+            fleet,
+            facts,
+            now,
+            has_keeper: false,
+        };
         bench.renew(false);
         bench
     }
@@ -54,6 +60,7 @@ impl Bench {
             stops_first,
             belongs_to_hit: false,
             grace: GRACE,
+            has_keeper: self.has_keeper,
         };
         self.fleet.renew(self.now, policy, &mut Vec::new());
         self.fleet.on_tick(self.now, &mut Vec::new());
@@ -152,6 +159,24 @@ fn a_new_version_that_exits_beside_the_old_one_may_need_stop_first() {
         FAILED,
         "use --stop-first",
     );
+}
+
+#[test]
+fn the_user_of_a_keeper_gets_advice_for_a_pool() {
+    let mut bench = Bench::serving();
+    bench.has_keeper = true;
+    bench.renew(false);
+    bench.facts.id = 2;
+    bench.says(
+        probe(PATIENCE, false, false),
+        None,
+        STARTING,
+        "(pid 7); it may still be starting",
+    );
+    bench.works(2);
+    bench.fleet.on_tick(bench.now + GRACE, &mut Vec::new());
+    let advice = "a licence), use a Pool with stop_first=True";
+    bench.says(Symptom::Exited(Status::Exit(1)), Some(Event::Failed), FAILED, advice);
 }
 
 #[test]

@@ -13,6 +13,7 @@ const POLICY: Policy = Policy {
     stops_first: false,
     belongs_to_hit: false,
     grace: GRACE,
+    has_keeper: false,
 };
 
 fn at(milliseconds: u64) -> Moment {

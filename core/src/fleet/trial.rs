@@ -117,7 +117,7 @@ impl Trial {
             Some(_) => format!("it gets one page every {}", format_duration(policy.grace)),
             None => "it is refused until the next reload".to_owned(),
         };
-        let limit = if self.suspends_max_hits(policy) {
+        let limit = if self.suspends_max_hits(policy) && !policy.has_keeper {
             ", and --max-hits does not retire it"
         } else {
             ""

@@ -24,6 +24,7 @@ use self::target::Target;
 use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};
 use crate::runtime::RuntimeDir;
+use crate::worker::kept;
 use crate::worker::options::WorkerOptions;
 use zhit_core::protocol::Member;
 
@@ -79,9 +80,8 @@ impl AccessLog {
         };
         let refuse = |error| {
             let path = path.display();
-            format!(
-                "cannot write the access log {path}: {error}; choose another --access-log, or create the file for this user"
-            )
+            let remedy = kept::wording("choose another --access-log", "choose another access_log");
+            format!("cannot write the access log {path}: {error}; {remedy}, or create the file for this user")
         };
         let mut target = Target::new(path);
         match target.open() {

@@ -42,6 +42,7 @@ use crate::sockets::keep_tail;
 use crate::term::shell;
 use crate::worker::handler::{Excess, Exit};
 use crate::worker::journal::recorder::Recorder;
+use crate::worker::kept;
 
 /// A server that crashes at each start must not fill the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -327,10 +328,8 @@ impl CrashReports {
             });
             if let Err(error) = written {
                 let path = reports.archive.path_of(&name);
-                warn!(
-                    "cannot write {}: {error}; choose another directory with --crashes. The report begins:",
-                    path.display()
-                );
+                let remedy = kept::wording("; choose another directory with --crashes.", ".");
+                warn!("cannot write {}: {error}{remedy} The report begins:", path.display());
                 // The output of the server follows, which the log has already.
                 let hits = head.lines().take_while(|line| !line.is_empty());
                 hits.for_each(|line| warn!("{line}"));

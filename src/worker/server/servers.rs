@@ -17,7 +17,7 @@ use super::registry::{Context, Registry, Trouble};
 use crate::layout::{Handler, Server};
 use crate::os::Waker;
 use crate::sandbox::Sandbox;
-use crate::worker::{Foreground, WorkerOptions};
+use crate::worker::{Foreground, WorkerOptions, kept};
 
 /// Whether the servers can serve new Hits.
 #[derive(Clone, Debug, Default)]
@@ -90,6 +90,7 @@ impl Servers {
             stops_first: upkeep.stops_first,
             belongs_to_hit: upkeep.processes.is_some() && slots == 1,
             grace,
+            has_keeper: kept::is_kept(),
         };
         if server.address().is_none() && self.0.has_one_attempt() {
             return self.0.restart(state, policy, Duration::ZERO);

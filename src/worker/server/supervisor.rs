@@ -36,7 +36,7 @@ use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock, is_dumping_core, start_dir};
 use crate::runtime::state::WorkerFile;
 use crate::sandbox::explain;
-use crate::worker::handler;
+use crate::worker::{handler, kept};
 
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
 const SPARE_MAX: Duration = Duration::from_secs(10);
@@ -566,7 +566,8 @@ impl Supervisor {
                 .filter(|limit| bytes > *limit)
                 .map(size);
             let text = limit.map(|limit| {
-                format!("a new server already has more than --max-memory ({limit}), so each one is replaced after its first Hit; raise the limit")
+                let excess = kept::wording("already has more than --max-memory", "already has more than max_memory");
+                format!("a new server {excess} ({limit}), so each one is replaced after its first Hit; raise the limit")
             });
             text.iter()
                 .filter(|_| state.oversize != text)

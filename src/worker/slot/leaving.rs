@@ -8,6 +8,7 @@ use zhit_core::protocol::Moment;
 use crate::net::{Interest, Poll};
 use crate::os::{clock, flood};
 use crate::sockets::Leaving;
+use crate::worker::kept;
 
 /// If so many clients have not read everything, or the slot holds so many bytes for them, it takes no new Hit.
 const READERS_MAX: usize = 128;
@@ -81,9 +82,8 @@ impl LeavingClients {
 impl Drop for LeavingClients {
     fn drop(&mut self) {
         if let readers @ 1.. = self.readers().count() {
-            warn!(
-                "the worker exits, so {readers} clients of a slot lose the ends of their replies; a longer --grace gives them more time"
-            );
+            let remedy = kept::wording("; a longer --grace gives them more time", "");
+            warn!("the worker exits, so {readers} clients of a slot lose the ends of their replies{remedy}");
         }
     }
 }

@@ -211,6 +211,16 @@ fn the_reply_of_an_open_hit_is_no_failure() {
 }
 
 #[test]
+fn the_user_of_a_keeper_reads_nothing_of_the_flag_max_hits() {
+    let mut bench = reloaded_with(Policy {
+        has_keeper: true,
+        ..with_max_hits(5)
+    });
+    bench.refuses();
+    assert!(bench.trouble().ends_with("the old server stays in use"));
+}
+
+#[test]
 fn max_hits_retires_no_old_server_from_a_refusal_until_a_version_passes() {
     let policy = with_max_hits(5);
     let mut bench = reloaded_with(policy);
