@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any
 
+from zhit import _warning
 from zhit._children import place as children
 from zhit._children.group import Limits
 from zhit._keeper.life import GRACE_SECONDS, START_SECONDS
@@ -46,6 +47,8 @@ def own(
     flags += serve_flags.size_flags("kill_memory", kill_memory)
     pool, paths, processes = serve_flags.pool_name(pool), serve_flags.paths(watch), processes or 1
     seconds = {key: serve_flags.seconds(key, value) for key, value in times.items() if value is not None}
+    _warning.check_variable()
+    _warning.raise_pending()
     if children.is_chosen():
         if (kill_memory is not None or rights) and not nesting.forbids(origin.name):  # A server only imports this pool.
             raise ValueError(_NEEDS_PROGRAM.format("sandbox" if rights else "kill_memory"))

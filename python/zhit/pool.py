@@ -18,7 +18,7 @@ from zhit._page.methods import job_method_name
 from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Options, Place
 from zhit._serve.session import to_base64
-from zhit._warning import warn_once
+from zhit._warning import check_variable, raise_pending, warn_once
 from zhit._wire import classes, pickles
 from zhit._wire.keys import Request
 from zhit._wire.messages import NATIVE_FORMS, unpack
@@ -145,6 +145,7 @@ class Pool(Generic[P, T]):
         record_failed: str | os.PathLike[str] | None = None,
         record_raised: bool = False,
     ) -> None:
+        check_variable()
         name = _checked_name(target, is_elsewhere=address is not None and not in_process)
         uses_pickle = in_process or address is None if pickle is None else pickle
         self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None, is_elsewhere=address is not None)
@@ -216,6 +217,7 @@ class Pool(Generic[P, T]):
                 **times,
             )
             self._served.sender = origin.sender
+        raise_pending()
         self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None and not record_failed)
         self._jobs.has_logging = logging
         self.__target, self._class = target, target if isinstance(target, type) else None
@@ -332,6 +334,7 @@ class Pool(Generic[P, T]):
     def close(self) -> None:
         """Waits for the jobs, and gives up the servers. They end unless another process uses them. A later page starts them again."""
         self._jobs.close()
+        raise_pending()
 
     def __enter__(self) -> Self:
         self.start()

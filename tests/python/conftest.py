@@ -17,6 +17,7 @@ MODES = ("program", "in_process", *WIDE_MODES)
 
 
 def pytest_configure(config):
+    os.environ.pop(_warning.VARIABLE, None)  # Many cases cause a warning.
     os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
     if os.sep in os.environ["ZHIT"]:
         os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])

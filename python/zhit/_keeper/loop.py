@@ -26,6 +26,7 @@ from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan,
 from zhit._keeper.servers import SandboxedServer, Server
 from zhit._keeper.service import Service
 from zhit._keeper.sharing import Basis
+from zhit._warning import Rules
 
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
 SECRET_BYTES = 16  # Of the key that a page needs for pickle.
@@ -37,6 +38,8 @@ class User(Peer[FromUser, ToUser]):
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
         self.plan: Plan | None = None
+        self.rules = Rules.parse("")
+        self._errors: set[str] = set()  # It has got the warnings with these names.
         self.is_spare = False  # Whether it has deleted its Pool, and made another one for the same class.
         self.has_joined = self.has_forked = False
         self.pid = pid_of(connection)
@@ -45,6 +48,12 @@ class User(Peer[FromUser, ToUser]):
     def tell(self, line: ToUser) -> None:
         with contextlib.suppress(OSError):
             self.send(line)
+
+    def tell_if_error(self, name: str, text: str) -> None:
+        """The user may read this only at its end, so the lines must not fill the socket."""
+        if self.rules.is_error(name) and name not in self._errors:
+            self._errors.add(name)
+            self.tell({"warned": name, "text": text})
 
 
 class Keeper:
@@ -84,9 +93,17 @@ class Keeper:
                     key.data()
             self._check_exit()
             self._perform(self._life.on_tick(time.monotonic()))
+            self._tell_warnings()
         for server in list(self._servers):  # They die with `zhit serve`.
             self._forget_server(server)
         self._output.flush()
+        self._tell_warnings()
+
+    def _tell_warnings(self) -> None:
+        for name in list(self._output.warned):
+            text = self._output.warned.pop(name)
+            for user in (*self._users, *self._last_users):
+                user.tell_if_error(name, text)
 
     def _watch(self, file: Any, handle: Callable[[], object]) -> None:
         self._events.register(file, selectors.EVENT_READ, handle)
@@ -299,6 +316,7 @@ class Keeper:
 
     def _on_plan(self, user: User, line: Join) -> None:
         user.plan = line["plan"]
+        user.rules = Rules.parse(user.plan.get("warnings", ""))
         self._direct_output()
         if not self._basis:
             self._basis = Basis(line["plan"])
@@ -346,6 +364,7 @@ class Keeper:
             self._on_leave(user, has_closed=False)
 
     def _on_leave(self, user: User, has_closed: bool) -> None:
+        self._tell_warnings()
         self._forget(user, keeps_output=True)
         if user.has_forked and not has_closed and self._service and self._serves:
             arguments = (user.pid, self._serves["cluster"], self._serves["pool"])
@@ -377,7 +396,11 @@ class Keeper:
         return user
 
     def _direct_output(self) -> None:
-        self._output.send_to(next((file for user in [*self._users, *self._last_users] for file in user.files), None))
+        for user in (*self._users, *self._last_users):
+            if user.files:
+                self._output.send_to(user.files[0], user.rules.ignored)
+                return
+        self._output.send_to(None)
 
 
 def _listen(path: str) -> socket.socket:

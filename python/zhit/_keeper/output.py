@@ -27,9 +27,13 @@ class Output:
         self._waiting: deque[bytes] = deque()  # The first one is being written.
         self._bytes = self._dropped_lines = 0
         self._is_within_line = False
+        self._ignored: frozenset[str] = frozenset()
+        self.warned: dict[str, str] = {}  # The first text of each name, until the keeper takes it.
         threading.Thread(target=self._write_all, daemon=True).start()
 
-    def send_to(self, file: int | None) -> None:
+    def send_to(self, file: int | None, ignored: frozenset[str] = frozenset()) -> None:
+        """`ignored` has the names of the warnings that this reader has silenced."""
+        self._ignored = ignored
         os.dup2(self._null if file is None else file, self._target, inheritable=False)
 
     def write(self, text: bytes) -> None:
@@ -43,7 +47,9 @@ class Output:
         self._add_own(f"zhit: {text}\n")
 
     def warn(self, name: str, text: str) -> None:
-        _warning.warn(name, text, self._add_own)
+        self.warned.setdefault(name, text)
+        if name not in self._ignored:
+            self._add_own(_warning.line_of(name, text))
 
     def flush(self) -> None:
         with self._changes:

@@ -72,6 +72,7 @@ class _Later(TypedDict, total=False):
     sandbox: SandboxPlan  # The family depends on the sandbox, so no older keeper gets this key.
     grace_seconds: float
     replay: str  # The command that takes the path of a record.
+    warnings: str  # The user's ZHIT_WARNINGS. A user without this key does not know `Warned`.
 
 
 class Plan(_Later, Settings, _Named):
@@ -182,6 +183,14 @@ class Serving(_Warned):
     ready: bool  # Whether all servers work.
 
 
+@final
+class Warned(TypedDict):
+    """The keeper has a warning that is an error for this user. It comes once for each name, also after the last `Serving`."""
+
+    warned: str  # The name.
+    text: str
+
+
 class _Outdated(TypedDict, total=False):
     is_outdated: bool  # Whether this pool takes no more users.
 
@@ -222,7 +231,8 @@ class StartEnded(_Late):
 
 
 FailedStart = Union[StartRaised, StartEnded]
-ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded]
+Answer = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded]
+ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded, Warned]
 
 
 # Between the keeper and a server

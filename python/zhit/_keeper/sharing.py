@@ -10,6 +10,7 @@ import os
 import re
 from typing import Literal
 
+from zhit import _warning
 from zhit._keeper.protocol import Plan, Settings, Stamp
 
 WATCHED_FILES = 10_000  # So many files of a directory in `watch` count.
@@ -45,6 +46,8 @@ _IGNORED = re.compile(
     r"|SERVER_SOFTWARE|RUN_MAIN|GUNICORN_(CMD_ARGS|FD|PID)|UWSGI_(ORIGINAL_PROC_NAME|RELOADS|EMPEROR_FD(_CONFIG)?)"
     r"|WERKZEUG_(RUN_MAIN|SERVER_FD)|FLASK_RUN_FROM_CLI|CELERY_LOG_(FILE|LEVEL|REDIRECT|REDIRECT_LEVEL)|_MP_FORK_.*"
     r"|FORKED_BY_MULTIPROCESSING|RQ_(JOB|WORKER)_ID|JPY_(PARENT_PID|SESSION_NAME)|PYTEST_CURRENT_TEST"
+    # Each user applies its own rules, and the servers apply those of their starter
+    f"|{_warning.VARIABLE}"
     # The import of scikit-learn
     r"|KMP_(DUPLICATE_LIB_OK|INIT_AT_FORK)"
 )
@@ -95,6 +98,8 @@ class Basis:
             return "its directory was created again"
         if ours["is_isolated"] and (text := _difference(ours["at_first"], other["at_first"], {ARGUMENTS, ALL_VARIABLES})):
             return f"it is isolated, and {text}"
+        if ours["is_isolated"] and ours.get("warnings", "") != other.get("warnings", ""):
+            return f"it is isolated, and the environments differ in {_warning.VARIABLE}"
         native = {name for name in {*ours["environment"], *other["environment"]} if _NATIVE.fullmatch(name)}
         text = _difference(ours, other, self._reads | native | ({ARGUMENTS} if ours["recipe"]["is_script"] else set()))
         return text if not text or ours["is_isolated"] else f"{text}; {_TO_SHARE}"

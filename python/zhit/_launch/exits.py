@@ -9,7 +9,10 @@ import sys
 import threading
 from collections.abc import Callable
 
+from zhit import _warning
 from zhit._page import jobs
+
+_AFTER_QUEUES = -200  # The priority of a child's last step. multiprocessing has then flushed its queues, and removed its files.
 
 _closers: set[Callable[[bool], None]] = set()  # One for each kind of pool.
 
@@ -27,6 +30,7 @@ def prepare(close_all: Callable[[bool], None]) -> None:
     if _Exit.pid != os.getpid():
         _Exit.pid = os.getpid()
         jobs.at_exit_of_child(_close, 0)
+        jobs.at_exit_of_child(_fail_for_warnings, _AFTER_QUEUES)
 
 
 def _close() -> None:
@@ -34,6 +38,11 @@ def _close() -> None:
         _Exit.thread = threading.get_ident()
         for close_all in _closers.copy():
             close_all(jobs.Exit.is_by_ctrl_c())
+
+
+def _fail_for_warnings() -> None:
+    if not jobs.Exit.is_by_ctrl_c():
+        _warning.fail_exit()
 
 
 class _Last:
@@ -45,6 +54,7 @@ class _Last:
         self._is_due = True
         if sys.implementation.name != "cpython":
             _close()
+            _fail_for_warnings()
 
     def __del__(self) -> None:
         if self._is_due:
@@ -52,6 +62,7 @@ class _Last:
                 _close()
             except KeyboardInterrupt:  # The program ends anyway.
                 return
+            _fail_for_warnings()
 
 
 def is_interrupted() -> bool:

@@ -12,6 +12,7 @@ import sys
 import sysconfig
 from typing import Any
 
+from zhit import _warning
 from zhit._keeper.life import GRACE_SECONDS
 from zhit._keeper.protocol import Plan, Recipe, Rights
 from zhit._keeper.sharing import identity_of
@@ -87,6 +88,7 @@ class Planner:
             "replay": _replay_command(python, recipe, self._replay_words),
             "start_seconds": start_seconds,
             "grace_seconds": self.grace_seconds,
+            "warnings": os.environ.get(_warning.VARIABLE, ""),
         }
         variables = [os.environ.get(name) for name in (HOST_VARIABLES if shared_as else (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE"))]
         family: list[object] = [os.path.realpath(python), sys.prefix, shared_as or directory, recipe["name"], self._fingerprint, variables]

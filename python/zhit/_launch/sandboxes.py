@@ -8,7 +8,7 @@ import sysconfig
 from collections.abc import Iterator
 from importlib.machinery import PathFinder
 
-from zhit import client, server
+from zhit import _warning, client, server
 from zhit._keeper.protocol import Recipe, Rights, SandboxPlan
 from zhit._keeper.sharing import INSTALLED, MODULES
 from zhit._load import modules, recording
@@ -38,7 +38,7 @@ def plan(rights: Rights, recipe: Recipe, path: list[str], directory: str) -> San
     own = _existing(_files_of_class(recipe, folders))
     found = [f"--allow-read={file}" for file in (*_existing([*_files_of_python(), *packages]), *own)]
     found += [f"--allow-list={folder}" for folder in sorted(set(filter(os.path.isdir, folders)))]
-    found += [f"--allow-env={name}" for name in _OF_INTERPRETER if name in os.environ]
+    found += [f"--allow-env={name}" for name in (*_OF_INTERPRETER, _warning.VARIABLE) if name in os.environ]
     named = [each for each in rights["read"] if each.endswith(MODULES) or os.path.isdir(each)]
     code = [os.path.join(directory, each) for each in (*own, *named)]
     return {"flags": found, "env": rights["env"], "code": sorted({*code, *packages})}

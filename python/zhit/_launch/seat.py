@@ -22,12 +22,12 @@ from typing import Union
 
 from zhit._keeper import failed_starts, folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
-from zhit._keeper.protocol import FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
+from zhit._keeper.protocol import Answer, FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._launch import orphans, plan
 from zhit._load import greenlets, script
 from zhit._load.origins import Origin
 from zhit._page.forks import daemon
-from zhit._warning import warn
+from zhit._warning import note_if_error, rules, warn
 from zhit._wire import failures
 from zhit._wire.messages import unpack
 from zhit.client import Busy
@@ -36,6 +36,7 @@ JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
 END_SECONDS = 30  # A pool ends within this time and its `grace`: open pages finish, zhit kills the rest, and the last output arrives.
 INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The same after Ctrl-C.
 RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
+READ_SECONDS = 5  # After the end of its connection, the thread of a seat has read the rest within this time.
 LOOK_SECONDS = 0.01  # A greenlet looks this often whether its pool has ended.
 
 _POLL_MILLISECONDS = 2**31 - 1  # The longest time that `poll` takes.
@@ -134,7 +135,7 @@ class Seat:
                 peer.send({"stdout": True}, 1)
             peer.send({"plan": self._plan, "why": why}, 2 if _is_standard(2) else None)
             while (self._awaits_end or not self.is_over) and (lines := peer.receive()) is not None:
-                for line in lines:
+                for line in _without_warnings(lines):
                     if self._is_last(line):
                         return line if "other" in line else True
         self._disconnect()
@@ -143,7 +144,7 @@ class Seat:
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it has ended meanwhile"))
         return True
 
-    def _is_last(self, line: ToUser) -> bool:
+    def _is_last(self, line: Answer) -> bool:
         if isinstance(skipped := line.get("skipped"), int) and (source := self._plan["recipe"].get("script")):
             script.warn_of_skip(source["path"], skipped)
         if "other" in line:
@@ -253,6 +254,15 @@ class Seat:
                 return bool(poll.poll(None if seconds == math.inf else min(seconds * 1000, _POLL_MILLISECONDS)))
         return True
 
+    def read_warnings(self) -> None:
+        """Notes the keeper's warnings that are errors. Call this only after `has_ended`, because it reads to the end."""
+        if self.thread.is_alive() and self.thread is not threading.current_thread():
+            self.thread.join(READ_SECONDS)
+        elif peer := self.peer:
+            with contextlib.suppress(OSError):
+                while (lines := peer.receive()) is not None:
+                    _without_warnings(lines)
+
     def close(self) -> None:
         """Gives up the pool, and does not wait for its end."""
         try:
@@ -286,6 +296,8 @@ def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
                     "pool-not-ended",
                     f"the pool of {seat.name} has not ended within {seconds:g} s, so its teardown may be incomplete; check zhit ping",
                 )
+            elif rules().is_strict:
+                seat.read_warnings()
     except KeyboardInterrupt:
         if not is_interrupted:
             close_and_wait(seats, is_interrupted=True)
@@ -294,6 +306,17 @@ def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
         for seat in seats:
             failed_starts.withdraw(seat.family)
             seat.close()
+
+
+def _without_warnings(lines: list[ToUser]) -> list[Answer]:
+    """Notes the warnings, which the keeper prints by itself, and returns the other lines."""
+    answers: list[Answer] = []
+    for line in lines:
+        if "warned" in line:
+            note_if_error(line["warned"], line["text"])
+        else:
+            answers.append(line)
+    return answers
 
 
 def _settle(future: Future[Outcome], outcome: Outcome) -> None:

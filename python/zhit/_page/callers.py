@@ -9,6 +9,7 @@ import threading
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
+from zhit import _warning
 from zhit._page import advice, batches, proxies, spans, strays
 from zhit._page.files import FILES, announce_late, copy_back
 from zhit._page.links import AsyncLink, Link
@@ -328,6 +329,8 @@ class Caller(_Caller):
         reply = self._reply(source, files, message, notes)
         if transfer:
             transfer.check_result(reply["value"])
+        if _warning.pending:
+            _warning.raise_pending()
         return reply
 
     def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
@@ -401,6 +404,8 @@ class AsyncCaller(_Caller):
         reply = self._reply(source, files, message, notes)
         if transfer:
             transfer.check_result(reply["value"])
+        if _warning.pending:
+            _warning.raise_pending()
         return reply
 
     async def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:

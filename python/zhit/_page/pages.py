@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
+from zhit import _warning
 from zhit._page.callers import Served, connect, connect_async, observe
 from zhit._page.places import Options, Place
 from zhit._page.proxies import AsyncProxy
@@ -33,6 +34,8 @@ class Page(Generic[T]):
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._caller.close(error)
+        if _warning.pending and error is None:
+            _warning.raise_pending()
 
     async def __aenter__(self) -> AsyncProxy[T]:
         self._begin()
@@ -47,6 +50,8 @@ class Page(Generic[T]):
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         await self._caller.close(error)
+        if _warning.pending and error is None:
+            _warning.raise_pending()
 
     def cancel(self) -> None:
         """Asks the server to stop the running call, from any thread or task. If the method notices `zhit.cancelled()`, the call raises

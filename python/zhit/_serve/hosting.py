@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
-from zhit import server
+from zhit import _warning, server
 from zhit._serve import databases, shared_memory, traces
 from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
@@ -31,7 +31,9 @@ def serve_class(
     """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`.
 
     With `shares_hits`, a page may send several jobs on one Hit. `before_input` runs before each page and broadcast."""
+    _warning.Process.is_server = True
     with _reporting(report):
+        _warning.check_variable()
         cls = load()
         classes.check(cls)
         databases.redirect_settings()  # The module of the class may have configured Django.

@@ -13,6 +13,7 @@ from operator import length_hint
 from types import GeneratorType, MemberDescriptorType
 from typing import Any, Literal, Union
 
+from zhit import _warning
 from zhit._serve import forwarding, functions, naming, refusals, traces
 from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
@@ -40,6 +41,8 @@ _PICKLE, _JSON = "", f". To send such values, {_NEEDS_PICKLE}"
 _MARKERS = ". From a sandbox, return plain data, numpy arrays, or the dataclasses, named tuples and enums of zhit.Sandbox(types=[...])"
 _METHOD_HAS_RUN, _JOB_HAS_RUN = ". The method has run", ". The job has run"
 
+# Where a result comes from. Only "call" and "lookup" may leave handles. "scalars" is the outcome of `_run_job`, or those of a chunk.
+Source = Literal["call", "lookup", "job", "scalars"]
 Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
 Steps = Generator[Packed, None, None]  # The same as whole pieces, and then the message. Notes may stand between them.
 
@@ -226,13 +229,9 @@ class Session:
         if stream or ("accept" in request and action == "call" and "pieces" in request["accept"]):
             return self._run_large(request, stream, files)
         if action == "call" and request.get("last"):
-            self._name_job(request, args := request.get("args", ()))
-            outcome = self._run_job(request, args, request.get("kwargs", {}))
-            if type(outcome) is list:
-                return outcome if len(outcome) > 1 else joined(outcome)
-            return _pack_result({}, outcome, refuse_async, self._form, _JOB_HAS_RUN)
+            return self._run_single_job(request)
         if action == "call":
-            return self._reply({}, self._call(request))
+            return self._encode(self._call(request), "call")
         if action == "each":
             return self._run_chunk(request)
         if action == "open":
@@ -257,7 +256,7 @@ class Session:
             from zhit._serve import annotated
 
             reply["types"] = Encoder().encode(annotated.describe(self._cls))
-        return self._reply(reply, classes.signatures(self._cls), note="")
+        return self._encode(classes.signatures(self._cls), "lookup", reply)
 
     def _run_large(self, request: Request, stream: Stream | None, files: Files | None) -> Steps:
         """Answers a call or job that has a stream, or accepts pieces. Unlike `_run_job`, it can pause. A cut stream gets no reply."""
@@ -270,7 +269,7 @@ class Session:
                 _exit_if_child()
                 if stream:
                     stream.raise_if_cut()
-                reply = self._last_reply(value) if is_job else self._reply({}, value)
+                reply = self._encode(value, "job" if is_job else "call")
             except BaseException as error:
                 _exit_if_child(failure := error)
                 raise
@@ -293,39 +292,59 @@ class Session:
     def _may_be_ctrl_c(self) -> bool:
         return not self._is_server or Sigint.may_have_come()
 
+    def _run_single_job(self, request: Request) -> Packed:
+        args = request.get("args", ())
+        self._name_job(request, args)
+        outcome = self._run_job(request, args, request.get("kwargs", {}))
+        if type(outcome) is not list:
+            return self._encode(outcome, "scalars")
+        return outcome if len(outcome) > 1 else joined(outcome)
+
     def _run_job(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
-        """Runs a job or an item of a chunk, and closes its instance. Returns a scalar result, or else a list with the parts of a reply."""
-        name, handles, failure = request["method"], self._handles, None
+        """Runs a job or an item of a chunk. Returns a scalar result, or else a list with the parts of a reply."""
         try:
-            is_bare = True
-            try:
-                if self._cls is functions.Executor and self._pickles:  # Its jobs have a function, its arguments, and maybe its keywords.
-                    value = args[0](*args[1], **args[2]) if len(args) > 2 else args[0](*args[1])
-                elif name == self._bare_method and handles.instance is None and "object" not in request:
-                    handles.instance = self._factory()
-                    value = getattr(handles.instance, name)(*args, **kwargs)
-                else:
-                    is_bare = False
-                    value = self._named_method(request)(*args, **kwargs)
-                    if self._cls is self._factory and name[:1] != "_" and "object" not in request and not self._has_end():
-                        self._bare_method = name
-                _exit_if_child()
-                if type(value) in SCALARS:  # Later items of a chunk and `close` cannot change it.
-                    return value
-                reply = self._last_reply(value)
-            except BaseException as error:
-                _exit_if_child(failure := error)
-                raise
-            finally:
-                if is_bare:
-                    self._is_closed = True
-                else:
-                    self._close(failure)
+            return self._call_and_close(request, args, kwargs)
         except BaseException as error:
             if isinstance(error, KeyboardInterrupt) and self._may_be_ctrl_c():
                 raise
-            reply, failure = self._error_reply(error), None
-        return [reply] if isinstance(reply, bytes) else reply
+            return _as_list(self._error_reply(error))
+
+    def _call_and_close(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
+        is_function = self._cls is functions.Executor and self._pickles
+        is_repeated = request["method"] == self._bare_method and self._handles.instance is None and "object" not in request
+        is_bare = is_function or is_repeated  # Then the job needs no checks, and leaves nothing to close.
+        try:
+            if is_function:  # The job has a function, its arguments, and maybe its keywords.
+                kwargs = args[2] if len(args) > 2 else {}
+                method, args = args[0], args[1]
+            elif is_repeated:
+                self._handles.instance = self._factory()
+                method = getattr(self._handles.instance, request["method"])
+            else:
+                method = self._named_method(request)
+            value = outcome = _invoke(method, args, kwargs)
+            _exit_if_child()
+            if not is_bare:
+                self._remember_if_bare(request)
+            if type(value) not in SCALARS:  # Later items of a chunk and `close` could change it.
+                outcome = _as_list(self._encode(value, "job"))
+        except BaseException as error:
+            _exit_if_child(error)
+            self._end_job(is_bare, error)
+            raise
+        self._end_job(is_bare, None)
+        return outcome
+
+    def _remember_if_bare(self, request: Request) -> None:
+        is_own = self._cls is self._factory and "object" not in request
+        if is_own and not request["method"].startswith("_") and not self._has_end():
+            self._bare_method = request["method"]
+
+    def _end_job(self, is_bare: bool, failure: BaseException | None) -> None:
+        if is_bare:
+            self._is_closed = True
+        else:
+            self._close(failure)
 
     def _run_chunk(self, request: Request) -> Packed:
         """Without the mark `ran`, the page sends each item again by itself."""
@@ -348,7 +367,7 @@ class Session:
                     check_at = now + CHECK_SECONDS
                     if connection.is_cancelled():
                         raise Lost("cannot finish the chunk: its page has stopped waiting")
-            reply = _pack_result({}, [values, replies], refuse_async, self._form, _JOB_HAS_RUN)
+            reply = self._encode([values, replies], "scalars")
         except Exception as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
         self._is_closed = True
@@ -364,13 +383,6 @@ class Session:
 
     def _has_end(self) -> bool:
         return hasattr(self._cls, "close") or classes.is_context_manager(self._cls)
-
-    def _last_reply(self, value: object) -> Packed:
-        """The result may lie in memory that `close` frees, so this copies it."""
-        if self._cls is functions.Executor:
-            return _pack_result({}, value, None, self._form, _JOB_HAS_RUN)
-        reply = _pack_result({}, value, self._handles.refuse, self._form)
-        return [bytes(part) for part in reply] if isinstance(reply, list) and self._has_end() else reply
 
     def _open(self, request: Request) -> Packed:
         if self._handles.instance is not None:
@@ -421,10 +433,9 @@ class Session:
         return self._handles.instance
 
     def _call(self, request: Request) -> Any:
-        """Each call of a page's method passes here."""
         if self._handles.instance is None:
             self._name_job(request, ())
-        return self._named_method(request)(*request.get("args", ()), **request.get("kwargs", {}))
+        return _invoke(self._named_method(request), request.get("args", ()), request.get("kwargs", {}))
 
     def _named_method(self, request: Request) -> Any:
         is_named = self._handles.instance is None and hasattr(self._cls, request["method"])  # By `_name_job`.
@@ -463,7 +474,7 @@ class Session:
             return pack(
                 {"value": bool(value) if wants_truth and self._pickles else None, "callable": "method" if is_method else "attribute"}
             )
-        return self._reply({}, value, note="")
+        return self._encode(value, "lookup")
 
     def _next(self, generator: object) -> Packed:
         if not isinstance(generator, GeneratorType):
@@ -472,16 +483,40 @@ class Session:
         try:
             item = next(generator)
         except StopIteration as end:
-            return self._reply({"done": True}, end.value)
-        return self._reply({}, item)
+            return self._encode(end.value, "call", {"done": True})
+        return self._encode(item, "call")
 
-    def _reply(self, reply: Reply, value: object, note: str = _METHOD_HAS_RUN) -> Packed:
+    def _encode(self, value: object, source: Source, reply: Reply | None = None) -> Packed:
+        """Turns each result into a reply, which may already have other keys."""
+        reply = reply or {}
+        if source == "scalars":
+            return _pack_result(reply, value, refuse_async, self._form, _JOB_HAS_RUN)
+        if source == "job" and self._cls is functions.Executor:
+            return _pack_result(reply, value, None, self._form, _JOB_HAS_RUN)
+        if source == "job":
+            packed = _pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN)
+            if isinstance(packed, list) and self._has_end():  # The result may lie in memory that `close` frees.
+                return [bytes(part) for part in packed]
+            return packed
         before = self._handles.last
+        refer = functools.partial(self._handles.refer_in, reply, value)
         try:
-            return _pack_result(reply, value, functools.partial(self._handles.refer_in, reply, value), self._form, note)
+            return _pack_result(reply, value, refer, self._form, _METHOD_HAS_RUN if source == "call" else "")
         except BaseException:
             self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The page never learns of these handles.
             raise
+
+
+def _invoke(method: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
+    """Each call, job and broadcast reaches the user's code here."""
+    value = method(*args, **kwargs)
+    if _warning.pending:
+        _warning.raise_pending()
+    return value
+
+
+def _as_list(reply: Packed) -> list[Any]:
+    return [reply] if isinstance(reply, bytes) else reply
 
 
 def _observed(steps: Steps, records: contextlib.AbstractContextManager[None], parent: tuple[object, object]) -> Steps:
@@ -501,7 +536,7 @@ def _parts(steps: Steps) -> Parts:
             yield from [step] if isinstance(step, bytes) else step
 
 
-def _pack_result(reply: Reply, value: object, refer: Refer | None, form: str, note: str = _METHOD_HAS_RUN) -> Packed:
+def _pack_result(reply: Reply, value: object, refer: Refer | None, form: str, note: str) -> Packed:
     if are_plain((value,)):
         reply["value"] = value
         return pack(reply)
@@ -523,8 +558,8 @@ def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> byte
             form = _MARKERS if "markers" in request else _PICKLE
         request = _checked(decode(request, buffers, load=None if form == _JSON else pickles.load))
         classes.check_classmethod(cls, name := _required(request, "method"))
-        value = getattr(cls, name)(*request.get("args", ()), **request.get("kwargs", {}))
-        return to_base64(_pack_result({}, value, refuse_async, form))
+        value = _invoke(getattr(cls, name), request.get("args", ()), request.get("kwargs", {}))
+        return to_base64(_pack_result({}, value, refuse_async, form, _METHOD_HAS_RUN))
     except KeyboardInterrupt:
         raise
     except BaseException as error:  # noqa: BLE001 - the page gets it
