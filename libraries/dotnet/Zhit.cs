@@ -110,6 +110,7 @@ public sealed class Zhit : System.IDisposable
     private readonly Tracing _tracing; // Null if nobody traces this page.
     private System.Collections.Generic.Queue<Address> _addresses;
     private volatile bool _mustClose;
+    private volatile bool _hasExit; // A reply has said that the instance has __exit__.
     private volatile bool _hasNativeObjects;
     private volatile Connection _connection;
     private volatile string _abortReason;
@@ -444,8 +445,8 @@ public sealed class Zhit : System.IDisposable
     }
 
     /// <summary>
-    /// Ends the Hit like <see cref="Dispose"/>, as a success. After <see cref="Open"/>, it throws the error of the class's <c>close</c> or
-    /// <c>__exit__</c>. If the page has got handles from a C server, it waits until their objects are destroyed.
+    /// Ends the Hit like <see cref="Dispose"/>, as a success. It throws the error of the class's <c>__exit__</c>, and after
+    /// <see cref="Open"/> also the error of its <c>close</c>. If the page has got handles from a C server, it waits until their objects are destroyed.
     /// </summary>
     public void Close()
     {
@@ -906,6 +907,11 @@ public sealed class Zhit : System.IDisposable
             throw;
         }
 
+        if (reply.IsSet("exit"))
+        {
+            _hasExit = true;
+        }
+
         reply.Finish();
         return reply;
     }
@@ -995,10 +1001,12 @@ public sealed class Zhit : System.IDisposable
     private async System.Threading.Tasks.Task EndAsync(bool isSuccess, bool isAsync)
     {
         var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
+        var mustCommit = isSuccess && _hasExit && !_keepsSession; // Also without Open.
         _mustClose = false;
+        _hasExit = false;
         try
         {
-            if (mustClose)
+            if (mustClose || mustCommit)
             {
                 await CloseInstanceAsync(isSuccess, isAsync).ConfigureAwait(false);
             }
@@ -3229,7 +3237,7 @@ public sealed class Zhit : System.IDisposable
 
         public bool IsSet(string key)
         {
-            return true.Equals(Member(_line, key));
+            return _line != null && true.Equals(Member(_line, key));
         }
 
         public object Decode(string key)

@@ -164,6 +164,8 @@ public final class Zhit implements Closeable {
      */
     public volatile String key;
 
+    private static final AtomicBoolean HAS_WARNED_OF_ROLLBACK = new AtomicBoolean();
+
     private final Deque<Address> addresses;
     private final byte[] options;
     private final boolean keepsSession;
@@ -173,6 +175,7 @@ public final class Zhit implements Closeable {
     private final ReentrantLock turn = new ReentrantLock();
     private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
     private volatile boolean mustCloseInstance;
+    private volatile boolean hasExit; // A reply has said that the instance has __exit__.
     private volatile boolean hasNativeObjects;
     private volatile Server server = Server.UNKNOWN;
     private volatile Connection connection;
@@ -412,6 +415,7 @@ public final class Zhit implements Closeable {
     /**
      * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next page instead. If another thread waits for a
      * reply, it gets {@link Lost}. If the page has got handles from a C server, this waits until their objects are destroyed.
+     * Without {@link #open}, {@code __exit__} of a Python class gets an exception, and the client warns once.
      *
      * @throws Raised if the instance of {@link #open} fails to close. The Hit ends nevertheless
      * @throws IOException if this page should end a session without a request, and cannot send its options
@@ -460,6 +464,16 @@ public final class Zhit implements Closeable {
             new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
         } else if (!keepsSession && hasNativeObjects && !Thread.currentThread().isInterrupted()) {
             destroyObjects();
+        } else if (!keepsSession && hasExit) {
+            warnOfRollback();
+        }
+    }
+
+    /** A try block does not tell close about its exception, so a commit could keep half of the work. */
+    private static void warnOfRollback() {
+        if (!HAS_WARNED_OF_ROLLBACK.getAndSet(true)) {
+            System.getLogger("zhit").log(System.Logger.Level.WARNING, "zhit: __exit__ of the Python class gets an exception and may roll back, "
+                    + "because this page has not called open; call hit.open() first, or in a session commit in a method");
         }
     }
 
@@ -1249,6 +1263,9 @@ public final class Zhit implements Closeable {
                 released.addAll(numbers); // The server may not have got them. It ignores numbers that it has dropped.
                 throw error;
             }
+            if (reply.isSet("exit")) {
+                hasExit = true;
+            }
             return reply;
         }
 
@@ -1708,7 +1725,11 @@ public final class Zhit implements Closeable {
         }
 
         boolean isDone() {
-            return Boolean.TRUE.equals(head.get("done"));
+            return isSet("done");
+        }
+
+        boolean isSet(String key) {
+            return head != null && Boolean.TRUE.equals(head.get(key));
         }
 
         /** Returns the position of the first byte that it has not taken. */

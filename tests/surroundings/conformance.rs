@@ -14,24 +14,24 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance
 ///
 /// With the need `german`, the driver runs in a locale that writes 1.5 as 1,5, if the machine has its sources.
 const TABLE: &str = "
-    c::client           | client         | c                  |                               | cc
-    c::server           | server         | c-server           |                               | cc
-    c::methods          | methods-server | c-methods          |                               | cc german
-    dotnet::client      | client         | dotnet             | tls progress cancel           | dotnet openssl
-    dotnet::async       | client         | dotnet async       | tls progress cancel           | dotnet openssl
-    dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns | dotnet
-    dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns | dotnet
-    java::client        | client         | java               | tls progress cancel           | javac openssl
-    java::calls         | calls-client   | java-calls         | ndarray stream pieces columns | javac german
-    node::client        | client         | node               | tls progress cancel           | node openssl
-    node::calls         | calls-client   | node-calls         | ndarray list stream pieces    | node german
-    php::client         | client         | php                | tls                           | php php-openssl openssl
-    php::calls          | calls-client   | php-calls          | list                          | php german
-    python::client      | client         | python             | tls progress cancel           | openssl
-    python::asyncio     | client         | python-asyncio     | tls progress cancel           | openssl
-    python::server      | server         | python-server      |                               |
-    python::calls       | calls-client   | python-calls       | ndarray stream pieces columns | german
-    python::class       | calls-server   | python-class       |                               | german
+    c::client           | client         | c                  |                                                               | cc
+    c::server           | server         | c-server           |                                                               | cc
+    c::methods          | methods-server | c-methods          |                                                               | cc german
+    dotnet::client      | client         | dotnet             | tls progress cancel                                           | dotnet openssl
+    dotnet::async       | client         | dotnet async       | tls progress cancel                                           | dotnet openssl
+    dotnet::calls       | calls-client   | dotnet-calls       | ndarray stream pieces columns failure-raises unopened-commits | dotnet
+    dotnet::async_calls | calls-client   | dotnet-calls async | ndarray stream pieces columns failure-raises unopened-commits | dotnet
+    java::client        | client         | java               | tls progress cancel                                           | javac openssl
+    java::calls         | calls-client   | java-calls         | ndarray stream pieces columns failure-commits unopened-warns  | javac german
+    node::client        | client         | node               | tls progress cancel                                           | node openssl
+    node::calls         | calls-client   | node-calls         | ndarray list stream pieces failure-commits drop               | node german
+    php::client         | client         | php                | tls                                                           | php php-openssl openssl
+    php::calls          | calls-client   | php-calls          | list drop                                                     | php german
+    python::client      | client         | python             | tls progress cancel                                           | openssl
+    python::asyncio     | client         | python-asyncio     | tls progress cancel                                           | openssl
+    python::server      | server         | python-server      |                                                               |
+    python::calls       | calls-client   | python-calls       | ndarray stream pieces columns failure-raises                  | german
+    python::class       | calls-server   | python-class       |                                                               | german
 ";
 
 /// These conversations repeat others over TLS, so they belong to the wide run.

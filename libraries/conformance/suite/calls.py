@@ -16,7 +16,7 @@ from .wire import Mismatch, Silence
 WITH_BUFFER = ("bytes", "bytearray", "str", "ndarray", "npscalar")
 NUMBERED = ("handle", "generator")
 DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False, "pieces": None, "stream": b""}
-DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "close", "done")  # Other keys may be added freely.
+DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "close", "done")  # Other keys may be added freely.
 SHOWN_BYTES = 400
 ABILITIES = {"ndarray", "stream", "pieces"}  # A server has no command that lists them, so it must have all.
 
@@ -150,8 +150,9 @@ class Side:
 
     def expect(self, text: str, data: bytes) -> None:
         expected, got = meaning(message(text)), meaning(data)
-        if isinstance(expected.get("error"), dict) and isinstance(got.get("error"), dict):
-            got["error"] = {key: item for key, item in got["error"].items() if key in expected["error"]}
+        for name in ("error", "raised"):
+            if isinstance(expected.get(name), dict) and isinstance(got.get(name), dict):
+                got[name] = {key: item for key, item in got[name].items() if key in expected[name]}
         if expected["pieces"] is not None:  # A server need not send empty pieces, nor those that an error makes invalid.
             got["pieces"] = expected["pieces"] if "error" in expected else got["pieces"] or b""
         # A client may always accept arrays. But `pieces` changes what a generator does.

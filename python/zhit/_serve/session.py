@@ -56,6 +56,7 @@ class Session:
         "_factory",
         "_form",
         "_handles",
+        "_has_exit",
         "_has_proxy",
         "_hooks",
         "_is_closed",
@@ -85,6 +86,7 @@ class Session:
         self._is_closed = False
         self._bare_method: str | None = None  # A job has passed the checks of this method, and its class needs no closing.
         self._last_job: LastJob | None = None
+        self._has_exit = False  # Whether `__exit__` is still to run. Each reply says so, because a page need not send `open`.
         self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
         self._form = _JSON  # Of results.
@@ -181,6 +183,8 @@ class Session:
             self._namer.raised(error)
         refusals.explain(error)
         reply = pack_error(error, Encoder(self._handles.refuse), self._form == _PICKLE)
+        if self._has_exit:
+            reply = marked(reply, b"exit")
         return marked(reply, b"ordinary") if is_ordinary and request and "traceparent" in request else reply
 
     def _is_ordinary(self, error: BaseException, request: Request) -> bool:
@@ -204,6 +208,7 @@ class Session:
         if self._handles.instance is None:
             return
         self._is_closed = True
+        self._has_exit = False
         if not (generators := self._handles.generators()):
             self._close_instance(failure)
             return
@@ -419,6 +424,7 @@ class Session:
             self._handles.adopt(self._cls)
         if classes.is_context_manager(self._cls):
             instance.__enter__()
+            self._has_exit = True
         self._handles.instance = instance
 
     def _failure(self, raised: Any) -> Exception:
@@ -498,6 +504,8 @@ class Session:
             if isinstance(packed, list) and self._has_end():  # The result may lie in memory that `close` frees.
                 return [bytes(part) for part in packed]
             return packed
+        if self._has_exit:
+            reply["exit"] = True
         before = self._handles.last
         refer = functools.partial(self._handles.refer_in, reply, value)
         try:

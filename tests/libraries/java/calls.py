@@ -63,7 +63,27 @@ class Records {
 }
 """
 
+ORDERS = """
+class Orders:
+    outcomes = []
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, error, traceback):
+        self.outcomes.append("rollback" if kind else "commit")
+
+    def earlier(self):
+        return self.outcomes
+"""
+
 with Site() as site:
+    site.write("orders.py", ORDERS)
+    class_worker(site, "orders:Orders", "--pool", "orders", "--processes", "1", "--slots", "1")
+    orders = site.listener("--pool", "orders", "--wait", "30s", address="orders.sock")
+    equal(site.run(*fixtures.java("Rollbacks"), orders), "[commit, rollback, rollback]\n")
+    equal(site.log("run").count("call hit.open()"), 1)
+
     site.write("store.py", STORE)
     class_worker(site, "store:Store", "--pool", "class", "--processes", "1")
     site.worker("--pool", "c", "--slots", "1", "--server", "--", C_METHODS)

@@ -65,7 +65,8 @@ internal static class CallsDriver
 
     private static async Task<string> RunAsync(string[] words) => words[0] switch
     {
-        "abilities" => "abilities ndarray stream pieces columns",
+        "abilities" => "abilities ndarray stream pieces columns failure-raises unopened-commits",
+        "open" when words[^1] == "without-open" => Connect(words[1]),
         "open" => await OpenAsync(words[1], words.Length > 2 ? ["a", new Zhit.Named("size", 2)] : []),
         "send" => Word(await CallAsync<bool>("is_sample", words[1], new Zhit.Named("value", Samples[words[1]]))),
         "fetch" => Word(AreSame(await FetchAsync(words[1]), Samples[words[1]])),
@@ -76,12 +77,19 @@ internal static class CallsDriver
         "upload" => $"text {Hex(await CallAsync<string>("digest", Pattern(Number(words[1]))))}",
         "download" => await DownloadAsync(Number(words[1])),
         "close" => await CloseAsync(),
+        "abandon" => await AbandonAsync(),
         _ => throw new InvalidOperationException($"unknown command {words[0]}"),
     };
 
-    private static async Task<string> OpenAsync(string address, object[] arguments)
+    private static string Connect(string address)
     {
         s_hit = new Zhit(Encoding.UTF8.GetString(Convert.FromHexString(address)));
+        return "ok";
+    }
+
+    private static async Task<string> OpenAsync(string address, object[] arguments)
+    {
+        Connect(address);
         if (s_isAsync)
         {
             await s_hit.OpenAsync(arguments);
@@ -152,6 +160,17 @@ internal static class CallsDriver
         }
 
         s_hit?.Close();
+        return "ok";
+    }
+
+    private static async Task<string> AbandonAsync()
+    {
+        if (s_isAsync)
+        {
+            await s_hit.DisposeAsync();
+        }
+
+        s_hit.Dispose();
         return "ok";
     }
 

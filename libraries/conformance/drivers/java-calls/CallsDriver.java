@@ -9,6 +9,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.logging.Logger;
 
 /** The driver of the conformance tests for the calls of Zhit.java. The README of the tests describes its commands. */
 final class CallsDriver {
@@ -23,10 +24,17 @@ final class CallsDriver {
             "time", OffsetDateTime.parse("2026-12-24T18:00:00.250Z"),
             "arrays", new Object[] {new int[] {1, -2}, new long[] {1L << 62}, new double[] {0.5, -0.0}});
 
+    private static final Logger LOGGER = Logger.getLogger("zhit");
+
+    private final StringBuilder warnings = new StringBuilder();
     private Zhit hit;
 
     public static void main(String[] unused) throws IOException {
         var driver = new CallsDriver();
+        LOGGER.setFilter(entry -> {
+            driver.warnings.append(entry.getMessage());
+            return false;
+        });
         var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.US_ASCII));
         for (String line = input.readLine(); line != null; line = input.readLine()) {
             System.out.println(driver.answer(line.split(" ")));
@@ -48,9 +56,9 @@ final class CallsDriver {
     private String run(String[] words) throws IOException {
         switch (words[0]) {
             case "abilities":
-                return "abilities ndarray stream pieces columns";
+                return "abilities ndarray stream pieces columns failure-commits unopened-warns";
             case "open":
-                hit = Zhit.connect(Driver.text(words[1])).open(words.length > 2 ? new Object[] {"a", Zhit.named("size", 2)} : new Object[0]);
+                open(Driver.text(words[1]), words.length > 2 ? words[2] : "");
                 return "ok";
             case "send":
                 return hit.call(boolean.class, "is_sample", words[1], Zhit.named("value", SAMPLES.get(words[1]))).toString();
@@ -71,6 +79,9 @@ final class CallsDriver {
                 var sum = new Driver.Sum();
                 hit.call("pattern", Long.parseLong(words[1]), new Zhit.Into(sum));
                 return sum.toString();
+            case "warnings":
+                return takeWarnings();
+            case "abandon": // A try block calls close in both cases.
             case "close":
                 if (hit != null) {
                     hit.close();
@@ -79,6 +90,21 @@ final class CallsDriver {
             default:
                 throw new IllegalStateException("unknown command " + words[0]);
         }
+    }
+
+    private void open(String address, String how) throws IOException {
+        hit = Zhit.connect(address);
+        if (how.equals("with-arguments")) {
+            hit.open("a", Zhit.named("size", 2));
+        } else if (!how.equals("without-open")) {
+            hit.open();
+        }
+    }
+
+    private String takeWarnings() {
+        String line = "text " + Driver.hex(warnings.toString());
+        warnings.setLength(0);
+        return line;
     }
 
     private boolean fetch(String name) throws IOException {

@@ -3,7 +3,7 @@
 import readline from "node:readline";
 import { Readable, Writable } from "node:stream";
 import { isDeepStrictEqual } from "node:util";
-import { Failed, Instance, Raised } from "../../../node/zhit.mjs";
+import { Failed, Hit, Instance, Raised } from "../../../node/zhit.mjs";
 
 const SAMPLES = {
   plain: [null, true, false, 0, -7, 1.5, "", [], { a: [{ b: 1 }] }],
@@ -21,13 +21,14 @@ const PERIOD = 251;
 const ADLER_MODULUS = 65521;
 
 const toHex = (text) => Buffer.from(text).toString("hex") || "-";
+let hit;
 let instance;
 
 const commands = {
-  abilities: () => "abilities ndarray list stream pieces",
+  abilities: () => "abilities ndarray list stream pieces failure-commits drop",
   async open(hex, withArguments) {
-    const address = Buffer.from(hex, "hex").toString();
-    instance = await (withArguments ? Instance.open(address, ["a"], { size: 2 }) : Instance.connect(address));
+    hit = new Hit(Buffer.from(hex, "hex").toString());
+    instance = await (withArguments ? Instance.open(hit, ["a"], { size: 2 }) : Instance.connect(hit));
     return "ok";
   },
   send: (name) => instance.call("is_sample", [name], { value: SAMPLES[name] }),
@@ -64,6 +65,14 @@ const commands = {
     return `sum ${count} ${high * 2 ** 16 + low}`;
   },
   signatures: async () => `text ${toHex((await instance.signatures()).join(";"))}`,
+  async abandon() {
+    await instance[Symbol.asyncDispose]();
+    return "ok";
+  },
+  async drop() {
+    await hit.close();
+    return "ok";
+  },
   async close() {
     await instance?.close();
     return "ok";

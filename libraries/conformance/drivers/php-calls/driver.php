@@ -35,7 +35,7 @@ function run(string $command, string $word = '', string $withArguments = ''): st
     static $instance;
     switch ($command) {
         case 'abilities':
-            return 'abilities list';
+            return 'abilities list drop';
         case 'open':
             $instance = $withArguments ? Instance::open(hex2bin($word), 'a', size: 2) : Instance::open(hex2bin($word));
             return 'ok';
@@ -56,6 +56,9 @@ function run(string $command, string $word = '', string $withArguments = ''): st
             return implode(' ', ['items', ...$instance->call('count', 2)]);
         case 'signatures':
             return 'text ' . toHex(implode(';', $instance->signatures()));
+        case 'drop':
+            $instance = null;
+            return 'ok';
         case 'close':
             $instance?->close();
             return 'ok';

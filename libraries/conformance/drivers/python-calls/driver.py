@@ -26,7 +26,7 @@ class Driver:
         self.instance: Any = None
 
     def abilities(self) -> str:
-        return "abilities ndarray stream pieces columns"
+        return "abilities ndarray stream pieces columns failure-raises"
 
     def open(self, address: str, with_arguments: str = "") -> str:
         pool = zhit.Pool(sample.Sample if with_arguments else None, address=bytes.fromhex(address).decode())
@@ -60,6 +60,11 @@ class Driver:
     def download(self, size: str) -> str:
         self.instance.pattern(int(size), zhit.Into(file := io.BytesIO()))
         return f"sum {file.tell()} {zlib.adler32(file.getvalue())}"
+
+    def abandon(self) -> str:
+        with contextlib.suppress(LookupError), self.stack:
+            raise LookupError("the page has failed")
+        return "ok"
 
     def close(self) -> str:
         self.stack.close()

@@ -80,7 +80,7 @@ private sealed class ReplyReader : Incoming
 
     public bool IsSet(string key)
     {
-        return true.Equals(Member(_line, key));
+        return _line != null && true.Equals(Member(_line, key));
     }
 
     public object Decode(string key)

@@ -79,6 +79,11 @@ private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync
         throw;
     }
 
+    if (reply.IsSet("exit"))
+    {
+        _hasExit = true;
+    }
+
     reply.Finish();
     return reply;
 }

@@ -1,10 +1,12 @@
 private async Task EndAsync(bool isSuccess, bool isAsync)
 {
     var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
+    var mustCommit = isSuccess && _hasExit && !_keepsSession; // Also without Open.
     _mustClose = false;
+    _hasExit = false;
     try
     {
-        if (mustClose)
+        if (mustClose || mustCommit)
         {
             await CloseInstanceAsync(isSuccess, isAsync).ConfigureAwait(false);
         }

@@ -77,6 +77,9 @@ private final class Call {
             released.addAll(numbers); // The server may not have got them. It ignores numbers that it has dropped.
             throw error;
         }
+        if (reply.isSet("exit")) {
+            hasExit = true;
+        }
         return reply;
     }
 

@@ -81,7 +81,11 @@ private static final class Reply extends OutputStream {
     }
 
     boolean isDone() {
-        return Boolean.TRUE.equals(head.get("done"));
+        return isSet("done");
+    }
+
+    boolean isSet(String key) {
+        return head != null && Boolean.TRUE.equals(head.get(key));
     }
 
     /** Returns the position of the first byte that it has not taken. */

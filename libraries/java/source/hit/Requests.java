@@ -6,6 +6,16 @@ private void finishCalls() throws IOException {
         new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
     } else if (!keepsSession && hasNativeObjects && !Thread.currentThread().isInterrupted()) {
         destroyObjects();
+    } else if (!keepsSession && hasExit) {
+        warnOfRollback();
+    }
+}
+
+/** A try block does not tell close about its exception, so a commit could keep half of the work. */
+private static void warnOfRollback() {
+    if (!HAS_WARNED_OF_ROLLBACK.getAndSet(true)) {
+        System.getLogger("zhit").log(System.Logger.Level.WARNING, "zhit: __exit__ of the Python class gets an exception and may roll back, "
+                + "because this page has not called open; call hit.open() first, or in a session commit in a method");
     }
 }
 

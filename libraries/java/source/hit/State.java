@@ -4,6 +4,8 @@
  */
 public volatile String key;
 
+private static final AtomicBoolean HAS_WARNED_OF_ROLLBACK = new AtomicBoolean();
+
 private final Deque<Address> addresses;
 private final byte[] options;
 private final boolean keepsSession;
@@ -13,6 +15,7 @@ private final Duration deadline;
 private final ReentrantLock turn = new ReentrantLock();
 private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
 private volatile boolean mustCloseInstance;
+private volatile boolean hasExit; // A reply has said that the instance has __exit__.
 private volatile boolean hasNativeObjects;
 private volatile Server server = Server.UNKNOWN;
 private volatile Connection connection;
