@@ -446,7 +446,8 @@ public sealed class Zhit : System.IDisposable
 
     /// <summary>
     /// Ends the Hit like <see cref="Dispose"/>, as a success. It throws the error of the class's <c>__exit__</c>, and after
-    /// <see cref="Open"/> also the error of its <c>close</c>. If the page has got handles from a C server, it waits until their objects are destroyed.
+    /// <see cref="Open"/> also the error of its <c>close</c>. If the page has got handles from a C server, it waits until their
+    /// objects are destroyed.
     /// </summary>
     public void Close()
     {
