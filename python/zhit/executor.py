@@ -18,7 +18,7 @@ from zhit._keeper.life import START_SECONDS
 from zhit._load import nesting, script
 from zhit._load.origins import Origin
 from zhit._page import jobs, maps, serve_flags
-from zhit._page.assigned_submit import Submitted, Watcher
+from zhit._page.assigned_submit import Showing, Watcher
 from zhit._page.callers import NO_KEYWORDS, Served
 from zhit._page.places import Options
 from zhit._serve import functions
@@ -117,6 +117,7 @@ class Executor(concurrent.futures.Executor):
         served.load = None if sandbox else pickles.load  # A result may import its module.
         self.__jobs, self.__options = jobs.Jobs(served, self.__place, slots, START_SECONDS, may_share), Options()
         self.__jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
+        self.__showing = Showing()
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self.__jobs)
         self._finalizer.atexit = False
@@ -124,8 +125,8 @@ class Executor(concurrent.futures.Executor):
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         """Returns the future of `fn(*args, **kwargs)`. Do not change an argument until the job is done."""
-        if type(fn) is Submitted:
-            return fn.future
+        if (future := self.__showing.future_for(fn)) is not None:
+            return future
         self._check_open()
         return self.__jobs.submit(self.__options, "run", (fn, args, kwargs), NO_KEYWORDS)
 
@@ -162,7 +163,7 @@ class Executor(concurrent.futures.Executor):
             has_length=has_length,
             chunksize=chunksize,
             timeout=timeout,
-            on_job=Watcher(self.submit) if is_wrapped else None,
+            on_job=Watcher(self.submit, self.__showing) if is_wrapped else None,
         )
         return _keeping(self, results) if buffersize else results
 

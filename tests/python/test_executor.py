@@ -317,3 +317,41 @@ def test_terminate_workers_ends_running_and_waiting_jobs(engine):
 @also_patched
 def test_the_servers_of_a_forgotten_executor_end():
     wait_for_end(zhit.Executor(1).submit(os.getpid).result())
+
+
+def apply(function, *args):
+    return function(*args)
+
+
+@pytest.mark.parametrize(
+    "wrap", [lambda *job: (apply, *job), lambda function, *args: (lambda: function(*args),)], ids=["argument", "closure"]
+)
+@pytest.mark.parametrize(("chunksize", "first"), [(1, 2), (2, [2, 3])])
+def test_map_starts_no_job_for_a_submit_that_wraps(here, wrap, chunksize, first):
+    futures = []
+    with zhit.Executor(1) as executor:
+
+        def submit(*job, original=executor.submit):
+            futures.append(original(*wrap(*job)))
+            return futures[-1]
+
+        executor.submit = submit
+        equal(list(executor.map(abs, [-2, -3, -4], chunksize=chunksize)), [2, 3, 4])
+        equal([future.result(PATIENCE) for future in futures], [first])
+        del executor.submit
+        equal(executor.submit(abs, -5).result(), 5)
+
+
+def test_a_submit_that_watches_map_starts_jobs_from_a_callback(here):
+    later = []
+    with zhit.Executor(1) as executor:
+
+        def submit(*job, original=executor.submit):
+            future = original(*job)
+            future.result(PATIENCE)  # So the callback runs on this thread.
+            future.add_done_callback(lambda done: later.append(original(str, done.result())))
+            return future
+
+        executor.submit = submit
+        equal(list(executor.map(abs, [-1, -2])), [1, 2])
+        equal([future.result(PATIENCE) for future in later], ["1", "2"])

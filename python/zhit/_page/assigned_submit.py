@@ -4,7 +4,7 @@ That function can watch a job, but not change it. Needed by: programs of 0.6.0, 
 
 from __future__ import annotations
 
-import contextlib
+import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
@@ -17,30 +17,56 @@ class Submitted:
 
     def __init__(self, future: Future[Any]) -> None:
         self.future = future
+        self.is_replaced = False  # Whether the assigned `submit` has passed on another function, such as a wrapper.
 
     def __call__(self) -> Any:
         return self.future.result()
 
 
+class Showing(threading.local):
+    """The job of one executor that this thread shows to the assigned `submit`, until that function has passed it on."""
+
+    job: Submitted | None = None
+
+    def future_for(self, function: object) -> Future[Any] | None:
+        """Returns the future that `Executor.submit` must return instead of starting a job."""
+        if type(function) is Submitted:
+            self.job = None  # A callback of the future may now run on this thread, and submit a real job.
+            return function.future
+        if self.job is None:
+            return None
+        self.job.is_replaced = True
+        return self.job.future
+
+
 class Watcher:
     """One `map`. It stops calling a `submit` that does more than watch."""
 
-    def __init__(self, submit: Callable[[Submitted], object]) -> None:
-        self._submit: Callable[[Submitted], object] | None = submit
+    def __init__(self, submit: Callable[[Submitted], object], showing: Showing) -> None:
+        self._submit, self._showing = submit, showing
+        self._is_skipped = False
 
     def __call__(self, job: Future[Any], count: int) -> None:
-        if self._submit is None:
+        if self._is_skipped:
             return
         future = job if count == 1 else _future_of_list(job)
-        with contextlib.suppress(Exception):
-            if self._submit(Submitted(future)) is future:
-                return
-        self._submit = None
+        if self._only_watches(Submitted(future)):
+            return
+        self._is_skipped = True
         warn_once(
             "map-skips-submit",
             "map skips the submit that you have assigned, because it has failed, or has changed a job or its future; "
             "if the jobs need it, write concurrent.futures.Executor.map(executor, ...)",
         )
+
+    def _only_watches(self, job: Submitted) -> bool:
+        self._showing.job = job
+        try:
+            return self._submit(job) is job.future and not job.is_replaced
+        except Exception:  # noqa: BLE001 - it may have other parameters
+            return False
+        finally:
+            self._showing.job = None
 
 
 def _future_of_list(chunk: Future[Any]) -> Future[Any]:
