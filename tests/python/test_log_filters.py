@@ -3,13 +3,17 @@
 import copy
 import importlib
 import logging
+import logging.handlers
 import pickle
+import queue
 import random
+import sys
+import threading
 
 import pytest
 import zhit
 from support import PATIENCE, equal
-from zhit._page import observers
+from zhit._page import log_arguments, observers
 
 SEEDS = 300
 
@@ -24,6 +28,9 @@ Box = dataclasses.make_dataclass("Box", ["size"])
 class Html(str):
     def __repr__(self):
         return f"Html({super().__repr__()})"
+
+def masking(base, method="__repr__", text="<masked>"):
+    return type("Masking", (base,), {method: lambda _: text})
 
 NUMBERS = [0, -7, 2.5, True, 1 << 70, decimal.Decimal("12345678901234567890.5"), fractions.Fraction(7, 2), Color.RED]
 LEAVES = [*NUMBERS, None, "", "it's 100%s", "é\\n", b"\\xff", uuid.UUID(int=1), Box(1), {3}, KeyError("k"), float("nan"), 1 << 2000]
@@ -267,6 +274,99 @@ def test_an_older_page_gets_the_text(logged, monkeypatch):
 def test_a_large_subclass_keeps_a_text_that_hides_its_items(logged):
     lines, _ = logged("log.warning('%s', type('Config', (dict,), {'__repr__': lambda _: '<Config>'})(key=SECRET, file='x' * 70_000))")
     equal(lines, ["WARNING <Config>"])
+
+
+@pytest.mark.parametrize(
+    ("user", "password", "items"),
+    [
+        ("ann", "hunter2", "'ann', '[hidden]', 'db', 5432, 'passports'"),
+        ("ann", "pass", "'ann', '[hidden]', 'db', 5432, 'passports'"),
+        ("ann", "db-secret", "'ann', '[hidden]', 'db', 5432, 'passports'"),
+        ("root", "root", "'[hidden]', '[hidden]', 'db', 5432, 'passports'"),
+    ],
+)
+def test_a_filter_reveals_no_password_of_a_url(logged, user, password, items):
+    pytest.importorskip("sqlalchemy")
+    code = f"import sqlalchemy; url = sqlalchemy.make_url('mysql://{user}:{password}@db:5432/passports')\n"
+    lines, _ = logged(code + "log.warning('%s', url); log.warning('%r', [url])", "rebuild")
+    equal(lines, [f"WARNING ('mysql', {items}, {{}})", f"WARNING [('mysql', {items}, {{}})]"])
+    lines, _ = logged(code + "log.warning('%s', url)", "in_place")
+    equal(lines, [f"WARNING mysql://{user}:***@db:5432/passports"])
+
+
+def test_a_filter_sees_the_items_of_a_query_dict(logged):
+    pytest.importorskip("django")
+    code = "import django.conf, django.http; django.conf.settings.configure()\n"
+    lines, _ = logged(code + "log.warning('%s', django.http.QueryDict('user=ann&note=a%0Ab&password=x&tag=1&tag=2'))", "rebuild")
+    equal(lines, ["WARNING {'user': 'ann', 'note': 'a\\nb', 'password': '***', 'tag': '2'}"])
+
+
+@pytest.mark.parametrize(
+    ("call", "line"),
+    [
+        ("'%s', collections.OrderedDict(a='1', b=1, c=[1, b'1'], password='1')", "{'a': '1', 'b': 1, 'c': [1, b'1'], 'password': '***'}"),
+        ("'%s', collections.Counter(['a', 'ab', 'ab'])", "{'a': 1, 'ab': 2}"),
+        ("'%s', masking(dict)(pin=4711, key=b'k1', box=Box(1), no=None)", "{'pin': H, 'key': H, 'box': H, 'no': None}"),
+        ("'%s', masking(list, text='<ann>')([Pair('ann', {'key': 'k1'})])", "[('ann', {'key': H})]"),
+        ("'%s %*d%% %r', *[both := masking(list, '__str__')(['k1']), 2, 7, both]", "[H]  7% ['k1']"),
+        ("'%(user)s %(list)r', masking(dict)(user='ann', list=masking(list, '__str__')(['k1']))", "ann ['k1']"),
+        ("'%s', [masking(str)('k1'), masking(bytes)(b'k1')]", "['<masked>', bH]"),
+        ("'%.20s', masking(list, text='x' * 70_000)(['k1', 'x' * 70_000])", "[H, 'xxxxxx"),
+    ],
+    ids=["ordered", "counter", "values", "nested", "conversions", "named", "text", "long"],
+)
+def test_a_filter_sees_the_values_that_a_text_shows(logged, call, line):
+    lines, _ = logged(f"log.warning({call})", "rebuild")
+    equal(lines, ["WARNING " + line.replace("H", "'[hidden]'")])
+
+
+def test_a_filter_sees_the_end_of_a_long_ordered_dict(logged):
+    [line], _ = logged("log.warning('%s', collections.OrderedDict.fromkeys(range(6000), 'x'))", "rebuild")
+    assert line.endswith("5999: 'x'}") and "[hidden]" not in line, line[-200:]
+
+
+@pytest.mark.parametrize("read", [str, lambda msg: msg], ids=["str", "plain"])
+def test_a_filter_fills_in_the_arguments_itself(lib, page, capsys, read):
+    def flatten(record):
+        assert b"zhit" not in pickle.dumps(read(record.msg))
+        record.msg, record.args = read(record.msg) % lib.masked(record.args), ()
+        return True
+
+    lines = lib.Lines(logger := lib.prepare("fills", [])).lines
+    logger.addFilter(flatten)
+    page.run("logging.getLogger('fills.part').warning('%s at 5%% of %s', Box(1), {'password': SECRET})")
+    equal((lines, capsys.readouterr().err), (["WARNING Box(size=1) at 5% of {'password': '***'}"], ""))
+    logger.filters.clear()
+
+
+def test_a_queue_listener_reads_a_record_while_the_call_ends(lib, page):
+    is_reading, has_ended, lines = threading.Event(), threading.Event(), []
+
+    def pause(frame, event, _):
+        if event == "call" and frame.f_code.co_filename == log_arguments.__file__ and frame.f_code.co_name == "args":
+            is_reading.set()
+            has_ended.wait(PATIENCE)
+
+    class Sender(logging.handlers.QueueHandler):
+        def enqueue(self, record):
+            super().enqueue(record)
+            assert is_reading.wait(PATIENCE)
+
+    class Writer(logging.Handler):
+        def emit(self, record):
+            sys.setprofile(pause)
+            lines.append((record.args, record.getMessage()))
+
+    logger = lib.prepare("queued", ["drop"])
+    logger.addHandler(sender := Sender(queue.SimpleQueue()))
+    listener = logging.handlers.QueueListener(sender.queue, Writer())
+    listener.start()
+    try:
+        page.run("logging.getLogger('queued.part').warning('got %s', Box(1))")
+    finally:
+        has_ended.set()
+        listener.stop()
+    equal(lines, [(None, "got Box(size=1)")])
 
 
 def test_a_filter_that_needs_an_object_fails_no_call(lib, page, capsys):

@@ -24,9 +24,20 @@ _REMEDY = "if it hides secrets, add it only in setup, where it gets the server's
 
 
 class _Finished(str):
+    """The finished text, for a filter that computes `record.msg % record.args` or `str(record.msg) % record.args`."""
+
+    template: str
+
+    def __str__(self) -> str:
+        return self
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A filter may store it in the record, which a `SocketHandler` sends to a program without zhit."""
+        return str, (str.__str__(self),)
+
     def __mod__(self, args: object) -> str:
-        """For a filter that computes `record.msg % record.args`."""
-        return str(self)
+        text = _filled(self.template, args)  # The filter may have masked the arguments.
+        return str.__str__(self) if text is None else text
 
 
 class _Arguments:
@@ -110,22 +121,29 @@ def _for_filter(record: object) -> _Arguments | None:
 @functools.cache
 def _class_for(base: Any) -> Any:
     class Filtered(base):  # type: ignore[misc]
+        """Never use `super()` here. The record may get its old class back while the thread of a `QueueListener` is in a method."""
+
         @property
         def __dict__(self) -> Fields:  # type: ignore[override]
             if arguments := _followed(self):
                 arguments.takes_template = False
-            return super().__dict__  # type: ignore[no-any-return]
+            return _FIELDS.__get__(self)  # type: ignore[no-any-return]
 
         @property
         def msg(self) -> Any:
             text = vars(self)["msg"]
-            return _Finished(text) if (arguments := _for_filter(self)) and arguments.values is not None else text
+            arguments = _for_filter(self)
+            if arguments is None or arguments.values is None:
+                return text
+            finished = _Finished(text)
+            finished.template = arguments.template
+            return finished
 
         @msg.setter
         def msg(self, value: Any) -> None:
             if arguments := _followed(self):
                 arguments.has_new_msg = True
-            super().__dict__["msg"] = str(value) if type(value) is _Finished else value
+            _FIELDS.__get__(self)["msg"] = str.__str__(value) if type(value) is _Finished else value
 
         @property
         def args(self) -> Any:
@@ -136,7 +154,7 @@ def _class_for(base: Any) -> Any:
                     "log-text-edited",
                     f"a filter of the logger {self.name} gets no arguments, because the record's text has been edited; {_REMEDY}",
                 )
-            return super().__dict__["args"]
+            return _FIELDS.__get__(self)["args"]
 
         @args.setter
         def args(self, values: Any) -> None:
@@ -145,10 +163,10 @@ def _class_for(base: Any) -> Any:
                     arguments.values, arguments.takes_template = values, True
                     return
                 if not arguments.has_new_msg:  # The filter wants to hide them all.
-                    super().__dict__["msg"] = arguments.template
+                    _FIELDS.__get__(self)["msg"] = arguments.template
             if arguments and (handover := _current.get()):
                 del handover.arguments[id(self)]
-            super().__dict__["args"] = values
+            _FIELDS.__get__(self)["args"] = values
 
         def getMessage(self) -> str:
             return str(_record(base, dict(vars(self))).getMessage())

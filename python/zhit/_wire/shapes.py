@@ -9,11 +9,13 @@ import contextlib
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
+from zhit._wire import hidden_items
 from zhit._wire.keys import Fields
 
 RECORD_CHARACTERS = 1 << 16  # A message has at most so many, and so do each argument, and the extra fields together.
 SHAPE_DEPTH = 40  # Arguments are cut below this depth.
-CUT = " [cut]"
+SEARCHED_CHARACTERS = 4 * RECORD_CHARACTERS  # Of a container's own text, which is longer than its items.
+CUT = hidden_items.CUT
 
 _LONGEST_INTEGER = 1 << 1024  # Python refuses to print much longer ones.
 
@@ -25,8 +27,8 @@ def is_scalar(value: Any) -> bool:
 class Printer:
     """Cuts texts when their room is full."""
 
-    def __init__(self) -> None:
-        self.room = RECORD_CHARACTERS
+    def __init__(self, room: int = RECORD_CHARACTERS) -> None:
+        self.room = room
 
     def text(self, value: object, show: Callable[[Any], str] = str) -> str:
         try:
@@ -40,11 +42,27 @@ class Printer:
 class _Forms(dict[str, Any]):
     """Adds the forms that the message asks for. Others could be slow, or warn."""
 
-    value: Any
+    def __init__(self, value: Any, content: Fields, named: Collection[object]) -> None:
+        super().__init__()
+        self._value, self._content, self._named = value, content, named
 
     def __missing__(self, form: str) -> Any:
-        value = self.value
-        return self.setdefault(form, Printer().text(value, repr) if form == "repr" else hex(int(value)) if form == "int" else float(value))
+        if form == "repr":
+            self.set_content(repr)
+            self[form] = Printer().text(self._value, repr)
+        elif form == "int":
+            self[form] = hex(int(self._value))
+        else:
+            self[form] = float(self._value)
+        return self[form]
+
+    def set_content(self, *shows: Callable[[Any], str]) -> None:
+        """Leaves out the values that one of these texts hides."""
+        content = self._content
+        if content:
+            for show in shows:
+                content = hidden_items.hide(content, Printer(SEARCHED_CHARACTERS).text(self._value, show), self._named)
+            self.update(content)
 
 
 class Shaper(Printer):
@@ -61,15 +79,20 @@ class Shaper(Printer):
         if id(value) in outer or len(outer) == SHAPE_DEPTH:
             text = CUT.strip() if id(value) not in outer else "[...]" if isinstance(value, list) else "{...}"
             return {"str": text, "repr": text}
-        forms, room = _Forms(), self.room
-        with contextlib.suppress(Exception):  # Such a container has only its text.
-            forms.update(self._content(value, named, (*outer, id(value))))
-        if forms and type(value) in _TYPES.values():
-            return forms.get("list", forms)
-        printer, forms.value = Printer() if forms else self, value
+        room = self.room
+        try:
+            content = self._content(value, named, (*outer, id(value)))
+        except Exception:  # noqa: BLE001 - such a container has only its text
+            content = {}
+        if content and type(value) in _TYPES.values():
+            return content.get("list", content)
+        forms = _Forms(value, content, named)
+        printer = Printer() if content else self
         text = printer.text(value)
-        if forms and self.room <= 0 and len(text) >= min(room - self.room, RECORD_CHARACTERS):  # It could show what was cut.
+        if content and self.room <= 0 and len(text) >= min(room - self.room, RECORD_CHARACTERS):  # It could show what was cut.
+            forms.set_content(str, repr)
             return forms.get("list", forms)
+        forms.set_content(repr if outer else str)
         forms["str"] = text
         if outer:
             forms["repr"] = Printer().text(value, repr)
