@@ -46,7 +46,7 @@ _IGNORED = re.compile(
     r"|SERVER_SOFTWARE|RUN_MAIN|GUNICORN_(CMD_ARGS|FD|PID)|UWSGI_(ORIGINAL_PROC_NAME|RELOADS|EMPEROR_FD(_CONFIG)?)"
     r"|WERKZEUG_(RUN_MAIN|SERVER_FD)|FLASK_RUN_FROM_CLI|CELERY_LOG_(FILE|LEVEL|REDIRECT|REDIRECT_LEVEL)|_MP_FORK_.*"
     r"|FORKED_BY_MULTIPROCESSING|RQ_(JOB|WORKER)_ID|JPY_(PARENT_PID|SESSION_NAME)|PYTEST_CURRENT_TEST"
-    # Each user applies its own rules, and the servers apply those of their starter
+    # Each user applies its own rules, and the servers apply their starter's rules
     f"|{_warning.VARIABLE}"
     # The import of scikit-learn
     r"|KMP_(DUPLICATE_LIB_OK|INIT_AT_FORK)"

@@ -41,7 +41,7 @@ _PICKLE, _JSON = "", f". To send such values, {_NEEDS_PICKLE}"
 _MARKERS = ". From a sandbox, return plain data, numpy arrays, or the dataclasses, named tuples and enums of zhit.Sandbox(types=[...])"
 _METHOD_HAS_RUN, _JOB_HAS_RUN = ". The method has run", ". The job has run"
 
-# Where a result comes from. Only "call" and "lookup" may leave handles. "scalars" is the outcome of `_run_job`, or those of a chunk.
+# Where a result comes from. Only "call" and "lookup" may leave handles. "scalars" is a scalar from `_run_job`, or a whole chunk.
 Source = Literal["call", "lookup", "job", "scalars"]
 Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
 Steps = Generator[Packed, None, None]  # The same as whole pieces, and then the message. Notes may stand between them.
