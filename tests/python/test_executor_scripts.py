@@ -7,13 +7,11 @@ import shutil
 import signal
 import sys
 import threading
-from pathlib import Path
 
 import pytest
 import zhit
 from pools import wait_for_end
 from support import PATIENCE, ROOT, equal, eventually, raises
-from zhit._keeper import service
 from zhit._launch import plan
 from zhit._load import statements
 from zhit._page import jobs
@@ -296,8 +294,3 @@ def test_only_a_private_executor_keeps_its_hit(here, monkeypatch, arguments, is_
         numbers = executor.map(eval, ["__import__('zhit').server.thread.connection.request"] * 3)
         os.close(os.open("gate", os.O_WRONLY))
         equal(len(set(numbers)), 3 if is_kept else 1)  # Each Hit counts its requests from 1.
-
-
-def test_the_program_has_each_text_that_the_keeper_rewords():
-    program = Path(shutil.which(os.environ["ZHIT"])).read_bytes()
-    equal([text for text in service._REWORDED if text not in program], [])

@@ -101,3 +101,14 @@ def test_the_log_marks_a_cut(site):
 def test_plain_output_removes_the_prefix(site, flags, layout):
     text = output_of_serve(site, BURST, *flags, layout=layout)
     assert re.sub(r"(?m)^zhit: .*\n", "", text).startswith(BURST_TEXT)
+
+
+def test_only_the_advice_of_the_program_is_worded_for_a_pool(site):
+    text = "choose another --access-log"
+    user = User(site, "'probe:Probe', processes=1")
+    code = f"print({text!r}, flush=True)"
+    user(f"call(pool, 'run', {code!r})")
+    eventually("the line has arrived", lambda: "choose another" in site.log("user"))
+    assert text in site.log("user"), site.log("user")
+    error = User(site, "'probe:Probe', access_log='probe.py/access.log'", log="other")()
+    assert "choose another access_log, or create" in error, error

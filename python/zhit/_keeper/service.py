@@ -28,20 +28,6 @@ _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVE
 
 _LATER_FLAGS = {"--kill-memory": "kill_memory", "--sandbox": "sandbox"}  # An older program lacks these. Each has the name of its argument.
 
-# The program's advice is for users of `zhit serve`. Users of a pool have no flags, and write no server.
-_REWORDED = {
-    b"unless it is still starting, it must accept connections on file descriptor 3, and close each one that ends; "
-    b"without zhit.h or zhit.serve, a script must start it with exec": b"it may still be starting",
-    b"a licence), use --stop-first": b"a licence), use a Pool with stop_first=True",
-    b", and --max-hits does not retire it": b"",
-    b"already has more than --max-memory": b"already has more than max_memory",
-    b"; a longer --grace gives them more time": b"",
-    b"; --plain-output cuts nothing]": b"]",
-    b"; choose another directory with --crashes.": b".",
-    b"lower --slots or raise the limit": b"raise the limit",
-    b"choose another --access-log": b"choose another access_log",
-}
-
 
 class Service:
     """One run. It finishes when its stdin ends, and so also if the keeper is killed."""
@@ -108,8 +94,6 @@ class Service:
         old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
         with pipe:
             for text in read_lines(pipe.fileno()):
-                for old, new in _REWORDED.items():
-                    text = text.replace(old, new)
                 if lines := [line for line in text.splitlines(keepends=True) if old_greeting not in line]:
                     self._last_lines.extend(lines)
                     output.write(b"".join(lines))
