@@ -40,6 +40,9 @@ _zhit() {
             zhit,client)
                 cmd="zhit__subcmd__client"
                 ;;
+            zhit,drain)
+                cmd="zhit__subcmd__drain"
+                ;;
             zhit,help)
                 cmd="zhit__subcmd__help"
                 ;;
@@ -54,6 +57,12 @@ _zhit() {
                 ;;
             zhit,ping)
                 cmd="zhit__subcmd__ping"
+                ;;
+            zhit,reload)
+                cmd="zhit__subcmd__reload"
+                ;;
+            zhit,resume)
+                cmd="zhit__subcmd__resume"
                 ;;
             zhit,serve)
                 cmd="zhit__subcmd__serve"
@@ -79,6 +88,9 @@ _zhit() {
             zhit__subcmd__help,client)
                 cmd="zhit__subcmd__help__subcmd__client"
                 ;;
+            zhit__subcmd__help,drain)
+                cmd="zhit__subcmd__help__subcmd__drain"
+                ;;
             zhit__subcmd__help,help)
                 cmd="zhit__subcmd__help__subcmd__help"
                 ;;
@@ -93,6 +105,12 @@ _zhit() {
                 ;;
             zhit__subcmd__help,ping)
                 cmd="zhit__subcmd__help__subcmd__ping"
+                ;;
+            zhit__subcmd__help,reload)
+                cmd="zhit__subcmd__help__subcmd__reload"
+                ;;
+            zhit__subcmd__help,resume)
+                cmd="zhit__subcmd__help__subcmd__resume"
                 ;;
             zhit__subcmd__help,serve)
                 cmd="zhit__subcmd__help__subcmd__serve"
@@ -110,7 +128,7 @@ _zhit() {
 
     case "${cmd}" in
         zhit)
-            opts="-h -V --cluster --host --key --layout --help --version serve client broadcast ping status top metrics worker listen broker check keygen help"
+            opts="-h -V --cluster --host --key --layout --help --version serve client broadcast ping status top metrics reload drain resume worker listen broker check keygen help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -294,7 +312,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --replay --pool --wait --timeout --ttl --label --route --format --progress --local --builtin --handler --framing --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --progress --local --builtin --handler --framing --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -321,6 +339,10 @@ _zhit() {
                     return 0
                     ;;
                 --pool)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --on)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -411,8 +433,42 @@ _zhit() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        zhit__subcmd__drain)
+            opts="-h -V --cluster --host --key --layout --force --wait --help --version"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --cluster)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --host)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --layout)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --wait)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         zhit__subcmd__help)
-            opts="serve client broadcast ping top metrics worker listen broker check keygen help"
+            opts="serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -468,6 +524,20 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__help__subcmd__client)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        zhit__subcmd__help__subcmd__drain)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -538,6 +608,34 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__help__subcmd__ping)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        zhit__subcmd__help__subcmd__reload)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        zhit__subcmd__help__subcmd__resume)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -808,6 +906,74 @@ _zhit() {
                     ;;
                 --format)
                     COMPREPLY=($(compgen -W "text json prometheus" -- "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        zhit__subcmd__reload)
+            opts="-h -V --cluster --host --key --layout --all --pool --wait --help --version"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --cluster)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --host)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --layout)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --pool)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --wait)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        zhit__subcmd__resume)
+            opts="-h -V --cluster --host --key --layout --help --version"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --cluster)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --host)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --layout)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 *)

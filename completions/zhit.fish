@@ -39,6 +39,9 @@ complete -c zhit -n "__fish_zhit_needs_command" -f -a "ping" -d 'Show the broker
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "status" -d 'Show the broker, workers and slots'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "reload" -d 'Make hosts read the layout again, and replace their servers'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "drain" -d 'Give a host no new Hits, and wait for the running ones'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "resume" -d 'Give a drained host new Hits again'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "broker" -d 'Route requests between the clients and workers of this host'
@@ -107,6 +110,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'File with t
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Repeat a Hit that zhit worker --record has recorded, and compare the replies' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -d 'Pool that serves the requests [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -d 'Run the Hit on this host [default: any host with a free slot]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
@@ -227,6 +231,29 @@ complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File th
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l wait -d 'How long to wait for the broker [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l pool -d 'Reload only the workers and listeners of this pool [default: all, and the broker]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l wait -d 'How long to wait for each host [default: 1m]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts, each after the trials of the one before have ended'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l wait -d 'How long to wait for the running Hits [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l force -d 'Drain the host even if a pool then has no slots left'
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -s V -l version -d 'Print version'
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
@@ -331,18 +358,21 @@ complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l out -d 'File for th
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s y -d 'Print the public half of the key that you already have'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s V -l version -d 'Print version'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "serve" -d 'Run your server, and a socket for the pages that call it'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "client" -d 'Send requests to a slot and print the replies'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "broadcast" -d 'Send a request to every worker of a pool'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "ping" -d 'Show the broker, workers and slots'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "broker" -d 'Route requests between the clients and workers of this host'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "check" -d 'Check a layout file, and show what it would change'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics worker listen broker check keygen help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "serve" -d 'Run your server, and a socket for the pages that call it'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "client" -d 'Send requests to a slot and print the replies'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "broadcast" -d 'Send a request to every worker of a pool'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "ping" -d 'Show the broker, workers and slots'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "reload" -d 'Make hosts read the layout again, and replace their servers'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "drain" -d 'Give a host no new Hits, and wait for the running ones'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "resume" -d 'Give a drained host new Hits again'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "worker" -d 'Serve requests with a program, a server or a builtin'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "broker" -d 'Route requests between the clients and workers of this host'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "check" -d 'Check a layout file, and show what it would change'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from serve client broadcast ping top metrics reload drain resume worker listen broker check keygen help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 
 # Names of the running cluster, such as pools. There are none if zhit needs too long.
 function __fish_zhit_names
@@ -358,6 +388,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -r -f -a "(__fi
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -r -f -a "(__fish_zhit_names)"
@@ -373,6 +404,16 @@ complete -c zhit -n "__fish_zhit_using_subcommand top" -f -a "(__fish_zhit_names
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l cluster -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l pool -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l cluster -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l cluster -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l host -r -f -a "(__fish_zhit_names)"
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -r -f -a "(__fish_zhit_names)"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -r -f -a "(__fish_zhit_names)"

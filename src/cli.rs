@@ -19,6 +19,7 @@ mod local;
 mod log;
 mod metrics;
 mod mistakes;
+mod orders;
 mod ping;
 pub mod roles;
 mod serve;
@@ -68,7 +69,7 @@ pub enum Command {
     Listen(ListenOptions),
     /// `zhit broadcast`.
     Broadcast(BroadcastOptions),
-    /// `zhit ping`, `zhit top` and `zhit metrics`.
+    /// `zhit ping`, `top`, `metrics`, `reload`, `drain` and `resume`.
     Ping(PingOptions),
     /// `zhit ping --hops`.
     Hops(HopsOptions),
@@ -197,6 +198,26 @@ enum CommandArgs {
     /// /metrics is the page for Prometheus. /healthz is for load balancers and Kubernetes: its status is 200 if a worker of
     /// this host is ready, and otherwise 503, with the reason. /healthz?pool=NAME asks for a worker of that pool.
     Metrics(metrics::MetricsArgs),
+    /// Make hosts read the layout again, and replace their servers
+    ///
+    /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files. No process of zhit
+    /// ends, no running Hit is cut, and private pools stay as they are.
+    ///
+    /// Each process gets a line: done, refused with the cause, needs a restart, or on trial. A new server is on trial until a request has
+    /// succeeded there. The exit code is 3 if a process refuses, does not finish within --wait, or has an older release. Except in the
+    /// last case, the remaining hosts are not reloaded.
+    Reload(orders::ReloadArgs),
+    /// Give a host no new Hits, and wait for the running ones
+    ///
+    /// Waiting clients and the host's own pages go to other hosts. zhit ends no Hit and no session, and private pools go on. The host
+    /// still answers broadcasts, and serves zhit client --on.
+    ///
+    /// The host stays drained until zhit resume or a reboot, also if you restart its broker and workers, or end this command.
+    Drain(orders::DrainArgs),
+    /// Give a drained host new Hits again
+    ///
+    /// If the host is not drained, nothing changes, and the exit code is 0.
+    Resume(orders::ResumeArgs),
     /// Serve requests with a program, a server or a builtin
     ///
     /// CMD starts anew for each request. It reads the request from stdin and writes the reply to stdout. If its exit

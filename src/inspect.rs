@@ -1,4 +1,5 @@
-//! The commands that ask brokers about their cluster: `zhit ping`, `zhit top`, `zhit metrics` and `zhit client --close ID`.
+//! The commands that ask brokers about their cluster, or give them orders: `zhit ping`, `top`, `metrics`, `reload`, `drain`, `resume` and
+//! `client --close ID`.
 //!
 //! | module | task |
 //! |---|---|
@@ -14,6 +15,8 @@
 //! | `prometheus` | describes its answer for Prometheus (`--format prometheus`) |
 //! | `metrics` | gives both to other programs (`zhit metrics`) |
 //! | `hits`, `close` | list the Hits of all hosts (`--hits`), and end one (`zhit client --close ID`) |
+//! | `orders`, `reload`, `drain` | give orders to the broker of a host, and wait for their effect |
+//! | `rollout` | finds the processes and hosts that do not use the current layout |
 //! | `names` | prints the names of the cluster for the completions of shells |
 //! | `top` | shows the whole cluster, and asks again each second (`zhit top`) |
 //! | `votes` | prints the workers' votes on the broker (`--vote`) |
@@ -30,6 +33,7 @@ use crate::term::exit::Failure;
 
 mod close;
 mod cluster;
+mod drain;
 mod failed_starts;
 mod failure;
 mod health;
@@ -40,11 +44,14 @@ mod inquiry;
 mod metrics;
 mod names;
 mod options;
+mod orders;
 mod ping;
 mod prober;
 mod prometheus;
 mod ready;
+mod reload;
 mod report;
+mod rollout;
 mod slots;
 mod top;
 mod troubles;
@@ -52,7 +59,7 @@ mod votes;
 
 pub use hops::hops;
 pub use names::{NameKind, Names};
-pub use options::{HopsOptions, PingFormat, PingOptions, Target, Task};
+pub use options::{DrainOptions, HopsOptions, PingFormat, PingOptions, ReloadOptions, Target, Task};
 use prober::Prober;
 
 /// Runs the command, prints its results, and returns the exit code.
@@ -64,6 +71,9 @@ pub fn run(options: &PingOptions, context: &Context, home: &RuntimePath, stop: &
         Task::Top => top::run(options, prober()?, stop),
         Task::Votes => votes::run(options, home),
         Task::Close(id) => close::run(options, *id, &mut prober()?),
+        Task::Reload(reload) => reload::run(options, reload, &mut prober()?),
+        Task::Drain(drain) => drain::drain(options, drain, &mut prober()?),
+        Task::Resume => drain::resume(options, &mut prober()?),
         Task::Metrics => health::print_metrics(options, &mut prober()?),
         Task::Names(names) => names::run(names, options, &mut prober()?),
         Task::Serve(address) => metrics::run(address, options, context, home, stop),

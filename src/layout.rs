@@ -9,6 +9,7 @@
 //! | `check` | checks what the keys mean for each other |
 //! | `error`, `position` | describe errors, and find their line and column |
 //! | `listed` | adds the hosts that name servers list |
+//! | `tracker` | notices that the file has changed since a process has read it |
 //! | `cluster`, `changes`, `permissions` | answer questions about a layout |
 
 mod addresses;
@@ -30,6 +31,7 @@ mod position;
 mod read;
 mod sandbox;
 mod scalars;
+mod tracker;
 
 #[cfg(test)]
 mod tests;
@@ -56,6 +58,7 @@ pub use sandbox::{Allowed, VariableName};
 pub use scalars::{
     AtLeastOne, Count, Liveness, MemoryBytes, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration,
 };
+pub use tracker::Tracker;
 
 use kind::{optional, value};
 use zhit_core::key::PublicKey;

@@ -17,6 +17,7 @@ mod options;
 mod page;
 mod passed;
 mod proxied;
+mod reload;
 mod replacement;
 mod shared;
 mod socket;
@@ -35,6 +36,8 @@ use zhit_core::text::human::count;
 
 use self::event_loop::Listener;
 pub use self::options::{ListenOptions, TlsFiles};
+pub use self::reload::ReadOptions;
+use self::reload::Reloads;
 use self::replacement::{Predecessor, Successor};
 use self::socket::open_socket;
 use crate::net::Context;
@@ -64,9 +67,10 @@ enum Phase {
 }
 
 /// Serves the clients of a socket until `stop` asks for the end, its command has ended, or the next process
-/// has taken over. Returns the exit code of the command, if there is one.
+/// has taken over. Returns the exit code of the command, if there is one. `read` is for `zhit reload`.
 pub fn listen(
     options: &ListenOptions,
+    read: ReadOptions,
     dir: &RuntimeDir,
     context: &Context,
     stop: &Stop,
@@ -80,8 +84,9 @@ pub fn listen(
         info!("listening on {address}; each connection is a Hit");
     }
     let mut listener = Listener::new(options, dir, context, socket, predecessor)?;
+    listener.reloads = Some(Reloads::new(options, read));
     listener.report_ready();
-    run(listener, options, stop)
+    run(listener, options, stop, replace)
 }
 
 /// Creates the socket, or takes it from the service manager. From now on, clients can connect, and wait.
@@ -91,17 +96,30 @@ pub fn open(options: &ListenOptions) -> Result<Listening, Failure> {
 }
 
 /// Serves the clients of an [open] socket until `stop` asks for the end. The caller tells the service manager when it is ready.
+/// SIGHUP has the effect of `zhit reload`. Without `read`, the listener takes part in neither.
 pub fn listen_on(
     socket: Listening,
     options: &ListenOptions,
+    read: Option<ReadOptions>,
     dir: &RuntimeDir,
     context: &Context,
     stop: &Stop,
 ) -> Result<(), Failure> {
-    run(Listener::new(options, dir, context, socket, None)?, options, stop).map(drop)
+    let mut listener = Listener::new(options, dir, context, socket, None)?;
+    listener.reloads = read.map(|read| Reloads::new(options, read));
+    let on_hangup = |phase, listener: &mut Listener<'_>| {
+        listener.reload();
+        phase
+    };
+    run(listener, options, stop, on_hangup).map(drop)
 }
 
-fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Result<Option<Exit>, Failure> {
+fn run(
+    mut listener: Listener<'_>,
+    options: &ListenOptions,
+    stop: &Stop,
+    on_hangup: fn(Phase, &mut Listener<'_>) -> Phase,
+) -> Result<Option<Exit>, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut command = match &options.command[..] {
@@ -128,7 +146,7 @@ fn run(mut listener: Listener<'_>, options: &ListenOptions, stop: &Stop) -> Resu
                     command.hang_up();
                     phase
                 }
-                None => replace(phase, &mut listener),
+                None => on_hangup(phase, &mut listener),
             };
         }
         phase = phase.turn(&mut listener);

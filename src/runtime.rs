@@ -8,6 +8,7 @@
 //!     broker.state        the broker's state file (`state/broker.rs`)
 //!     broker.sock         the broker's socket for this host
 //!     broker.log          the log of brokers that workers have started; broker.log.1 is the older part
+//!     drained             exists while the host is drained (`drained.rs`)
 //!     layout              a link to the broker's layout (`layout_link.rs`)
 //!     members/w3.…        the state file of worker w3 (`state/worker.rs`), also for a while after its death
 //!     members/w3.2        the socket of its slot 2
@@ -17,6 +18,7 @@
 //! ```
 
 mod dir;
+mod drained;
 mod files;
 mod identity;
 mod layout_link;
@@ -30,6 +32,7 @@ mod temporary;
 
 use dir::DIR_BYTES_MAX;
 pub use dir::{RuntimeDir, RuntimePath};
+pub use drained::{read_drain, store_drain};
 pub use files::PlacedFile;
 pub use identity::Identity;
 pub use layout_link::{layout_of_broker, link_layout};

@@ -59,11 +59,21 @@ pub fn run(
     };
     let for_keeper = options.is_kept.then(|| follow_keeper(&options, stop)).transpose()?;
     let foreground = Arc::new(Foreground::new(address, options.is_private, files, for_keeper));
-    let ServeOptions { worker, listen, .. } = options;
+    let ServeOptions {
+        worker,
+        listen,
+        is_private,
+        ..
+    } = options;
     let (grace, of_worker) = (listen.grace, Arc::clone(&foreground));
+    let read: Option<listener::ReadOptions> = if is_private {
+        None
+    } else {
+        Some(Box::new(move || Ok(reread()?.listen)))
+    };
     let (listener_context, worker_context) = (context.clone(), context.clone());
     let listener = RoleThread::start("listener", stop, move |stop| {
-        listener::listen_on(socket, &listen, &dir, &listener_context, stop)
+        listener::listen_on(socket, &listen, read, &dir, &listener_context, stop)
     })?;
     let worker = RoleThread::start("worker", stop, move |stop| {
         worker::serve(&worker, Some(&of_worker), open, reload, &worker_context, stop)
@@ -72,7 +82,7 @@ pub fn run(
         Ok(worker) => worker,
         Err(error) => return listener.cut().and(Err(error)),
     };
-    worker.pass_reloads();
+    worker.pass_reloads(&listener);
     if let Some(result) = worker.take_result() {
         // Pages would wait in vain.
         return result.and(listener.cut());

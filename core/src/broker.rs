@@ -12,6 +12,7 @@
 //! | `other_hosts`, `wants` | know the idle slots of other hosts, and which hosts need the idle slots of this one |
 //! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |
+//! | `operations` | reloads, drains and resumes the host |
 //! | `guests` | checks the permissions of guests |
 
 mod backlogs;
@@ -21,6 +22,7 @@ mod lease;
 mod leasing;
 mod members;
 mod mesh;
+mod operations;
 mod other_hosts;
 mod owners;
 mod permits;
@@ -42,6 +44,7 @@ use backlogs::Backlogs;
 use leasing::Leasing;
 use members::Members;
 use mesh::Mesh;
+use operations::Operations;
 use other_hosts::OtherHosts;
 use registry::Registry;
 use shared::Shared;
@@ -57,8 +60,8 @@ use crate::protocol::limits::{
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    BacklogReport, Direction, Disconnect, Message, Open, Ping, Pong, PoolQueue, Probe, Recall, RefusalReason, Usage,
-    Withdraw,
+    BacklogReport, Direction, Disconnect, Drain, HostState, LayoutState, Manage, Message, Open, Order, Ping, Placement,
+    Pong, PoolQueue, Probe, Recall, RefusalReason, Usage, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
@@ -76,6 +79,7 @@ pub struct Machine {
     members: Members,
     leasing: Leasing,
     mesh: Mesh,
+    operations: Operations,
     access: Access,
     /// Why other hosts cannot reach this broker; `None`: they can.
     trouble: Option<String>,
@@ -91,6 +95,7 @@ impl Machine {
             members: Members::new(now),
             leasing: Leasing::new(now, config.silence_max()),
             mesh: Mesh::default(),
+            operations: Operations::default(),
             access: Access::default(),
             trouble: None,
             tick_at: now + config.interval,
@@ -103,6 +108,7 @@ impl Machine {
                 other_hosts: OtherHosts::default(),
                 totals: Totals::default(),
                 backlogs: Backlogs::default(),
+                drain: None,
                 actions: Vec::new(),
             },
         }
@@ -130,7 +136,7 @@ impl Machine {
         result
     }
 
-    /// A pool has got its first worker, or its last one is about to exit (rule Q3).
+    /// A pool begins or ends on this host (rules Q3 to Q5).
     fn on_pool_turned(&mut self, pool: &str) {
         if is_off(Rule::UntoldEnd) {
             return;
@@ -141,6 +147,74 @@ impl Machine {
             self.leasing.send_away(shared, pool);
         }
         self.mesh.announce(shared);
+    }
+
+    /// Sets whether the host is drained. A new broker calls this before its first message.
+    pub fn set_drain(&mut self, now: Moment, drain: Option<Drain>, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            machine.shared.drain = drain;
+            for pool in machine.shared.registry.public_pools() {
+                machine.on_pool_turned(&pool);
+                machine.leasing.on_room(&mut machine.shared, &pool, 0);
+            }
+            machine.mesh.announce(&mut machine.shared);
+        });
+    }
+
+    /// Completes [`Action::StoreDrain`]. If it has failed, nothing changes, and the operator gets the reason.
+    pub fn on_drain_stored(
+        &mut self,
+        now: Moment,
+        (operator, manage): (Peer, &Manage),
+        stored: Result<(), String>,
+        out: &mut Vec<Action>,
+    ) {
+        if stored.is_ok() {
+            let drain = (manage.order != Order::Resume).then(|| Drain { by: manage.by.clone() });
+            self.set_drain(now, drain, out);
+        }
+        self.handle(now, out, |machine| {
+            operations::tell_workers(&mut machine.shared, manage);
+            operations::answer(&mut machine.shared, operator, manage, stored.err().unwrap_or_default());
+        });
+    }
+
+    /// Sets what the broker knows about its own layout.
+    pub fn set_layout_state(&mut self, state: LayoutState) {
+        self.operations.own = state;
+    }
+
+    /// Handles a message of another user of this host, who is a member of the services' group. Such a user may not manage the host.
+    pub fn on_member_message(&mut self, now: Moment, from: Peer, mut message: Message, out: &mut Vec<Action>) {
+        self.handle(now, out, |machine| {
+            if let Message::Manage(_) = message {
+                machine.shared.send(from, Message::Disconnect(Disconnect::Forbidden));
+            } else if !machine.refuses_pin(from, &mut message) {
+                machine.dispatch(from, message);
+            }
+        });
+    }
+
+    /// Handles `--on` of a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may have a slot
+    /// already (rule O6), so it only loses its pin.
+    fn refuses_pin(&mut self, from: Peer, message: &mut Message) -> bool {
+        let Message::Open(open) = message else { return false };
+        let is_first = !open.resume && open.age_ms == 0 && self.leasing.owner_of(open.hit).is_none();
+        let is_refused = std::mem::take(&mut open.is_pinned) && is_first && self.shared.is_drained(&open.pool);
+        if is_refused {
+            let placement = Placement {
+                hit: open.hit,
+                attempt: open.attempt,
+                refusal: Some(RefusalReason::Forbidden),
+                trouble: format!(
+                    "{} is drained, so only its own user and guests with operator: true may use it; omit --on",
+                    self.shared.config.host
+                ),
+                ..Placement::default()
+            };
+            self.shared.send(from, Message::Placement(placement));
+        }
+        is_refused
     }
 
     /// Returns the receiver of a message of an open Hit; `None`: drop the message.
@@ -170,8 +244,13 @@ impl Machine {
 
     fn dispatch(&mut self, from: Peer, message: Message) {
         let shared = &mut self.shared;
-        self.last_used_at = shared.now;
+        // A listener alone does not keep a broker running.
+        if !matches!(message, Message::Listens(_)) {
+            self.last_used_at = shared.now;
+        }
         match message {
+            Message::Listens(listens) => self.operations.on_listens(shared.now, from, listens),
+            Message::Manage(manage) => self.operations.on_manage(shared, &self.members, from, manage),
             Message::Register(register) => {
                 self.members.on_register(shared, &mut self.leasing, from, &register);
                 // The layout may have changed since an earlier broker leased this Hit.
@@ -292,8 +371,19 @@ impl Machine {
             pools: pools.cloned().collect(),
             queues: self.queues(from, POOLS_COUNTED_MAX),
             hosts: Vec::new(),
+            state: Some(Box::new(self.host_state())),
         };
         self.shared.send(from, Message::Pong(pong));
+    }
+
+    fn host_state(&self) -> HostState {
+        HostState {
+            drain: self.shared.drain.clone(),
+            is_quiet: operations::is_quiet(&self.shared, &self.members),
+            drained_hosts: self.mesh.drained_hosts().take(PONG_HOSTS_MAX).cloned().collect(),
+            layout: self.mesh.layout(),
+            remarks: self.operations.remarks(&self.shared),
+        }
     }
 
     fn list_hosts(&mut self, from: Peer) {
@@ -301,6 +391,7 @@ impl Machine {
             nonce: Ping::HOSTS.nonce,
             host: self.shared.config.host.clone(),
             hosts: self.mesh.hosts().take(PONG_HOSTS_MAX).cloned().collect(),
+            state: Some(Box::new(self.host_state())),
             ..Pong::default()
         };
         self.shared.send(from, Message::Pong(pong));
@@ -428,9 +519,7 @@ impl Machine {
             if let Message::Backlog(report) = &mut message {
                 report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
             }
-            if guest.role < AccessRole::Host {
-                guests::sign(guest, &mut message);
-            }
+            guests::sign(guest, &mut message);
             if let Message::Open(open) = &mut message {
                 if !guests::may_be(&machine.access, guest, &open.host) {
                     open.host.clone_from(&guest.name);
@@ -448,8 +537,10 @@ impl Machine {
                     return shared.refuse(from, open, reason);
                 }
             }
-            let owner = guest.name.clone();
-            machine.dispatch_public(from, owner, message);
+            let (owner, is_operator) = (guest.name.clone(), guest.role >= AccessRole::Operator);
+            if is_operator || !machine.refuses_pin(from, &mut message) {
+                machine.dispatch_public(from, owner, message);
+            }
         });
     }
 
@@ -486,7 +577,8 @@ impl Machine {
                 (open.process, open.listener) = (None, 0);
                 self.on_open(from, owner, open);
             }
-            Message::Withdraw(_) | Message::Backlog(_) => self.dispatch(from, message),
+            // MANAGE is never relayed, so the key of its connection shows who has sent it.
+            Message::Withdraw(_) | Message::Backlog(_) | Message::Manage(_) => self.dispatch(from, message),
             // Workers must be on the broker's host.
             _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
         }
@@ -569,6 +661,7 @@ impl Machine {
                 machine.last_used_at = now;
             }
             machine.shared.backlogs.expire(now, machine.shared.config.silence_max());
+            machine.operations.expire(&machine.shared);
             machine.leasing.tick(&mut machine.shared, &machine.members);
         });
     }

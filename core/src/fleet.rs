@@ -12,7 +12,7 @@ use std::time::Duration;
 pub use self::position::Position;
 use self::trial::Trial;
 use crate::protocol::Moment;
-use crate::protocol::message::ProcessState;
+use crate::protocol::message::{Outcome, ProcessState};
 
 /// Identifies a server of a worker. In each position, a newer server has a higher id. If a server fails, its next process has the
 /// same id.
@@ -238,6 +238,18 @@ impl Fleet {
             self.go_on_renewing(now, out);
         }
         is_news || gives_up
+    }
+
+    /// How far the last [`renew`](Self::renew) has come. The caller knows if new servers fail to start.
+    pub fn renewal(&self) -> Outcome {
+        let is_on_trial = |summary: Summary| summary.state == ProcessState::OnTrial;
+        match self.trial {
+            _ if self.has_given_up() => Outcome::Refused,
+            Some(trial) if trial.next_hit_at().is_none() => Outcome::Refused,
+            Some(_) if self.is_renewed() || self.summaries().any(is_on_trial) => Outcome::OnTrial,
+            None if self.is_renewed() => Outcome::Done,
+            _ => Outcome::Pending,
+        }
     }
 
     /// What is wrong with a new version.

@@ -184,12 +184,14 @@ mod tests {
             pool: (*pool).to_owned(),
             slots: 1,
             idle: 0,
+            ..PoolNews::default()
         });
         Message::News(News {
             pools: pools.collect(),
             term: Term(1),
             workers: 1,
             knows_want: true,
+            is_drained: false,
         })
     }
 

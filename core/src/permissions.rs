@@ -13,14 +13,14 @@ use crate::protocol::head::Command;
 pub enum AccessRole {
     /// A guest: Hits in the pools that the layout names, and `zhit ping`.
     Client,
-    /// A guest with `operator: true`: Hits in all pools, and broadcasts.
+    /// A guest with `operator: true`: Hits in all pools, broadcasts, reloads and drains.
     Operator,
     /// The broker of a host.
     Host,
 }
 
 /// Messages that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose.
-pub const TABLE: [(Command, AccessRole, &str); 16] = [
+pub const TABLE: [(Command, AccessRole, &str); 17] = [
     (Command::Open, AccessRole::Client, "lease a slot"),
     (Command::Withdraw, AccessRole::Client, "cancel this"),
     (
@@ -66,6 +66,11 @@ pub const TABLE: [(Command, AccessRole, &str); 16] = [
         Command::Check,
         AccessRole::Operator,
         "broadcast: ask why an answer is missing",
+    ),
+    (
+        Command::Manage,
+        AccessRole::Operator,
+        "reload, drain or resume the host",
     ),
     (Command::Greet, AccessRole::Host, "introduce the broker of a host"),
     (Command::Want, AccessRole::Host, "hear of idle slots at once"),

@@ -20,6 +20,7 @@ pub mod mesh;
 pub mod message;
 mod methods;
 pub mod mutation;
+mod operations;
 mod pace;
 mod ping;
 mod registration;

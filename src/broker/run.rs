@@ -10,9 +10,10 @@ use zhit_core::broker::{Action, Config, EarlierState, Machine, Notice};
 use zhit_core::permissions::AccessRole;
 use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit_core::protocol::message::Disconnect;
+use zhit_core::protocol::message::{Disconnect, Drain, Manage, Order};
 use zhit_core::protocol::{Member, Message, Moment, Peer};
 use zhit_core::text::human::{count, span};
+use zhit_core::text::one_line;
 
 use super::cleanup::Cleanup;
 use super::final_messages::FinalMessages;
@@ -23,7 +24,7 @@ use crate::layout::Layout;
 use crate::net::{self, Context, Incoming, Interest, Poll, Received, Sent};
 use crate::os::{Life, Waker, clock, descriptors_max, fault, flood};
 use crate::runtime::state::{BrokerFile, WorkerFile};
-use crate::runtime::{RuntimeDir, Workers};
+use crate::runtime::{RuntimeDir, Workers, read_drain, store_drain};
 use crate::term::exit::Failure;
 
 /// Shortest pause between two checks of the workers' loops, however many questions arrive.
@@ -65,7 +66,8 @@ fn log_missing(change: &str, one: &Layout, other: &Layout) {
     }
 }
 
-/// Whether members of the services' group may send this message. They have the rights of an operator.
+/// Whether members of the services' group may send this message. They have the rights of an operator, but the machine lets
+/// them neither manage the host nor use it while it is drained.
 fn may_send(frames: &Encoded) -> bool {
     let is_of_listener = |command| matches!(command, Command::Backlog | Command::Recall);
     Head::peek(&frames.header)
@@ -94,6 +96,8 @@ pub(super) struct Loop {
     warn_unlisted_at: Option<Moment>,
     /// The hosts in SRV records that other processes of this host can read.
     published: net::HostsFile,
+    /// An order to read the layout again. Its sender repeats it, so it can be dropped.
+    reload: Option<Manage>,
 }
 
 impl Loop {
@@ -118,6 +122,7 @@ impl Loop {
             layout: Layout::default(),
             warn_unlisted_at: Some(clock::now() + LISTED_WITHIN),
             published: net::HostsFile::default(),
+            reload: None,
             actions: Vec::new(),
         })
     }
@@ -126,12 +131,30 @@ impl Loop {
         &self.machine
     }
 
+    pub(super) const fn machine_mut(&mut self) -> &mut Machine {
+        &mut self.machine
+    }
+
+    pub(super) const fn take_reload(&mut self) -> Option<Manage> {
+        self.reload.take()
+    }
+
     pub(super) const fn file(&self) -> &BrokerFile {
         &self.file
     }
 
-    /// Takes over the leases of earlier brokers.
+    /// Takes over the leases of earlier brokers, and their drain.
     pub(super) fn recover(&mut self) -> Result<(), Failure> {
+        match read_drain(&self.dir) {
+            Ok(Some(drain)) => {
+                let by = one_line(&drain.by);
+                warn!("this host gets no new Hits, because {by} has drained it; to end this, run zhit resume");
+                self.machine
+                    .set_drain(clock::now(), Some(drain.clone()), &mut self.actions);
+            }
+            Ok(None) => {}
+            Err(error) => warn!("{error}; this host does not count as drained"),
+        }
         let (leases, known_since) = self.file.leases();
         // Dead workers with one of the latest leases matter at once. The cleanup reads the others later: there may be
         // thousands.
@@ -365,7 +388,8 @@ impl Loop {
             self.sockets.reconnect(host)?;
         }
         match from {
-            From::Local(peer) | From::Member(peer) => self.machine.on_message(now, peer, message, &mut self.actions),
+            From::Local(peer) => self.machine.on_message(now, peer, message, &mut self.actions),
+            From::Member(peer) => self.machine.on_member_message(now, peer, message, &mut self.actions),
             From::Public(peer, key) => self
                 .machine
                 .on_public_message(now, (peer, key), message, &mut self.actions),
@@ -478,6 +502,8 @@ impl Loop {
                     Action::Log(host, notice) => log_notice(&host, &notice),
                     Action::Watch(worker, process) => self.watch(worker, process),
                     Action::Record(lease) => self.file.lease(&lease),
+                    Action::StoreDrain(operator, order) => self.store_drain(operator, &order),
+                    Action::Reload(order) => self.reload = Some(order),
                     Action::Unwatch(worker) => {
                         info!("worker {} is no longer registered", worker.worker);
                         self.exits.remove(worker);
@@ -487,6 +513,17 @@ impl Loop {
             }
         }
         Ok(())
+    }
+
+    fn store_drain(&mut self, operator: Peer, order: &Manage) {
+        let drain = (order.order != Order::Resume).then(|| Drain { by: order.by.clone() });
+        let stored = store_drain(&self.dir, drain.as_ref()).map_err(|error| error.to_string());
+        if stored.is_ok() {
+            let done = if drain.is_some() { "drained" } else { "resumed" };
+            info!("{} has {done} this host", one_line(&order.by));
+        }
+        self.machine
+            .on_drain_stored(clock::now(), (operator, order), stored, &mut self.actions);
     }
 
     fn wait(&mut self, stop: &Waker, longest: Duration) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use zhit_core::protocol::Term;
 
 use super::run::Loop;
 use super::{BrokerOptions, Origin};
-use crate::layout::Place;
+use crate::layout::{Place, Tracker};
 use crate::leadership::incident::Incident;
 use crate::leadership::takeover;
 use crate::net::{Context, KeyChecker};
@@ -68,6 +68,7 @@ pub fn serve(
         place: options.place.clone(),
         dir,
         read_options,
+        layout: Tracker::new(&options.place, options.timing.interval),
         lock,
         stop,
         waker: &waker,
@@ -104,6 +105,19 @@ fn report_incident(dir: &RuntimeDir, file: &BrokerFile, term: Term) {
     }
 }
 
+/// Reads the options again for the broker of this place.
+fn read_for(here: &Place, read: fn() -> Result<BrokerOptions, String>) -> Result<BrokerOptions, String> {
+    let options = read()?;
+    let there = &options.place;
+    if (&there.dir, &there.cluster) != (&here.dir, &here.cluster) {
+        return Err(format!(
+            "it is for host {} of cluster {}, and this broker serves host {} of cluster {}; restart the broker to change this",
+            there.host, there.cluster, here.host, here.cluster
+        ));
+    }
+    Ok(options)
+}
+
 /// A broker that has started.
 struct RunningBroker<'a> {
     options: &'a BrokerOptions,
@@ -111,6 +125,7 @@ struct RunningBroker<'a> {
     place: Place,
     dir: &'a RuntimeDir,
     read_options: fn() -> Result<BrokerOptions, String>,
+    layout: Tracker,
     lock: HostLock,
     stop: &'a Stop,
     waker: &'a Waker,
@@ -139,9 +154,15 @@ impl RunningBroker<'_> {
                 }
             }
             self.broker.turn(self.waker)?;
-            if must_reload || self.stop.take_reload() {
-                let new_options = (self.read_options)();
-                if self.has_new_key(&new_options) {
+            must_reload |= self.stop.take_reload();
+            let is_ordered = self
+                .broker
+                .take_reload()
+                .is_some_and(|order| self.layout.accept(&order));
+            if must_reload || is_ordered {
+                let new_options = self.layout.read(|| read_for(&self.place, self.read_options));
+                // `zhit reload` never ends a process.
+                if must_reload && self.has_new_key(&new_options) {
                     info!("exiting: this host has a new key, and only a new broker can use it");
                     return Ok(true);
                 }
@@ -149,6 +170,7 @@ impl RunningBroker<'_> {
                 self.reload(new_options)?;
                 may_change_host |= self.place.host != before;
             }
+            self.broker.machine_mut().set_layout_state(self.layout.state());
             if let Some(term) = self.broker.machine().later_term() {
                 self.broker.file().raise_term(term);
                 let what = format!(
@@ -175,13 +197,6 @@ impl RunningBroker<'_> {
         let here = &self.place;
         match new_options {
             Err(cause) => error!("cannot reload the layout: {cause}; the broker keeps the old one"),
-            Ok(BrokerOptions { place: there, .. }) if (&there.dir, &there.cluster) != (&here.dir, &here.cluster) => {
-                error!(
-                    "cannot reload the layout: it is for host {} of cluster {}, and this broker serves host {} of cluster {}; \
-                    restart the broker to change this",
-                    there.host, there.cluster, here.host, here.cluster
-                );
-            }
             Ok(new) => {
                 if new.place.host != here.host {
                     info!("this machine is host {} now", new.place.host);
@@ -191,11 +206,15 @@ impl RunningBroker<'_> {
                 self.broker.file().serve(new.layout.digest());
                 let count = new.layout.remotes().len();
                 self.broker.set_layout(&new.place.host, new.layout)?;
-                self.place = new.place;
                 info!("the layout was read again: {count} hosts have an address");
-                if new.timing != self.options.timing {
-                    warn!("restart the broker to apply: interval, liveness, patience");
+                let mut changes = Vec::new();
+                changes.extend((new.timing != self.options.timing).then_some("interval, liveness, patience"));
+                changes.extend((new.place.key != self.options.place.key).then_some("the host's key"));
+                if !changes.is_empty() {
+                    warn!("restart the broker to apply: {}", changes.join(", "));
                 }
+                self.layout.need_restart(changes.join(", "));
+                self.place = new.place;
             }
         }
         Ok(())

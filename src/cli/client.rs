@@ -57,6 +57,12 @@ pub(super) struct ClientArgs {
     /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code is 2.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
+    /// Run the Hit on this host [default: any host with a free slot]
+    ///
+    /// The client waits for a slot there, even if other hosts are idle. A drained host serves it, too, but only for its own user, other
+    /// hosts, and guests with operator: true. In contrast, --host names the host on which this command runs.
+    #[arg(hide_short_help = true, long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
+    on: Option<String>,
     #[command(flatten)]
     hits: HitArgs,
     /// Route of requests and replies [default: auto]
@@ -168,6 +174,9 @@ pub(super) fn options(
     let hit_use = hit_use(&mut args, &place, &others)?;
     let mut hit = args.hits.config(args.pool.as_deref(), &place, timing, &others, layout);
     hit.routing = args.route;
+    if let Some(host) = args.on.take() {
+        hit.hosts.only = Some(chosen_host(host, &hit_use, &place, &others, layout)?);
+    }
     if hit_use == HitUse::Open {
         hit.ttl = args.hits.ttl.unwrap_or(OPEN_TTL);
     }
@@ -211,6 +220,28 @@ pub(super) fn options(
         expected,
         place,
     }))
+}
+
+/// The host of `--on`, if the client can run its Hit there.
+fn chosen_host(
+    host: String,
+    hit_use: &HitUse,
+    place: &Place,
+    others: &Others,
+    layout: &Layout,
+) -> Result<String, String> {
+    let host = known_target(Target::host(host), place, layout)?.host;
+    let why = match hit_use {
+        HitUse::Use(name) if name.host != host => format!(
+            "the Hit of ${HIT_VARIABLE} runs on {}; omit --on, or open another Hit: {HIT_VARIABLE}= zhit client --on {host}",
+            name.host
+        ),
+        _ if host == place.host || others.contains_key(&host) => return Ok(host),
+        _ => place
+            .no_key()
+            .unwrap_or_else(|| "the layout has no address for it; run this command there".to_owned()),
+    };
+    Err(format!("cannot run the Hit on {host}: {why}"))
 }
 
 /// Which Hit a client uses, and whether the Hit ends with the client.

@@ -15,19 +15,26 @@ use crate::inspect::{NameKind, Names, Target, Task};
 use crate::layout::{self, Layout};
 
 /// Flags whose values are names.
-const FLAGS: [(&str, NameKind); 5] = [
+const FLAGS: [(&str, NameKind); 6] = [
     ("cluster", NameKind::Cluster),
     ("pool", NameKind::Pool),
     ("to", NameKind::Worker),
     ("close", NameKind::Hit),
     ("host", NameKind::Host),
+    ("on", NameKind::Host),
 ];
 
 /// The command that shells call.
 const PING: &str = "ping";
 
 /// Commands whose arguments are names.
-const ARGUMENTS: [(&str, NameKind); 2] = [(PING, NameKind::Worker), ("top", NameKind::Host)];
+const ARGUMENTS: [(&str, NameKind); 5] = [
+    (PING, NameKind::Worker),
+    ("top", NameKind::Host),
+    ("reload", NameKind::Host),
+    ("drain", NameKind::Host),
+    ("resume", NameKind::Host),
+];
 
 /// Flags that decide which cluster to ask.
 const PLACE: [&str; 4] = ["--cluster", "--host", "--key", "--layout"];

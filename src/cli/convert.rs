@@ -9,8 +9,8 @@ use super::find::Site;
 use super::ignored::{self, Typed};
 use super::mistakes::{long_dash, usage_error, with_short_values, with_tip, without_keys};
 use super::{
-    Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, keygen, listen, metrics, ping,
-    serve, settings, spellings, top, worker,
+    Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, keygen, listen, metrics, orders,
+    ping, serve, settings, spellings, top, worker,
 };
 use crate::client::Input;
 use crate::layout::{self, Layout};
@@ -106,6 +106,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
         CommandArgs::Ping(args) => ping::options(place, args, timing, &layout),
         CommandArgs::Top(args) => top::options(place, args, timing, &layout).map(Command::Ping),
         CommandArgs::Metrics(args) => Ok(Command::Ping(metrics::options(place, args, timing, &layout))),
+        CommandArgs::Reload(args) => orders::reload(place, args, timing, &layout).map(Command::Ping),
+        CommandArgs::Drain(args) => orders::drain(place, args, timing, &layout).map(Command::Ping),
+        CommandArgs::Resume(args) => orders::resume(place, args, timing, &layout).map(Command::Ping),
         CommandArgs::Worker(args) => worker::options(place, *args, timing, &layout).map(Command::Worker),
         CommandArgs::Listen(args) => listen::options(place, *args, timing, &layout).map(Command::Listen),
         CommandArgs::Broker(args) if args.stop => Ok(Command::StopBroker(place)),
@@ -166,6 +169,9 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
     if let Some(why) = &site.unlisted {
         if matches!(role, CommandArgs::Broadcast(_)) {
             return Err(format!("{why}. A broadcast must reach all hosts"));
+        }
+        if matches!(role, CommandArgs::Reload(args) if args.all) {
+            return Err(format!("{why}. --all must reach all hosts"));
         }
         crate::term::note(why);
     }

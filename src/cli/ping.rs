@@ -90,6 +90,7 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
     }
     if args.hops {
         return Ok(Command::Hops(HopsOptions {
+            is_outside: is_outside(&place, layout),
             place,
             timing,
             pool: args.pool.unwrap_or_else(|| default_pool(layout)),

@@ -64,14 +64,12 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::StopBroker(_) => ("broker", Hangup::End),
         Command::Worker(_) => ("worker", Hangup::of_server()),
         Command::Client(_) => ("client", Hangup::End),
-        Command::Ping(options) if matches!(options.task, Task::Close(_)) => ("client", Hangup::End),
         // SIGHUP is for the listener's command, if there is one.
         Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
         Command::Listen(_) => ("listen", Hangup::of_server()),
         Command::Broadcast(_) => ("broadcast", Hangup::End),
-        Command::Ping(options) if options.task == Task::Top => ("top", Hangup::End),
-        Command::Ping(options) if matches!(options.task, Task::Serve(_)) => ("metrics", Hangup::End),
-        Command::Ping(_) | Command::Hops(_) => ("ping", Hangup::End),
+        Command::Ping(options) => (options.task.command(), Hangup::End),
+        Command::Hops(_) => ("ping", Hangup::End),
         Command::Check(_) => ("check", Hangup::End),
         Command::Keygen(_) => ("keygen", Hangup::End),
     };
@@ -170,7 +168,11 @@ fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
     log();
     let dir = open(&options.place)?;
     let context = Context::new()?.with_key(key_of(&options.place));
-    let command = crate::listener::listen(options, &dir, &context, stop)?;
+    let reread = || match parse_again()? {
+        Command::Listen(options) => Ok(options),
+        _ => Err("the command line does not start a listener".to_owned()),
+    };
+    let command = crate::listener::listen(options, Box::new(reread), &dir, &context, stop)?;
     Ok(command.unwrap_or_else(|| exit_of(stop)))
 }
 

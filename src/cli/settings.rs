@@ -22,6 +22,9 @@ pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing
         CommandArgs::Ping(_)
         | CommandArgs::Top(_)
         | CommandArgs::Metrics(_)
+        | CommandArgs::Reload(_)
+        | CommandArgs::Drain(_)
+        | CommandArgs::Resume(_)
         | CommandArgs::Check(_)
         | CommandArgs::Keygen(_) => return Ok(configured_timing(layout)),
     };

@@ -8,10 +8,11 @@ use zhit_core::Exit;
 pub type Entry = (&'static str, &'static str);
 
 /// The headings in `zhit --help`, each with its commands.
-const GROUPS: [(&str, &[&str]); 5] = [
+const GROUPS: [(&str, &[&str]); 6] = [
     ("Serve a library", &["serve"]),
     ("Send requests", &["client", "broadcast"]),
     ("See what runs", &["ping", "top", "metrics"]),
+    ("Maintain hosts", &["reload", "drain", "resume"]),
     (
         "Run the parts of zhit serve on their own",
         &["worker", "listen", "broker"],
@@ -63,6 +64,22 @@ metrics
 Give metrics to Prometheus, and the health of this host to load balancers
 zhit metrics 9420
 
+reload
+Apply the layout of this host
+zhit reload
+Roll out a new server on all hosts, one after the other
+zhit reload --all --pool pdf --wait 5m
+
+drain
+Take this host out of use, and wait for its running Hits
+zhit drain
+Drain another host, and wait ten minutes at most
+zhit drain beta --wait 10m
+
+resume
+Bring a host back into use
+zhit resume beta
+
 check
 Check a layout before you copy it to all hosts
 zhit check new.yaml
@@ -98,6 +115,8 @@ Wait up to a minute for a slot, and ten seconds for each reply
 zhit client --wait 1m --timeout 10s < report.txt
 Try a shell command without starting a worker
 zhit client --local --handler 'tr a-z A-Z' hello
+Try one host, also if it is drained
+zhit client --on beta hello
 Send a request that begins with a dash
 zhit client -- --version
 Use one Hit for two commands

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use nix::unistd::{User, geteuid};
 use zhit_core::Exit;
 use zhit_core::protocol::HitId;
 use zhit_core::protocol::message::EndResult;
 
 use super::PingOptions;
 use super::inquiry::{Answer, Inquiry, Question};
+use super::orders::operator;
 use super::prober::Prober;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
@@ -19,9 +19,7 @@ const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Ends the Hit, waits until its slot is free, and returns the exit code.
 pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
-    let user = User::from_uid(geteuid()).ok().flatten();
-    let user = user.map_or_else(|| format!("uid {}", geteuid()), |user| user.name);
-    let by = format!("{user} on {}", options.place.host);
+    let by = operator(options);
     let hosts = prober.ask_cluster(options, &[Question::End(id)], by.clone(), options.wait)?;
     if let Some(number) = prober.signal() {
         return Ok(Exit::of_signal(number));

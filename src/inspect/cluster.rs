@@ -42,7 +42,7 @@ impl Prober<'_> {
 
     /// Prints a note if the broker knows hosts that this command has not asked.
     pub(super) fn note_unasked_hosts(&self, options: &PingOptions) {
-        let Some((broker, hosts)) = self.brokers.hosts_of_broker() else {
+        let Some((broker, hosts)) = self.brokers.hosts_of_broker().filter(|_| self.shows_all_hosts) else {
             return;
         };
         let is_unasked = |host: &&String| **host != options.place.host && !self.brokers.others().contains_key(*host);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zhit_core::Exit;
 use zhit_core::protocol::message::Pong;
 
-use super::hosts::problem;
+use super::hosts::{drained_by, problem};
 use super::inquiry::Answer;
 use super::prober::Prober;
 use super::ready::has_slot;
@@ -45,6 +45,10 @@ impl Health {
     pub(super) fn obstacle(&self, pool: Option<&str>) -> Option<String> {
         match &self.pong {
             Some(pong) if has_slot(pong, pool) => None,
+            Some(pong) if drained_by(pong).is_some() => Some(format!(
+                "this host is drained; to end this, run zhit resume {}",
+                pong.host
+            )),
             Some(pong) => {
                 let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
                 Some(format!("no worker{of_pool} is ready; see zhit ping {}", pong.host))

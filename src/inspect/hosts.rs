@@ -6,13 +6,16 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
-use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerProcess, ServerState};
+use zhit_core::protocol::message::{HostState, Pong, PongWorker, ProcessState, ServerProcess, ServerState};
 use zhit_core::text::human::{count, millis, span};
 use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Inquiry};
 use super::troubles::{self, LastCrash};
 use crate::term::{Cell, Format, Paint, Screen, Table, json, paragraph, shell};
+
+/// The state of a drained host that does not answer.
+pub(super) const OFF: &str = "drained, and not reached";
 
 /// The JSON object for ping number `seq` to this host. Programs read it: add keys, but never change one.
 pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
@@ -34,15 +37,51 @@ pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
             "workers_total": pong.workers_total,
             "slots": SlotCounts::of(pong),
             "workers": pong.workers.iter().map(worker_object).collect::<Vec<_>>(),
+            "drained": drained_by(pong).is_some(),
+            "drained_by": drained_by(pong),
+            "layout": pong.state.as_deref().map(layout_object),
         });
     }
     let mut object = json!({
         "kind": "probe", "seq": seq, "host": host, "answered": false, "evidence": answer.silence_reason(),
+        "drained": matches!(answer, Answer::Off),
     });
     if let Answer::Silent(waited) = answer {
         object["waited_ms"] = json!(json::millis(*waited));
     }
     object
+}
+
+fn layout_object(state: &HostState) -> Value {
+    let outdated = state.remarks.iter().filter(|remark| remark.is_outdated);
+    let restart = state.remarks.iter().filter(|remark| !remark.restart.is_empty());
+    json!({
+        "hash": format!("{:032x}", u128::from_be_bytes(state.layout)),
+        "outdated": outdated.map(|remark| &remark.process).collect::<Vec<_>>(),
+        "restart": restart
+            .map(|remark| json!({ "process": remark.process, "changes": remark.restart }))
+            .collect::<Vec<_>>(),
+    })
+}
+
+/// Who has drained this host; `None`: it is not drained.
+pub(super) fn drained_by(pong: &Pong) -> Option<&str> {
+    Some(&pong.state.as_ref()?.drain.as_ref()?.by)
+}
+
+/// The line about the drain of this host; `None`: it is not drained.
+pub(super) fn drain_of(pong: &Pong) -> Option<Cell> {
+    let (by, host) = (drained_by(pong)?, &pong.host);
+    let text = format!(
+        "{by} has drained {host}, so it gets no new Hits; to end this, run {} resume {host}",
+        shell::zhit()
+    );
+    Some(Cell::painted(text, Paint::Warn))
+}
+
+/// The state of a host without a problem.
+pub(super) fn state_without_problem(pong: &Pong) -> Cell {
+    drained_by(pong).map_or_else(|| "ok".into(), |_| Cell::painted("drained", Paint::Warn))
 }
 
 fn worker_object(worker: &PongWorker) -> Value {
@@ -62,7 +101,7 @@ fn worker_object(worker: &PongWorker) -> Value {
         "server": match worker.server {
             ServerState::Working => "working",
             ServerState::Starting => "starting",
-            ServerState::Failed => "failed",
+            ServerState::Failed | ServerState::NoProgram => "failed",
         },
         "trouble": Some(&worker.trouble).filter(|trouble| !trouble.is_empty()),
         "last_crash": crash.as_ref().map(|crash| &crash.how),
@@ -87,7 +126,7 @@ fn process_object(process: &ServerProcess) -> Value {
 
 /// Number of the worker's slots that can take a new Hit now.
 pub(super) fn idle_slots(worker: &PongWorker) -> u32 {
-    if worker.draining || worker.silent || worker.server != ServerState::Working {
+    if worker.draining || worker.is_drained || worker.silent || worker.server != ServerState::Working {
         0
     } else {
         slots_with_server(worker).saturating_sub(worker.busy)
@@ -119,9 +158,11 @@ pub(super) struct SlotCounts {
     pub(super) busy: u64,
     /// Slots that are not busy, but get no new Hits because their worker is about to leave.
     pub(super) draining: u64,
+    /// Slots that are not busy, but get no new Hits because their host is drained.
+    pub(super) drained: u64,
     /// Slots that are not busy, but get no new Hits because their worker sends no heartbeats.
     pub(super) silent: u64,
-    /// Slots that are not busy, but get no new Hits because the server of their worker does not work.
+    /// Slots that are not busy, but get no new Hits because the server of their worker does not work, or its program cannot start.
     pub(super) without_server: u64,
 }
 
@@ -137,6 +178,7 @@ impl SlotCounts {
             let unusable = match worker {
                 worker if worker.silent => &mut all.silent,
                 worker if worker.draining => &mut all.draining,
+                worker if worker.is_drained && worker.server == ServerState::Working => &mut all.drained,
                 _ => &mut all.without_server,
             };
             *unusable += u64::from(worker.slots.saturating_sub(worker.busy) - idle);
@@ -201,10 +243,13 @@ pub(super) fn report(hosts: &Inquiry, seq: u32, format: Format, screen: Screen) 
 fn row(host: &str, answer: &Answer) -> Vec<Cell> {
     let Answer::Pong(pong, rtt) = answer else {
         let reason = answer.silence_reason().unwrap_or_default();
-        let state = format!("not reached: {}", one_line(&reason));
+        let state = match answer {
+            Answer::Off => Cell::painted(OFF, Paint::Warn),
+            _ => Cell::painted(format!("not reached: {}", one_line(&reason)), Paint::Bad),
+        };
         let mut row = vec![host.into()];
         row.extend(["-"; 8].map(Cell::from));
-        row.push(Cell::painted(state, Paint::Bad));
+        row.push(state);
         return row;
     };
     let slots = SlotCounts::of(pong);
@@ -221,7 +266,7 @@ fn row(host: &str, answer: &Answer) -> Vec<Cell> {
             if pong.queued > 0 { Paint::Warn } else { Paint::Plain },
         ),
         millis(*rtt).into(),
-        problem(pong).unwrap_or_else(|| "ok".into()),
+        problem(pong).unwrap_or_else(|| state_without_problem(pong)),
     ]
 }
 

@@ -1,11 +1,11 @@
 //! Questions to brokers and slots, each with its answer. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use zhit_core::protocol::Message;
 use zhit_core::protocol::ids::{HitId, ReturnPath, SlotId};
-use zhit_core::protocol::message::{EndHit, EndResult, Ping, Pong, Probe, State, Usage, WorkState};
+use zhit_core::protocol::message::{EndHit, EndResult, Manage, Managed, Ping, Pong, Probe, State, Usage, WorkState};
 use zhit_core::text::human::span;
 
 use super::hosts::problem;
@@ -15,6 +15,8 @@ use super::hosts::problem;
 pub(super) enum Question {
     /// Does the broker end the Hit with this id?
     End(HitId),
+    /// Does the broker follow the order of this inquiry?
+    Order,
     /// Which slots serve a Hit, and who waits?
     Usage,
     /// How are the broker and its workers?
@@ -37,6 +39,10 @@ pub(super) enum Answer {
     Usage(Usage),
     /// Whether the broker ends the Hit.
     End(EndResult),
+    /// Whether the broker follows the order.
+    Managed(Managed),
+    /// The host cannot be reached, and a broker remembers that it was drained. So it was probably switched off on purpose.
+    Off,
     /// The broker has answered only later questions, because it has an older release.
     /// Needed by: `zhit ping`, `zhit top` and `zhit client --close ID`, on hosts whose brokers do not know a question.
     Unsupported,
@@ -54,7 +60,8 @@ impl Answer {
                 "a slot there has not registered with the new broker yet; if its worker is stopped, continue it (kill -CONT)"
                     .to_owned(),
             ),
-            Self::Pong(..) | Self::State(..) | Self::Usage(_) | Self::End(_) => None,
+            Self::Pong(..) | Self::State(..) | Self::Usage(_) | Self::End(_) | Self::Managed(_) => None,
+            Self::Off => Some("it was drained, and does not answer now".to_owned()),
             Self::Unsupported => Some("it has an older release of zhit".to_owned()),
             Self::Unreachable(reason) => Some(reason.clone()),
             Self::Silent(waited) => Some(format!("no answer within {}", span(*waited))),
@@ -71,7 +78,7 @@ impl Answer {
         match self {
             Self::Pong(pong, _) => problem(pong).is_some(),
             Self::State(state, _) => matches!(state.state, WorkState::Stopped | WorkState::Stalled),
-            Self::Usage(_) | Self::End(_) | Self::Unsupported => false,
+            Self::Usage(_) | Self::End(_) | Self::Managed(_) | Self::Off | Self::Unsupported => false,
             Self::Unreachable(_) | Self::Silent(_) => true,
         }
     }
@@ -83,6 +90,8 @@ pub(super) struct Inquiry {
     all: BTreeMap<Recipient, Option<Answer>>,
     /// Who ends a Hit, for its client.
     by: String,
+    /// The message for [`Question::Order`].
+    order: Option<Manage>,
 }
 
 impl Inquiry {
@@ -90,6 +99,16 @@ impl Inquiry {
         Self {
             all: all.into_iter().map(|recipient| (recipient, None)).collect(),
             by: String::new(),
+            order: None,
+        }
+    }
+
+    /// An order to the broker of its host.
+    pub(super) fn of_order(order: Manage) -> Self {
+        let all = Self::new([(order.host.clone(), Question::Order)]);
+        Self {
+            order: Some(order),
+            ..all
         }
     }
 
@@ -120,19 +139,25 @@ impl Inquiry {
             let path = ReturnPath::default();
             Message::Probe(Probe { nonce, slot, path })
         };
-        let message = |question: Question| match question {
-            Question::End(hit) => Message::EndHit(EndHit {
-                nonce,
-                hit,
-                by: self.by.clone(),
-                owner: String::new(),
-            }),
-            Question::Usage => probe(SlotId::default()),
-            Question::Broker => Message::Ping(Ping { nonce }),
-            Question::Slot(slot) => probe(slot),
+        let message = |question: Question| {
+            Some(match question {
+                Question::End(hit) => Message::EndHit(EndHit {
+                    nonce,
+                    hit,
+                    by: self.by.clone(),
+                    owner: String::new(),
+                }),
+                Question::Order => Message::Manage(Manage {
+                    nonce,
+                    ..self.order.clone()?
+                }),
+                Question::Usage => probe(SlotId::default()),
+                Question::Broker => Message::Ping(Ping { nonce }),
+                Question::Slot(slot) => probe(slot),
+            })
         };
         unanswered
-            .map(|((host, question), _)| (host.as_str(), message(*question)))
+            .filter_map(|((host, question), _)| Some((host.as_str(), message(*question)?)))
             .collect()
     }
 
@@ -161,6 +186,7 @@ impl Inquiry {
                 let answer = rtt(end.nonce).map(|_| Answer::End(end.result));
                 (Question::End(end.hit), answer)
             }
+            Ok(Message::Managed(managed)) => (Question::Order, rtt(managed.nonce).map(|_| Answer::Managed(managed))),
             Ok(_) => return,
             Err(reason) => return self.record_others(&host, |_| true, &Answer::Unreachable(reason)),
         };
@@ -189,6 +215,16 @@ impl Inquiry {
     pub(super) fn give_up(&mut self, waited: Duration) {
         for answer in self.all.values_mut() {
             answer.get_or_insert(Answer::Silent(waited));
+        }
+    }
+
+    /// Marks those of these `drained` hosts that have not answered.
+    pub(super) fn excuse(&mut self, drained: &BTreeSet<&String>) {
+        for ((host, question), answer) in &mut self.all {
+            let is_missing = matches!(answer, Some(Answer::Unreachable(_) | Answer::Silent(_)));
+            if is_missing && *question == Question::Broker && drained.contains(host) {
+                *answer = Some(Answer::Off);
+            }
         }
     }
 

@@ -96,6 +96,45 @@ pub enum Task {
     Names(Names),
     /// Ends a Hit (`zhit client --close ID`).
     Close(HitId),
+    /// Makes hosts read the layout again (`zhit reload`).
+    Reload(ReloadOptions),
+    /// Gives the target's host no new Hits, and waits for the running ones (`zhit drain`).
+    Drain(DrainOptions),
+    /// Ends the drain of the target's host (`zhit resume`).
+    Resume,
+}
+
+impl Task {
+    /// The name of its command.
+    pub const fn command(&self) -> &'static str {
+        match self {
+            Self::Ping | Self::Hits | Self::Votes | Self::Metrics | Self::Names(_) => "ping",
+            Self::Top => "top",
+            Self::Serve(_) => "metrics",
+            Self::Close(_) => "client",
+            Self::Reload(_) => "reload",
+            Self::Drain(_) => "drain",
+            Self::Resume => "resume",
+        }
+    }
+}
+
+/// The options of `zhit reload`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReloadOptions {
+    /// The hosts, in order; `None`: all hosts, and each must pass its trials.
+    pub hosts: Option<Vec<String>>,
+    /// How long to wait for each host.
+    pub wait: Duration,
+}
+
+/// The options of `zhit drain`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DrainOptions {
+    /// Drain the host even if it has the last slots of a pool.
+    pub is_forced: bool,
+    /// How long to wait for the running Hits; `None`: without a limit.
+    pub wait: Option<Duration>,
 }
 
 /// The options of `zhit ping`.
@@ -121,7 +160,7 @@ pub struct PingOptions {
     pub wait_ready: Option<Duration>,
     /// Wait for this number of workers instead, on all hosts together or on the target's host.
     pub workers: Option<u32>,
-    /// The pool of these workers, or of the Hits to list or watch; `None`: any pool.
+    /// The pool of these workers, or of the Hits to list or watch, or the pool to reload; `None`: any pool.
     pub pool: Option<String>,
     /// Whether this machine is outside the cluster, with or without keys.
     pub is_outside: bool,
@@ -140,6 +179,8 @@ pub struct HopsOptions {
     pub place: Place,
     /// The heartbeats of the cluster.
     pub timing: Timing,
+    /// Whether this machine is outside the cluster.
+    pub is_outside: bool,
     /// Name of the pool whose slot is measured.
     pub pool: String,
     /// Request for the handler, sent once in each round on each route; `None`: do not measure the handler.

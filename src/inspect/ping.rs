@@ -2,16 +2,18 @@
 
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
+use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Inquiry};
 use super::prober::{Obstacle, Prober};
 use super::report::Report;
+use super::rollout::Rollout;
 use super::{PingOptions, hosts, ready, slots};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
 use crate::runtime::RuntimeDir;
 use crate::term::exit::Failure;
-use crate::term::{Output, Screen, error, note, print};
+use crate::term::{Format, Output, Screen, error, note, print, shell};
 
 /// The state of a series of pings.
 #[expect(clippy::struct_excessive_bools, reason = "independent results")]
@@ -20,9 +22,10 @@ struct Series<'a> {
     prober: Prober<'a>,
     screen: Screen,
     report: Report,
+    rollout: Rollout,
     /// Whether this machine is a guest's, and has no broker. Then only the hosts of the cluster are asked.
     is_without_broker: bool,
-    /// Whether the broker of the target's host has answered a ping.
+    /// Whether the broker of the target's host has answered a ping, or need not, because it was drained.
     is_answered: bool,
     /// Whether there was an answer to a ping of the other hosts.
     has_answer_from_others: bool,
@@ -46,6 +49,7 @@ pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit,
     let mut series = Series {
         is_without_broker: prober.needs_no_broker(options)?,
         report: Report::new(options.format, screen, host, fits.then_some(&options.worker_command)),
+        rollout: Rollout::default(),
         options,
         prober,
         screen,
@@ -91,7 +95,11 @@ impl Series<'_> {
             }
         }
         self.prober.note_unasked_hosts(self.options);
-        print(&mut Output::Stdout, self.report.summary(clock::now().since(started_at)))?;
+        let (elapsed, notes) = (clock::now().since(started_at), self.rollout.notes(shell::zhit()));
+        print(&mut Output::Stdout, self.report.summary(elapsed, &notes))?;
+        for text in notes.iter().filter(|_| self.options.format == Format::Text) {
+            note(&format_args!("ping: {}", one_line(text)));
+        }
         Ok(match signal {
             Some(number) => Exit::of_signal(number),
             None if !self.has_answer() => self.fail()?,
@@ -115,8 +123,9 @@ impl Series<'_> {
     fn report_answer(&mut self, seq: u32, answer: &Answer) -> Result<(), Failure> {
         print(&mut Output::Stdout, self.report.answer(seq, answer))?;
         let is_answered = matches!(answer, Answer::Pong(..));
-        self.is_answered |= is_answered;
+        self.is_answered |= is_answered || matches!(answer, Answer::Off);
         if let Answer::Pong(pong, _) = answer {
+            self.rollout.add(pong);
             self.ask_slots(pong)?;
         } else if let Answer::Unreachable(reason) = answer {
             self.unreachable_reason = Some(reason.clone());
@@ -148,7 +157,8 @@ impl Series<'_> {
                         .workers
                         .iter()
                         .filter(|worker| target.worker == Some(worker.worker));
-                    let has_server = workers.all(|worker| worker.server == ServerState::Working);
+                    let has_server =
+                        workers.all(|worker| matches!(worker.server, ServerState::Working | ServerState::NoProgram));
                     let text = slots::report(&slots, self.options.format, self.screen, has_server);
                     return print(&mut Output::Stdout, text);
                 };
@@ -171,6 +181,7 @@ impl Series<'_> {
             .prober
             .ask_hosts(&Inquiry::of_hosts(&names, &[]), self.options.wait, uses_own_broker)?;
         self.is_incomplete |= answers.is_incomplete();
+        answers.pongs().for_each(|pong| self.rollout.add(pong));
         self.has_answer_from_others |= answers.has_answer();
         if answers.has_answer() {
             self.announce_other_host();
@@ -183,7 +194,9 @@ impl Series<'_> {
 
     /// Prints a remark if the prober uses the broker of another host, once for each host.
     fn announce_other_host(&mut self) {
+        let asks_from_outside = self.prober.remote_target().is_some() && self.prober.is_outside_without_broker();
         if !self.is_without_broker
+            && !asks_from_outside
             && let Some(host) = self.prober.brokers.other_host()
             && self.announced_host.as_deref() != Some(host)
         {

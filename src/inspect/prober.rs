@@ -43,7 +43,7 @@ pub(super) struct Prober<'a> {
     /// The host to ping.
     target_host: String,
     /// Whether the command shows all hosts, so that it must know of hosts that its layout lacks.
-    shows_all_hosts: bool,
+    pub(super) shows_all_hosts: bool,
 }
 
 impl<'a> Prober<'a> {
@@ -84,12 +84,18 @@ impl<'a> Prober<'a> {
         (self.target_host != self.own_host).then_some(&self.target_host)
     }
 
+    /// Whether this machine is outside the cluster, and has no broker. That is no fault.
+    pub(super) fn is_outside_without_broker(&self) -> bool {
+        self.is_outside && !expects_broker(self.home()).unwrap_or(true)
+    }
+
     /// Pings the target's host once, and waits up to `wait` for the answer. `None`: `needs_broker` is set, and this
     /// host has no broker and no worker that can start one.
     pub(super) fn ping(&mut self, wait: Duration, needs_broker: bool) -> Result<Option<Answer>, NetError> {
         let mut hosts = Inquiry::of_hosts(std::slice::from_ref(&self.target_host), &[]);
         if self.remote_target().is_some() {
-            return Ok(self.ask_hosts(&hosts, wait, true)?.into_answer());
+            let uses_own_broker = !self.is_outside_without_broker();
+            return Ok(self.ask_hosts(&hosts, wait, uses_own_broker)?.into_answer());
         }
         self.brokers.connect_to_host(None)?;
         let obstacle = self.ask(&mut hosts, wait, needs_broker)?;
@@ -106,7 +112,8 @@ impl<'a> Prober<'a> {
         wait: Duration,
         uses_own_broker: bool,
     ) -> Result<Inquiry, NetError> {
-        if !uses_own_broker {
+        // A broker that has just answered stays in use. Another one may not have noticed yet that a host is back.
+        if !uses_own_broker && self.brokers.other_host().is_none() {
             self.brokers.connect_to_next_host()?;
         }
         let first = self.brokers.other_host().map(str::to_owned);
@@ -116,6 +123,7 @@ impl<'a> Prober<'a> {
             let is_over = hosts.has_answer() || self.signal().is_some() || !self.brokers.connect_to_next_host()?;
             let other_host = self.brokers.other_host();
             if is_over || other_host == first.as_deref() || (other_host.is_none() && !uses_own_broker) {
+                hosts.excuse(&self.brokers.drained_hosts());
                 return Ok(hosts);
             }
         }
@@ -198,7 +206,8 @@ impl<'a> Prober<'a> {
 
     /// Sends the questions. Returns `false` if not all of them could be sent.
     fn send(&mut self, questions: &[(&str, Message)]) -> Result<bool, NetError> {
-        if self.shows_all_hosts {
+        // The answer also names the drained hosts.
+        if self.shows_all_hosts || self.remote_target().is_some() {
             self.brokers.ask_for_hosts()?;
         }
         for (host, message) in questions {

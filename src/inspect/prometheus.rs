@@ -10,7 +10,7 @@ use std::slice;
 use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::{MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
-use super::hosts::SlotCounts;
+use super::hosts::{SlotCounts, drained_by};
 
 const MICROS_PER_SECOND: f64 = 1e6;
 
@@ -110,6 +110,11 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
             "Clients that wait for a slot.",
             pong.queued.into(),
         );
+        state(
+            "zhit_drained",
+            "Whether zhit drain has taken this host out of use.",
+            u64::from(drained_by(pong).is_some()),
+        );
         page.family("zhit_broker_info", "gauge", "The version of the broker.");
         page.sample("zhit_broker_info", &[("version", &pong.version)], 1);
         workers(&mut page, &pong.workers);
@@ -129,6 +134,7 @@ fn workers(page: &mut Page, workers: &[PongWorker]) {
             ("idle", counts.idle),
             ("busy", counts.busy),
             ("draining", counts.draining),
+            ("drained", counts.drained),
             ("silent", counts.silent),
             ("without_server", counts.without_server),
         ] {

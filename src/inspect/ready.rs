@@ -138,9 +138,10 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
     format!("{what} within {patience}, {place}; {advice}")
 }
 
-/// Whether a slot of this pool can serve a Hit, now or after its current one. `None`: any pool.
+/// Whether a slot of this pool can serve a Hit, now or after its current one. `None`: any pool. Unlike for `--wait-ready`, the slots of a
+/// drained host do not count.
 pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
-    workers_of(pong, pool).any(can_serve)
+    workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
 fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {

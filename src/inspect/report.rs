@@ -13,7 +13,7 @@ use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
 use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
-use super::hosts::{SlotCounts, idle_slots, object, problem};
+use super::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, problem};
 use super::inquiry::Answer;
 use super::troubles::{self, PoolState, dead_pools, trouble};
 use crate::leadership::incident::Incident;
@@ -65,7 +65,7 @@ impl Report {
             self.statistics.add(Some(*rtt));
             self.has_problem = problem(pong).is_some();
             self.last_broker = Some((pong.pid, pong.term));
-        } else {
+        } else if !matches!(answer, Answer::Off) {
             self.statistics.add(None);
         }
         match answer {
@@ -75,6 +75,7 @@ impl Report {
                 format!("{host}  seq {seq}  rtt {} ms  {}\n", millis(*rtt), self.counts(pong))
             }
             Answer::Pong(pong, rtt) => self.full_answer(pong, *rtt),
+            Answer::Off => format!("{host}  seq {seq}  {}\n", self.screen.paint(Paint::Warn, OFF)),
             Answer::Unreachable(reason) => {
                 let state = self.screen.paint(Paint::Bad, "not reached");
                 format!("{host}  seq {seq}  {state}: {}\n", one_line(reason))
@@ -94,8 +95,9 @@ impl Report {
         }
     }
 
-    /// The statistics to print at the end, `elapsed` after the first ping. In text, a single ping has no statistics.
-    pub(super) fn summary(&self, elapsed: Duration) -> String {
+    /// The statistics to print at the end, `elapsed` after the first ping. In text, a single ping has no statistics. Only JSON has the notes
+    /// about a `rollout`.
+    pub(super) fn summary(&self, elapsed: Duration, rollout: &[String]) -> String {
         let all = &self.statistics;
         let at = |percent| all.percentile(percent);
         let figures = || Some([at(0)?, all.average()?, at(100)?, at(99)?]);
@@ -106,6 +108,7 @@ impl Report {
                 "answered": all.answered,
                 "lost": all.lost,
                 "elapsed_ms": json::millis(elapsed),
+                "rollout": rollout,
                 "rtt_ms": figures().map(|figures| {
                     let [min, avg, max, p99] = figures.map(json::millis);
                     json!({ "min": min, "avg": avg, "max": max, "p99": p99 })
@@ -141,6 +144,7 @@ impl Report {
         if !pong.trouble.is_empty() {
             troubles.insert(0, Cell::painted(&pong.trouble, Paint::Warn));
         }
+        troubles.extend(drain_of(pong));
         text.extend(troubles.iter().map(|line| paragraph(line, self.screen)));
         if !pong.workers.is_empty() || dead_pools(pong).next().is_some() {
             text += &pools(pong, self.screen);
@@ -182,6 +186,7 @@ impl Report {
         let mut text = format!("{workers}, {slots}: {} idle, {} busy", all.idle, all.busy);
         let others = [
             (all.draining, "draining"),
+            (all.drained, "drained"),
             (all.silent, "silent"),
             (all.without_server, "without a server"),
         ];
@@ -313,6 +318,7 @@ fn state(worker: &PongWorker) -> Option<Cell> {
     match trouble(worker) {
         Some((word, _)) => Some(Cell::painted(word, Paint::Bad)),
         None if worker.draining => Some(Cell::painted("draining", Paint::Warn)),
+        None if worker.is_drained => Some(Cell::painted("drained", Paint::Warn)),
         None => (worker.server != ServerState::Working).then(|| Cell::painted("starting", Paint::Warn)),
     }
 }

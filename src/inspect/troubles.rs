@@ -129,6 +129,8 @@ pub(super) struct PoolState {
     pub(super) trouble: Option<&'static str>,
     /// Whether one of them has a working server and takes new Hits, now or after its current ones.
     serves: bool,
+    /// Whether the host of one of them is drained.
+    is_drained: bool,
     pub(super) crash: Option<LastCrash>,
 }
 
@@ -149,7 +151,8 @@ impl PoolState {
             idle: idle_slots(worker),
             busy: worker.busy,
             trouble: trouble(worker).map(|(word, _)| word),
-            serves: worker.server == ServerState::Working && !worker.draining && !worker.silent,
+            serves: worker.server == ServerState::Working && !worker.draining && !worker.silent && !worker.is_drained,
+            is_drained: worker.is_drained,
             crash: LastCrash::of(worker),
         }
     }
@@ -160,6 +163,7 @@ impl PoolState {
         self.busy = self.busy.saturating_add(other.busy);
         self.trouble = self.trouble.or(other.trouble);
         self.serves |= other.serves;
+        self.is_drained |= other.is_drained;
         self.crash = self.crash.iter().chain(&other.crash).min().cloned();
     }
 
@@ -169,6 +173,7 @@ impl PoolState {
             Some("broken" | "dead") if self.serves => Cell::painted("trouble", Paint::Bad),
             Some(word) => Cell::painted(word, Paint::Bad),
             None if self.slots == 0 => Cell::painted("no worker", Paint::Bad),
+            None if !self.serves && self.is_drained => Cell::painted("drained", Paint::Warn),
             None if !self.serves => Cell::painted("not ready", Paint::Warn),
             None if self.idle == 0 => Cell::painted("full", Paint::Warn),
             None => "ok".into(),

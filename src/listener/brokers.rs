@@ -21,6 +21,8 @@ pub(super) struct SharedBrokers<'a> {
     dir: &'a RuntimeDir,
     context: &'a Context,
     others: Others,
+    /// Whether `others` is newer than the options.
+    is_reloaded: bool,
     pub(super) clients: Vec<BrokerClient>,
     /// Has hosts only while this machine has no broker. Otherwise that broker knows them.
     pub(super) watch: HostWatch,
@@ -61,6 +63,7 @@ impl<'a> SharedBrokers<'a> {
             dir,
             context,
             others: options.others.clone(),
+            is_reloaded: false,
             clients: Vec::new(),
             watch: HostWatch::new(options.timing.interval),
             counting_host: None,
@@ -74,10 +77,22 @@ impl<'a> SharedBrokers<'a> {
 
     /// Updates the hosts that a new Hit can use.
     pub(super) fn update(&mut self, hosts: &mut Hosts) {
-        if self.others.may_change() {
+        if self.others.may_change() || self.is_reloaded {
             self.others.update(self.dir.place());
+            hosts.may_join = self.others.may_change();
             hosts.others = hosts_in_turn(&hosts.here, &self.others).cloned().collect();
         }
+    }
+
+    /// Takes the hosts of a new layout. If a host has a new address or key, its Hits go on over a new connection.
+    pub(super) fn set_others(&mut self, others: Others) {
+        self.clients.retain(|broker| {
+            let both = broker
+                .other_host()
+                .and_then(|host| broker.others().get(host).zip(others.get(host)));
+            both.is_none_or(|(old, new)| old == new)
+        });
+        (self.others, self.is_reloaded) = (others, true);
     }
 
     /// Chooses the hosts to watch. Call this each interval.

@@ -13,6 +13,7 @@ use zhit_core::protocol::time::Moment;
 use super::clients::Clients;
 use super::guest::Guest;
 use super::options::ListenOptions;
+use super::reload::Reloads;
 use super::replacement::Predecessor;
 use super::shared::Shared;
 use super::socket::open_socket;
@@ -69,6 +70,8 @@ pub(super) struct Listener<'a> {
     tick_at: Moment,
     /// The previous process of this listener, while it still has Hits.
     predecessor: Option<Predecessor>,
+    /// `None`: the listener belongs to a private pool.
+    pub(super) reloads: Option<Reloads>,
 }
 
 impl<'a> Listener<'a> {
@@ -95,6 +98,7 @@ impl<'a> Listener<'a> {
             found: Found::default(),
             tick_at: Moment::ZERO,
             predecessor,
+            reloads: None,
         })
     }
 
@@ -161,8 +165,28 @@ impl<'a> Listener<'a> {
         self.clients.serve_backlogs();
         self.clients.watch_hosts(now);
         self.clients.report_backlogs(now);
+        self.send_heartbeat(now);
         flood::log_omitted(now);
         Ok(())
+    }
+
+    /// Tells the broker the state of the layout, while this process takes new clients.
+    fn send_heartbeat(&mut self, now: Moment) {
+        let reloads = self.reloads.as_mut().filter(|_| !self.acceptor.is_closed());
+        if let Some(heartbeat) = reloads.and_then(|reloads| reloads.next_message(now, self.options)) {
+            self.clients.shared.brokers.tell(&heartbeat);
+        }
+    }
+
+    /// Takes the hosts and the guests of the current layout.
+    pub(super) fn reload(&mut self) {
+        let Some(options) = self.reloads.as_mut().and_then(|reloads| reloads.read(self.options)) else {
+            return;
+        };
+        if let Some(tcp) = &self.tcp {
+            tcp.set_guests(options.guests.as_deref());
+        }
+        self.clients.shared.brokers.set_others(options.others);
     }
 
     /// Does the work of each interval.
@@ -229,16 +253,22 @@ impl<'a> Listener<'a> {
     }
 
     fn receive_from_brokers(&mut self) -> Result<(), Failure> {
-        let mut changed = BTreeSet::new();
+        let (mut changed, mut must_reload) = (BTreeSet::new(), false);
         for at in 0..self.clients.shared.brokers.clients.len() {
             for _ in 0..MESSAGES_PER_TURN_MAX {
                 let broker = &mut self.clients.shared.brokers.clients[at];
                 let Some(message) = broker.recv()? else { break };
                 let host = broker.other_host().map(str::to_owned);
+                if let Some(reloads) = self.reloads.as_mut().filter(|_| host.is_none()) {
+                    must_reload |= reloads.on_message(clock::now(), &message);
+                }
                 changed.extend(self.on_message(host.as_deref(), message));
             }
         }
         self.clients.drive(changed);
+        if must_reload {
+            self.reload();
+        }
         Ok(())
     }
 
@@ -375,6 +405,9 @@ impl<'a> Listener<'a> {
             if broker.has_connected(&ready, key) {
                 let host = broker.other_host().map(str::to_owned);
                 self.clients.on_broker_connected(clock::now(), host.as_deref());
+                if let Some(reloads) = self.reloads.as_mut().filter(|_| host.is_none()) {
+                    reloads.on_connected();
+                }
             }
         }
         Ok(())

@@ -35,6 +35,11 @@ impl Known {
         }
     }
 
+    /// Whether it has this name and these permissions.
+    pub(super) fn is(&self, principal: &Principal) -> bool {
+        self.principal == *principal
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.principal.name
     }

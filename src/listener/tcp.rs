@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use rustix::net::{getpeername, sockopt};
 use tracing::warn;
+use zhit_core::permissions::Principal;
 use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::time::{Moment, earliest};
 use zhit_core::text::human::count;
 
 use self::client::{Admitted, Client, Turned, log};
-use self::tls::{Certificates, Guests};
-use super::guest::Known;
+use self::tls::{Certificates, GuestList};
 use super::options::ListenOptions;
 use super::table::{Id, Table, Watched as _};
 use crate::os::{Waker, clock, descriptors_max};
@@ -63,20 +63,19 @@ pub(super) struct TcpClients {
     waker: Waker,
     /// Wakes the listener when a client was admitted or has left.
     news: Waker,
+    guests: GuestList,
     thread: Option<JoinHandle<()>>,
 }
 
 impl TcpClients {
     /// Starts the thread.
     pub(super) fn start(options: &ListenOptions) -> Result<Self, Failure> {
-        let guests = options.guests.as_ref().map(|guests| {
-            let guests = guests.iter();
-            guests
-                .map(|guest| (guest.name.clone(), Arc::new(Known::new(guest.clone()))))
-                .collect::<Guests>()
-        });
+        let guests = GuestList::default();
+        guests.set(options.guests.as_deref());
         let files = options.tls.clone();
-        let certificates = files.map(|files| Certificates::new(files, guests)).transpose()?;
+        let certificates = files
+            .map(|files| Certificates::new(files, guests.clone()))
+            .transpose()?;
         let (accepted, to_accept) = channel();
         let (admitted, received) = channel();
         let (waker, news, clients) = (Waker::new()?, Waker::new()?, Arc::default());
@@ -105,8 +104,14 @@ impl TcpClients {
                 .min(options.clients_max),
             waker,
             news,
+            guests,
             thread: Some(thread),
         })
+    }
+
+    /// Sets the guests for new connections. Connected pages finish.
+    pub(super) fn set_guests(&self, guests: Option<&[Principal]>) {
+        self.guests.set(guests);
     }
 
     /// Whether it can take another client.

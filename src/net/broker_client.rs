@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::mesh::Relay;
-use zhit_core::protocol::message::{Disconnect, Ping, RefusalReason};
+use zhit_core::protocol::message::{Disconnect, Ping, Pong, RefusalReason};
 use zhit_core::protocol::{Message, Moment};
 
 use crate::net::link::Link;
@@ -45,6 +45,8 @@ pub struct BrokerClient {
     check_name_at: Option<Moment>,
     /// The first answer to [`Ping::HOSTS`]: a broker's host, and the other hosts of its layout.
     hosts_of_broker: Option<(String, Vec<String>)>,
+    /// For each broker that has answered PING, the other hosts that it knows as drained.
+    drained: BTreeMap<String, Vec<String>>,
 }
 
 /// The other hosts, sorted by name, beginning behind this one. So not all hosts turn to the same one.
@@ -80,6 +82,7 @@ impl BrokerClient {
             refusals: BTreeSet::new(),
             check_name_at: None,
             hosts_of_broker: None,
+            drained: BTreeMap::new(),
         };
         client.connect_to_host(None)?;
         Ok(client)
@@ -288,7 +291,8 @@ impl BrokerClient {
     /// Sends a message to the broker of `host` without waiting. If another broker is connected, it forwards the
     /// message.
     pub fn send(&mut self, host: &str, message: &Message) -> Result<Sent, NetError> {
-        if self.other_host.is_none() && host == self.own_host {
+        // A broker takes an order only on its own connections, where it sees the sender's key.
+        if (self.other_host.is_none() && host == self.own_host) || matches!(message, Message::Manage(_)) {
             return self.say(message);
         }
         self.say(&Message::Relay(Relay::to(host, message)))
@@ -313,6 +317,11 @@ impl BrokerClient {
     pub fn hosts_of_broker(&self) -> Option<(&str, &[String])> {
         let (broker, hosts) = self.hosts_of_broker.as_ref()?;
         Some((broker, hosts))
+    }
+
+    /// The hosts that the brokers have named as drained in their last answers.
+    pub fn drained_hosts(&self) -> BTreeSet<&String> {
+        self.drained.values().flatten().collect()
     }
 
     /// Returns the next message of the connected broker; `None`: there is none.
@@ -348,6 +357,9 @@ impl BrokerClient {
                 },
                 message => (host.clone(), message),
             };
+            if let Message::Pong(Pong { state: Some(state), .. }) = &message {
+                self.drained.insert(host.clone(), state.drained_hosts.clone());
+            }
             match message {
                 Message::Pong(pong) if pong.nonce == Ping::HOSTS.nonce => {
                     self.hosts_of_broker.get_or_insert((host, pong.hosts));

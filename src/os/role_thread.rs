@@ -50,11 +50,12 @@ impl RoleThread {
         })
     }
 
-    /// Passes SIGHUP to the role, until the command is asked to finish.
-    pub fn pass_reloads(&self) {
+    /// Passes SIGHUP to this role and the `other` one, until the command is asked to finish.
+    pub fn pass_reloads(&self, other: &Self) {
         while self.command.stage() == 0 {
             if self.command.take_reload() {
                 self.stop.reload();
+                other.stop.reload();
             }
             self.waker.wait();
         }

@@ -10,6 +10,9 @@ use std::sync::OnceLock;
 
 use zhit_core::text;
 
+/// Where the C library looks for programs if PATH is not set.
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
+
 /// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then the machine's
 /// (`$ZHIT_ETC` or `/etc`).
 pub fn config_places(name: &str) -> Vec<PathBuf> {
@@ -43,9 +46,15 @@ pub fn path_of(program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(PathBuf::from(program)).filter(|path| path.exists());
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&path).map(|dir| dir.join(program));
-    places.find(|path| path.is_file())
+    let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
+    let files = || {
+        std::env::split_paths(&path)
+            .map(|dir| dir.join(program))
+            .filter(|path| path.is_file())
+    };
+    // As in execvp(3), a file that may not be executed does not end the search.
+    let may_run = |path: &PathBuf| rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok();
+    files().find(may_run).or_else(|| files().next())
 }
 
 /// The working directory by the name that the user gave it, or else `.`. If the name has a symbolic link to the latest release, each server

@@ -10,12 +10,13 @@ use tracing::{info, warn};
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
-use zhit_core::protocol::message::{Disconnect, Ping, Register, Registered};
+use zhit_core::protocol::message::{Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState};
 use zhit_core::protocol::{Message, Moment, Term, Timing};
 use zhit_core::text::human::count;
 
 use super::broadcast_runner::BroadcastRunner;
-use super::server::{Readiness, Supervisor};
+use super::reload::Reloads;
+use super::server::Supervisor;
 use super::shared::{Order, Worker};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
@@ -76,6 +77,17 @@ impl Heartbeats {
     }
 }
 
+/// What the broker must learn at once if it changes.
+#[derive(Default, PartialEq, Eq)]
+struct Report {
+    server: ServerState,
+    trouble: String,
+    unstarted: u32,
+    is_exiting: bool,
+    layout: LayoutState,
+    is_quiet: bool,
+}
+
 /// The state of the control thread.
 pub(super) struct Control {
     pub(super) worker: Arc<Worker>,
@@ -97,8 +109,13 @@ pub(super) struct Control {
     runner: BroadcastRunner,
     actions: Vec<answers::Action>,
     servers: Supervisor,
-    /// The state of the servers at the last turn.
-    readiness: Readiness,
+    pub(super) reloads: Reloads,
+    /// An order to reload. Its sender repeats it, so it can be dropped.
+    reload_order: Option<Manage>,
+    /// The state at the last turn.
+    report: Report,
+    /// How many Hits the servers could have at the last turn.
+    places: u32,
 }
 
 impl Control {
@@ -119,6 +136,7 @@ impl Control {
                 logged_term: None,
                 register_at: Moment::ZERO,
             },
+            reloads: Reloads::new(Arc::clone(&worker)),
             worker,
             waker,
             slots: Vec::new(),
@@ -127,7 +145,9 @@ impl Control {
             watch,
             is_disconnected: false,
             actions: Vec::new(),
-            readiness: Readiness::default(),
+            reload_order: None,
+            report: Report::default(),
+            places: 0,
         })
     }
 
@@ -137,7 +157,7 @@ impl Control {
         self.receive()?;
         self.turn_broadcasts()?;
         self.servers.turn();
-        self.check_server_state();
+        self.check_state();
         if let Some(watch) = &mut self.watch {
             let due = watch.turn();
             // The broker may have answered over its socket before the watch notices it.
@@ -202,6 +222,12 @@ impl Control {
         Ok(())
     }
 
+    /// Whether `zhit reload` has asked for a new reload. The caller must do it before the next turn.
+    pub(super) fn take_reload(&mut self) -> bool {
+        let order = self.reload_order.take();
+        order.is_some_and(|order| self.reloads.layout.accept(&order))
+    }
+
     pub(super) fn have_slots_ended(&self) -> bool {
         self.slots.iter().all(|(_, thread)| thread.is_finished())
     }
@@ -214,6 +240,14 @@ impl Control {
         match message {
             Message::Registered(registered) => self.on_registered(now, &registered),
             Message::Ask(ask) => self.broadcasts.on_ask(now, ask, &mut self.actions),
+            Message::Manage(manage) => {
+                // After a drain or its end, the answer to this heartbeat has the new state.
+                self.heartbeats.register_at = Moment::ZERO;
+                if manage.order == zhit_core::protocol::message::Order::Reload {
+                    self.reload_order = Some(manage);
+                    self.waker.wake();
+                }
+            }
             Message::Disconnect(reason) => {
                 if reason == Disconnect::Leaving && self.heartbeats.broker.is_some() {
                     info!("the broker is exiting");
@@ -229,6 +263,9 @@ impl Control {
         let term = registered.term;
         if let Some(log) = &self.worker.journals.access_log {
             registered.gone.iter().for_each(|client| log.add_waiting(now, client));
+        }
+        if self.worker.host_drain.set_drained(registered.is_drained) {
+            self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
         if self.heartbeats.on_registered(now, registered) {
             self.register_slots_again();
@@ -265,30 +302,43 @@ impl Control {
         Ok(())
     }
 
-    /// Tells the broker at once if the server's state has changed, so that new Hits go to slots that can serve them.
-    fn check_server_state(&mut self) {
-        let new = self.worker.servers.readiness();
-        let old = &self.readiness;
-        let is_news = (new.state, &new.trouble, new.unstarted, new.is_exiting)
-            != (old.state, &old.trouble, old.unstarted, old.is_exiting);
+    /// Tells the broker at once if the worker's state has changed, so that new Hits go to slots that can serve them.
+    fn check_state(&mut self) {
+        let servers = self.worker.servers.readiness();
+        let lacks_program = self.worker.program.is_missing(clock::now());
+        let report = Report {
+            server: if lacks_program {
+                ServerState::NoProgram
+            } else {
+                servers.state
+            },
+            trouble: self.reloads.trouble().unwrap_or(servers.trouble),
+            unstarted: servers.unstarted,
+            is_exiting: servers.is_exiting,
+            layout: self.reloads.state(),
+            is_quiet: self.worker.host_drain.is_quiet(),
+        };
+        let is_news = report != self.report;
         if is_news {
             self.heartbeats.register_at = Moment::ZERO;
         }
-        if is_news || new.places > old.places {
+        if is_news || servers.places > self.places {
             // Slots that have declined a Hit register again.
             self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
-        self.readiness = new;
+        (self.report, self.places) = (report, servers.places);
     }
 
     fn heartbeat(&self) -> Register {
-        let mut trouble = self.readiness.trouble.clone();
+        let mut trouble = self.report.trouble.clone();
         if trouble.is_empty() {
             trouble = self.worker.options.trouble();
         }
         Register {
-            server: self.readiness.state,
+            server: self.report.server,
             trouble,
+            layout: Some(Box::new(self.report.layout.clone())),
+            is_quiet: self.report.is_quiet,
             processes: self.servers.describe(),
             work: Some(Box::new(self.worker.total_work())),
             logs: self.worker.journals.access_log.is_some(),

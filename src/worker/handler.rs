@@ -23,7 +23,7 @@ pub use self::guard::{Excess, Guard, memory_kills};
 pub use self::leader::{Exit, Leader};
 pub use self::notes::{cannot_start, name_of, start_error};
 pub use self::pipes::Outlet;
-pub use self::process::{Process, command_of, warn_if_missing};
+pub use self::process::{Process, cannot_start_handler, command_of};
 pub(super) use self::running::TURN_BYTES_MAX;
 pub use self::running::{RequestContext, RunningHandler, TurnResult};
 pub use self::start::{not_started, start};

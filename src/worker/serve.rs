@@ -10,14 +10,14 @@ use tracing::{error, info, warn};
 use zhit_core::text::human::count;
 
 use super::control::Control;
-use super::handler;
 use super::journal::Journals;
 use super::kept;
+use super::program::Program;
 use super::server::crashes::CrashReports;
 use super::server::{Servers, crashes};
-use super::shared::{Order, Worker};
+use super::shared::{HostDrain, Order, Worker};
 use super::slot::SlotThread;
-use crate::layout::Place;
+use crate::layout::{Handler, Place};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
@@ -156,7 +156,9 @@ impl Entry {
             .map(|allowed| Sandbox::new(allowed, &options.handler, &options.place, dir.path()));
         let sandbox = sandbox.transpose()?.map(Arc::new);
         let presence = Arc::new(Presence::enter(&dir, &info)?);
-        handler::warn_if_missing(&options.handler, &options.place.host);
+        if options.handler == Handler::default() {
+            info!("no program given: each reply is World, from the builtin hello; to use a program, add -- CMD");
+        }
         options.warn_of_memory_limit();
         let id = presence.member().worker;
         let journals = Journals::start(options)?;
@@ -199,12 +201,15 @@ impl Entry {
             context: context.clone(),
             broker_socket: dir.broker_socket(),
             servers,
+            program: Program::new(control_waker.clone()),
             sandbox,
             journals,
             order: AtomicU8::new(0),
             registrations: AtomicU64::new(0),
             failed_slots: AtomicU32::new(0),
+            host_drain: HostDrain::new(options.slots),
         });
+        worker.check_program(options);
         let watch = || {
             BrokerWatcher::new(
                 &dir,
@@ -242,10 +247,11 @@ impl Entry {
             if let Some(why) = worker.starting().and_then(|_| worker.servers.failure()) {
                 return Err(why.into());
             }
-            let mut must_reload = stop.take_reload();
+            let mut must_reload = stop.take_reload() | self.control.take_reload();
             if clock::now() >= check_files_at {
                 check_files_at = clock::now() + interval;
                 family::reap_orphans();
+                self.control.reloads.check_program();
                 if !worker.presence.is_in_place() {
                     let id = worker.presence.member().worker;
                     error!(
@@ -260,24 +266,17 @@ impl Entry {
                 }
             }
             if must_reload {
-                match reload() {
-                    // Otherwise the new handler would run in the old sandbox, or in none.
-                    Ok(new_options) if new_options.sandbox != worker.options.sandbox => {
-                        error!(
-                            "cannot reload the layout: the sandbox has changed; restart the worker, which keeps its options until then"
-                        );
-                    }
-                    Ok(new_options) => {
-                        let is_same = (&new_options.place.host, &new_options.place.dir) == (&place.host, &place.dir);
-                        worker.reload(new_options);
-                        if !is_same {
-                            let host = &worker.latest_options().place.host;
-                            info!("this machine is host {host} now; registering there, and running Hits finish");
-                            return Ok(true);
-                        }
-                    }
-                    Err(cause) => error!("cannot reload the layout: {cause}; the worker keeps its options"),
+                self.control.reloads.reload(&reload);
+                let there = &worker.latest_options().place;
+                if (&there.host, &there.dir) != (&place.host, &place.dir) {
+                    info!(
+                        "this machine is host {} now; registering there, and running Hits finish",
+                        there.host
+                    );
+                    return Ok(true);
                 }
+                // Report the outcome before the next wait.
+                self.control_waker.wake();
             }
         }
         Ok(false)

@@ -50,6 +50,6 @@ pub use self::calls::Call;
 pub use self::claim::{Claim, Connecting};
 pub use self::connection::ServerConnection;
 pub use self::loan::Loan;
-pub use self::servers::{Readiness, Servers};
+pub use self::servers::Servers;
 pub use self::socket::REFUSAL_BYTES;
 pub(super) use self::supervisor::Supervisor;

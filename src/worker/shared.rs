@@ -1,24 +1,22 @@
-//! The state that all threads of a worker share, and the options that SIGHUP can change.
+//! The state that all threads of a worker share.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use tracing::{info, warn};
 use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
-use zhit_core::text::human::size;
 
-use super::handler::{RequestContext, memory_kills};
+use super::handler::{RequestContext, cannot_start_handler, memory_kills};
 use super::journal::Journals;
+use super::program::Program;
 use super::scratch::Scratch;
 use super::server::Servers;
-use super::{Foreground, OnBroadcast, WorkerOptions};
+use super::{Foreground, WorkerOptions};
 use crate::layout::Handler;
-use crate::layout::{Kept, Recording};
 use crate::net::Context;
-use crate::os::start_ticks;
+use crate::os::{clock, start_ticks};
 use crate::runtime::Presence;
 use crate::sandbox::Sandbox;
 
@@ -46,6 +44,7 @@ pub(super) struct Worker {
     pub(super) context: Context,
     pub(super) broker_socket: PathBuf,
     pub(super) servers: Arc<Servers>,
+    pub(super) program: Program,
     pub(super) sandbox: Option<Arc<Sandbox>>,
     pub(super) journals: Arc<Journals>,
     /// The highest [`Order`] so far; 0: none. A slot reads it in each turn of its loop.
@@ -54,6 +53,40 @@ pub(super) struct Worker {
     pub(super) registrations: AtomicU64,
     /// Number of slots that have ended with an error.
     pub(super) failed_slots: AtomicU32,
+    pub(super) host_drain: HostDrain,
+}
+
+/// What the slots know about a drain of their host. The broker leases no more slots, but only the slots know their offers (rule Q5).
+pub(super) struct HostDrain {
+    is_drained: AtomicBool,
+    /// For each slot: whether it knows of the drain, and has neither a Hit nor an offer.
+    quiet: Vec<AtomicBool>,
+}
+
+impl HostDrain {
+    pub(super) fn new(slots: u32) -> Self {
+        Self {
+            is_drained: AtomicBool::new(false),
+            quiet: (0..slots).map(|_| AtomicBool::new(false)).collect(),
+        }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.is_drained.load(Ordering::Acquire)
+    }
+
+    /// Returns whether this is a change.
+    pub(super) fn set_drained(&self, is_drained: bool) -> bool {
+        self.is_drained.swap(is_drained, Ordering::AcqRel) != is_drained
+    }
+
+    pub(super) fn set_quiet(&self, slot: SlotId, is_quiet: bool) {
+        self.quiet[slot.number as usize - 1].store(is_quiet, Ordering::Release);
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.is_drained() && self.quiet.iter().all(|slot| slot.load(Ordering::Acquire))
+    }
 }
 
 impl Worker {
@@ -104,12 +137,19 @@ impl Worker {
             slot,
             scratch,
             sandbox: self.sandbox.as_ref(),
+            program: None,
             grace,
             timeout: None,
             kill_memory: None,
             group_record: None,
             label: "",
         }
+    }
+
+    /// Looks at the program of these options. Returns whether it can start.
+    pub(super) fn check_program(&self, options: &WorkerOptions) -> bool {
+        let missing = cannot_start_handler(&options.handler, &options.place.host);
+        self.program.on_look(clock::now(), missing)
     }
 
     /// Whether the control thread has given this order, or a later one.
@@ -132,69 +172,8 @@ impl Worker {
         Arc::clone(&self.latest_options.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Takes new options for the next Hits. Running Hits keep theirs.
-    pub(super) fn reload(&self, new_options: WorkerOptions) {
-        self.context.admit_only(new_options.guests.clone());
-        // The program may have changed even if its name is the same.
-        self.servers.set(&new_options.handler, new_options.grace);
-        let (before, pool) = (self.latest_options(), &self.options.pool);
-        let limits = |options: &WorkerOptions| (options.grace, options.timeout_max, options.kill_memory);
-        let is_same = limits(&before) == limits(&new_options);
-        new_options.warn_of_memory_limit();
-        if new_options.place.layout.is_none() {
-            info!("reloading pool {pool}; there is no layout to read again");
-        } else if is_same && before.handler == new_options.handler {
-            info!("the layout was read again: nothing new for pool {pool}");
-        } else {
-            info!("the layout was read again: new Hits of pool {pool} get its handler");
-        }
-        let changes_after_restart = changes_after_restart(&self.options, &new_options);
-        if !changes_after_restart.is_empty() {
-            warn!("restart the worker to apply: {changes_after_restart}");
-        }
-        self.set_options(new_options);
-    }
-
+    /// Sets the options for the next Hits.
     pub(super) fn set_options(&self, new_options: WorkerOptions) {
         *self.latest_options.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new_options);
     }
-}
-
-/// The options that differ and cannot change in a running worker, as text: "slots 4 (now 2)".
-fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String {
-    let values = |options: &WorkerOptions| {
-        let span = |span| humantime::format_duration(span).to_string();
-        let path = |path: Option<&PathBuf>| path.map_or_else(|| "none".to_owned(), |path| path.display().to_string());
-        let record = options.record.as_ref();
-        let kept = match record.map(|record| record.kept) {
-            None | Some(Kept::All) => "",
-            Some(Kept::Failed) => " for failed Hits",
-            Some(Kept::FailedOrRaised) => " for failed Hits and raised errors",
-        };
-        let broadcasts = match &options.on_broadcast {
-            OnBroadcast::Stats => "statistics".to_owned(),
-            OnBroadcast::Command(command) => command.display().to_string(),
-            OnBroadcast::Servers => "the server".to_owned(),
-        };
-        [
-            ("access_log", path(options.access_log.as_ref())),
-            ("crashes", path(options.crashes.as_ref())),
-            ("records", path(record.map(|record| &record.dir)) + kept),
-            (
-                "record_max",
-                size(record.map_or(Recording::DOCUMENT_BYTES, |record| record.document_bytes)),
-            ),
-            ("broadcasts to", broadcasts),
-            ("slots", options.slots.to_string()),
-            ("processes", options.processes().to_string()),
-            ("cluster", options.place.cluster.clone()),
-            ("interval", span(options.timing.interval)),
-            ("liveness", options.timing.liveness.to_string()),
-            ("patience", span(options.timing.patience)),
-        ]
-    };
-    let both = values(now).into_iter().zip(values(wanted));
-    let changed = both.filter(|(now, wanted)| now != wanted);
-    let texts = changed.map(|((what, now), (_, wanted))| format!("{what} {wanted} (now {now})"));
-    texts.collect::<Vec<_>>().join(", ")
 }

@@ -288,6 +288,7 @@ impl World {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Record(lease) => self.leases.push(lease),
+            Action::StoreDrain(..) | Action::Reload(_) => unreachable!("this simulation has no operator"),
             Action::Send(to, message) => {
                 let worker = self
                     .workers

@@ -1,5 +1,5 @@
-//! The simulator of hosts that go (rule Q3). Pages keep four hosts under load. One or two of them end in order, or vanish. They stay in the
-//! layout, and messages to them get lost without an error.
+//! The simulator of hosts that go (rules Q3 to Q5). Pages keep four hosts under load. One or two of them end in order, or vanish. They stay
+//! in the layout, and messages to them get lost without an error. In the second simulator, they are drained or lose their program instead.
 //!
 //! Brokers, slots, sessions and the listener's watch are the program's own state machines.
 
@@ -19,6 +19,16 @@ fn no_seed_delays_a_page_for_a_host_that_has_gone() {
     SIMULATOR.run_seeds(48);
 }
 
+const MAINTENANCE: Simulator = Simulator {
+    name: "maintenance",
+    run: world::run_maintenance,
+};
+
+#[test]
+fn no_seed_gives_a_page_to_a_host_that_is_drained_or_lacks_its_program() {
+    MAINTENANCE.run_seeds(48);
+}
+
 #[test]
 fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(2);
@@ -32,6 +42,13 @@ fn each_missing_rule_is_noticed() {
     for rule in [Rule::UntoldEnd, Rule::UnwatchedHosts] {
         switch_off(Some(rule));
         let breaks = |seed| world::run(seed, false).is_err_and(|broken| broken.invariant == world::NO_DELAY);
+        let is_noticed = (0..48).any(breaks);
+        switch_off(None);
+        assert!(is_noticed, "no seed notices {rule:?}");
+    }
+    for rule in [Rule::Q4, Rule::Q5] {
+        switch_off(Some(rule));
+        let breaks = |seed| world::run_maintenance(seed, false).is_err_and(|broken| broken.invariant == world::NO_HIT);
         let is_noticed = (0..48).any(breaks);
         switch_off(None);
         assert!(is_noticed, "no seed notices {rule:?}");

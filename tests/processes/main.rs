@@ -47,6 +47,7 @@ mod local;
 mod log;
 mod mesh;
 mod metrics;
+mod operators;
 mod other_hosts;
 mod ping;
 mod queues;

@@ -88,6 +88,7 @@ pub(crate) fn samples() -> Vec<Sample> {
         life(),
         endings(),
         probes(),
+        orders(),
         pool::all(),
     ]
     .into_iter()
@@ -125,6 +126,8 @@ fn registry() -> Vec<Sample> {
         logs: false,
         processes: Processes::default(),
         is_private: true,
+        layout: None,
+        is_quiet: false,
     };
     let leaving = Register {
         leaves: true,
@@ -154,6 +157,8 @@ fn registry() -> Vec<Sample> {
         work: Some(Box::new(work())),
         logs: true,
         processes: processes(),
+        layout: Some(Box::new(layout_state())),
+        is_quiet: true,
         ..Register::default()
     };
     let registered = Registered {
@@ -163,6 +168,7 @@ fn registry() -> Vec<Sample> {
         interval_ms: 1000,
         liveness: 3,
         heard: Term(7),
+        is_drained: true,
         gone: vec![Waiting {
             pool: "p".into(),
             waited_ms: 10_000,
@@ -251,6 +257,8 @@ fn opening() -> Vec<Sample> {
         listener: 9,
         was_queued: true,
         trace: TraceId([7; 16]),
+        needs_program: true,
+        is_pinned: true,
         ..one_shot.clone()
     };
     vec![
@@ -589,6 +597,47 @@ fn endings() -> Vec<Sample> {
     ]
 }
 
+fn layout_state() -> LayoutState {
+    LayoutState {
+        is_outdated: true,
+        restart: "slots 4 (now 2)".into(),
+        reloads: vec![1, u64::MAX],
+        outcome: Outcome::Refused,
+        cause: "the server exited".into(),
+    }
+}
+
+fn orders() -> Vec<Sample> {
+    let manage = Manage {
+        nonce: 7,
+        order: Order::Reload,
+        id: u64::MAX,
+        host: "alpha".into(),
+        by: "root on beta".into(),
+        pool: Some("cad".into()),
+    };
+    let managed = Managed {
+        nonce: 7,
+        refusal: String::new(),
+        processes: vec![Reloaded {
+            process: "w1".into(),
+            pool: "cad".into(),
+            outcome: Outcome::OnTrial,
+            detail: "the new server has failed 1 page".into(),
+        }],
+    };
+    let listens = Listens {
+        pid: 4711,
+        pool: "cad".into(),
+        layout: layout_state(),
+    };
+    vec![
+        sample("MANAGE", Message::Manage(manage)),
+        sample("MANAGED", Message::Managed(managed)),
+        sample("LISTENS", Message::Listens(listens)),
+    ]
+}
+
 fn pong() -> Pong {
     Pong {
         nonce: 0x1122_3344_5566_7788,
@@ -614,6 +663,17 @@ fn pong() -> Pong {
             is_dead: false,
         }],
         hosts: vec!["beta".into()],
+        state: Some(Box::new(HostState {
+            drain: Some(Drain { by: "ann".into() }),
+            is_quiet: true,
+            drained_hosts: vec!["beta".into()],
+            layout: [7; 16],
+            remarks: vec![Remark {
+                process: "w1".into(),
+                is_outdated: true,
+                restart: "slots 4 (now 2)".into(),
+            }],
+        })),
     }
 }
 
@@ -631,6 +691,7 @@ fn worker(number: u32, pool: &str) -> PongWorker {
         draining: number == 1,
         silent: number == 0,
         expected: false,
+        is_drained: number == 1,
         server: ServerState::Starting,
         trouble: "the server (pid 7) has taken no connection for 5s".into(),
         work: (number > 0).then(work),

@@ -287,12 +287,14 @@ fn mesh() -> Vec<Sample> {
         pool: name.to_owned(),
         slots,
         idle,
+        ..PoolNews::default()
     };
     let news = News {
         term: TERM,
         workers: 3,
         pools: vec![pool("cad", 8, 2), pool("default", 4, 4)],
         knows_want: true,
+        is_drained: true,
     };
     let cad = || "cad".to_owned();
     let ping = Message::Ping(Ping { nonce: 7 });

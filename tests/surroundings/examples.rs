@@ -10,7 +10,7 @@ use crate::support::cluster::addresses;
 use crate::support::host::Host;
 use crate::{name_of, named, test};
 
-const COMMANDS: [&str; 12] = [
+const COMMANDS: [&str; 15] = [
     "zhit",
     "serve",
     "client",
@@ -18,6 +18,9 @@ const COMMANDS: [&str; 12] = [
     "ping",
     "top",
     "metrics",
+    "reload",
+    "drain",
+    "resume",
     "worker",
     "listen",
     "broker",
@@ -86,7 +89,25 @@ const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp ex
 const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 page.py";
 const CALL_PDF: &str = "until [ -S pdf.sock ]; do :; done; python3 page.py pdf.sock";
 
+/// Two hosts with a worker each. Commands run on alpha. The test replaces the addresses.
+const TWO_HOSTS: &str = "echo '{cluster: default, insecure: true, hosts: {alpha: \"ADDRESS_1\", beta: \"ADDRESS_2\"},
+        pools: {default: {handler: [cat]}, pdf: {handler: [cat]}}}' > two.yaml
+    export ZHIT_LAYOUT=two.yaml ZHIT_HOST=alpha
+    for host in alpha beta; do zhit broker --host $host & until zhit ping $host >/dev/null 2>&1; do :; done; done
+    zhit worker & zhit worker --pool pdf & zhit worker --host beta & zhit worker --host beta --pool pdf &
+    zhit ping --wait-ready 20s --workers 4 >/dev/null";
+
 const CASES: &[Case] = &[
+    ends("zhit reload", TWO_HOSTS, "alpha/broker: done"),
+    ends(
+        "zhit reload --all --pool pdf --wait 5m",
+        TWO_HOSTS,
+        "(pdf): done\nbeta/",
+    ),
+    ends("zhit drain", TWO_HOSTS, "alpha is drained"),
+    ends("zhit drain beta --wait 10m", TWO_HOSTS, "beta is drained"),
+    ends("zhit resume beta", TWO_HOSTS, "beta was not drained"),
+    ends("zhit client --on beta hello", TWO_HOSTS, "hello"),
     serves(
         "zhit serve --listen pdf.sock --processes 4 -- ./pdf-server",
         "",
@@ -283,6 +304,10 @@ fn does_what_it_says(line: &str) {
     // No test writes to /etc.
     let line = line.trim_end_matches(" &").replace("/etc/", "etc/");
     let end = if *serves { " &" } else { "" };
+    let [first, second] = &addresses(&["alpha", "beta"])[..] else {
+        unreachable!("two hosts have two addresses")
+    };
+    let before = before.replace("ADDRESS_1", first).replace("ADDRESS_2", second);
     run_script(&format!("{PROJECT}\n{before}\n{line}{end}\n{then}"), prints);
 }
 

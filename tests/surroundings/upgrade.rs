@@ -34,6 +34,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_new_broker_follows_an_old_one_that_is_killed),
         upgrade(an_old_broker_follows_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
+        upgrade(an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host),
         upgrade(hits_of_an_old_host_are_listed_and_end_by_their_id),
         prepared(
             "upgrade::servers_of_the_previous_release_serve",
@@ -173,6 +174,29 @@ fn a_new_broker_follows_an_old_one_that_is_killed(old: &str) {
 
 fn an_old_broker_follows_a_new_one_that_is_killed(old: &str) {
     is_followed(NEW, old);
+}
+
+fn an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host(old: &str) {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    for (host, program) in cluster.hosts.iter_mut().zip([old, NEW]) {
+        host.install(program);
+        start_workers(host, 1, NOTES);
+        host.wait_for_slots(SLOTS);
+    }
+    cluster.wait_until_connected();
+    let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
+    let text = beta.zhit(&["reload", "--all"]).run().code(3).text();
+    assert!(
+        text.starts_with("alpha/broker: too old: ") && text.ends_with("beta/w1 (default): done\n"),
+        "{text}"
+    );
+    beta.zhit(&["drain", "alpha"]).run().code(3).says("too old");
+    beta.zhit(&["drain"]).run().code(0);
+    for host in [alpha, beta] {
+        assert_all_replies(clients(host, &large()), &large());
+    }
+    assert_each_ran_once(&notes(alpha), 2 * CLIENTS, &large());
+    cluster.stop();
 }
 
 fn hosts_of_both_releases_are_one_cluster(old: &str) {

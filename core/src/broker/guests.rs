@@ -29,9 +29,15 @@ pub(super) fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
     has_name(guest) || (guest.is_shared && !name.is_empty() && !access.values().any(has_name))
 }
 
-/// Writes into ENDHIT which guest has sent it, also if another host must get it. Only operators may end the Hits of others.
+/// Writes into ENDHIT and MANAGE which guest has sent them, also if another host must get ENDHIT. Only operators may end the Hits of
+/// others.
 pub(super) fn sign(guest: &Principal, message: &mut Message) {
     match message {
+        Message::Manage(manage) if guest.role == AccessRole::Host => {
+            manage.by = format!("{} ({})", guest.name, manage.by);
+        }
+        _ if guest.role == AccessRole::Host => {}
+        Message::Manage(manage) => manage.by.clone_from(&guest.name),
         Message::EndHit(end) => {
             end.by.clone_from(&guest.name);
             if guest.role == AccessRole::Client {

@@ -105,6 +105,11 @@ impl Members {
         self.expected.contains_key(&member)
     }
 
+    /// The living workers that have not registered yet. Some may be private.
+    pub(super) fn expected(&self) -> impl Iterator<Item = &PongWorker> {
+        self.expected.values()
+    }
+
     /// The highest term that a slot has named.
     pub(super) const fn highest_term(&self) -> Term {
         self.highest_term
@@ -176,6 +181,7 @@ impl Members {
             } else {
                 Vec::new()
             },
+            is_drained: shared.drain.is_some() && !register.is_private,
         };
         shared.send(from, Message::Registered(registered));
         if number > 0 && register.term != shared.config.term && !is_off(Rule::L18) {
@@ -277,6 +283,9 @@ impl Members {
         let mut all = registry.describe(now, (silence_max, patience), max);
         all.extend(expected.take(max - all.len()));
         all.sort_by_key(|worker| worker.worker);
+        for worker in &mut all {
+            worker.is_drained = shared.is_drained(&worker.pool);
+        }
         (registry.workers().count() + self.expected.len(), all)
     }
 

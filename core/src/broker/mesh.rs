@@ -17,7 +17,7 @@ use crate::protocol::head::MessageError;
 use crate::protocol::ids::{Incarnation, Peer, ReturnPath, Side, Term};
 use crate::protocol::limits::{MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
 use crate::protocol::mesh::{Greeting, LayoutDigest, News, PoolNews, Relay};
-use crate::protocol::message::{Disconnect, Message};
+use crate::protocol::message::{Disconnect, Message, ServerState};
 use crate::protocol::time::{Moment, earliest, milliseconds};
 use crate::text::human::span;
 
@@ -92,6 +92,8 @@ struct Link {
     cannot_connect_since: Option<Moment>,
     /// Whether the log says so, too.
     cannot_connect: bool,
+    /// Whether the host was drained at its last NEWS. This stays if the host becomes unreachable.
+    is_drained: bool,
 }
 
 /// All other hosts.
@@ -213,6 +215,18 @@ impl Mesh {
 
     pub(super) fn hosts(&self) -> impl Iterator<Item = &String> {
         self.links.keys()
+    }
+
+    /// The hosts that were drained at their last NEWS.
+    pub(super) fn drained_hosts(&self) -> impl Iterator<Item = &String> {
+        let drained = self.links.iter().filter(|(_, link)| link.is_drained);
+        drained.map(|(host, _)| host)
+    }
+
+    /// Hash of this broker's layout.
+    pub(super) fn layout(&self) -> LayoutDigest {
+        let greeting = self.own_greeting.as_ref();
+        greeting.map(|greeting| greeting.layout).unwrap_or_default()
     }
 
     pub(super) fn is_unreachable(&self, shared: &Shared, host: &str) -> bool {
@@ -399,6 +413,7 @@ impl Mesh {
             Message::News(news) if link.greeting.is_some() && news.term > link.term() => link.greet_at = now,
             Message::News(news) if link.greeting.is_some() && news.term == link.term() => {
                 shared.log(host, link.mark_up(now));
+                link.is_drained = news.is_drained;
                 served = news.pools.iter().filter(|pool| pool.slots > 0).cloned().collect();
                 shared.other_hosts.set_news(host, news);
             }
@@ -493,12 +508,30 @@ fn own_news(shared: &Shared) -> News {
     let pools = pools
         .into_iter()
         .filter(|(pool, _)| !shared.registry.is_private(pool) && !shared.leaves_to_others(pool))
-        .map(|(pool, (slots, idle))| PoolNews { pool, slots, idle });
+        .filter(|(pool, _)| !shared.is_drained(pool))
+        .map(|(pool, (slots, idle))| PoolNews {
+            server: state_of(shared, &pool),
+            pool,
+            slots,
+            idle,
+        });
     News {
         term: shared.config.term,
         workers: shared.registry.workers().count() as u32,
         pools: pools.take(POOLS_LISTED_MAX).collect(),
         knows_want: true,
+        is_drained: shared.drain.is_some(),
+    }
+}
+
+/// The state of a pool's best worker.
+fn state_of(shared: &Shared, pool: &str) -> ServerState {
+    if shared.registry.is_able(pool) {
+        ServerState::Working
+    } else if shared.registry.lacks_program(pool) {
+        ServerState::NoProgram
+    } else {
+        ServerState::Failed
     }
 }
 

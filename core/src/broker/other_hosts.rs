@@ -8,7 +8,7 @@ use super::Action;
 use crate::protocol::Moment;
 use crate::protocol::limits::{HINTS_MAX, WANTED_HOSTS_MAX};
 use crate::protocol::mesh::{News, PoolNews, Want};
-use crate::protocol::message::{Hint, Message};
+use crate::protocol::message::{Hint, Message, ServerState};
 use crate::protocol::time::milliseconds;
 
 #[derive(Clone, Debug, Default)]
@@ -52,6 +52,11 @@ impl OtherHosts {
     /// Whether another host serves this pool.
     pub(super) fn serve(&self, pool: &str) -> bool {
         self.serving(pool).next().is_some()
+    }
+
+    /// Whether another host serves this pool, and the [state](PoolNews::server) of its workers fits.
+    pub(super) fn serve_with(&self, pool: &str, fits: impl Fn(ServerState) -> bool) -> bool {
+        self.serving(pool).any(|(.., slots)| fits(slots.server))
     }
 
     /// Number of idle slots of a pool on all other hosts.

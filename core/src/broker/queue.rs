@@ -311,12 +311,17 @@ impl Queue {
 
     /// The next client of a pool that would use another host.
     pub(super) fn first_mover(&self, pool: &str) -> Option<&PendingOpen> {
+        self.first_with(pool, |open| open.moves)
+    }
+
+    /// The next client of a pool whose OPEN fits.
+    pub(super) fn first_with(&self, pool: &str, fits: impl Fn(&Open) -> bool) -> Option<&PendingOpen> {
         let lines = self.pools.get(pool)?;
         let in_turn = lines.order.iter().filter_map(|(.., origin)| lines.all.get(origin));
         let waiting = in_turn.flat_map(|line| &line.waiting);
         waiting
             .filter_map(|(_, key)| self.opens.get(key))
-            .find(|pending| pending.open.moves)
+            .find(|pending| fits(&pending.open))
     }
 
     /// Removes this client. It has had the turn of its line.

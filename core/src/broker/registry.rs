@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::protocol::ids::Side;
-use crate::protocol::message::{PongWorker, Processes, Register, ServerState, Work};
+use crate::protocol::message::{LayoutState, PongWorker, Processes, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Incarnation, Member, Moment, Peer, SlotId};
@@ -25,21 +25,25 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
     (worker, 0)..=(worker, u32::MAX)
 }
 
-/// How busy a worker is: its share of busy slots in 1/65,536, and when it last got a Hit. So workers that are equally
-/// busy take turns.
-type Load = (u32, Moment);
+/// The order in which workers get Hits: whether the worker lacks its program, its share of busy slots in 1/65,536, and when it last got
+/// a Hit. So workers that are equally busy take turns.
+type Load = (bool, u32, Moment);
 
 /// A pool on this host.
 #[derive(Clone, Debug, Default)]
 struct Pool {
     /// Number of workers that [stay](Worker::stays).
     staying: u32,
+    /// Number of workers that [can serve](Worker::is_able).
+    able: u32,
+    /// Number of workers that stay, and cannot start their program.
+    without_program: u32,
     slots: u32,
     /// Number of slots that serve a Hit.
     busy: u32,
     /// The workers with idle slots, the least busy one first. Silent workers are missing until their next sign of life.
     idle: BTreeSet<(Load, Member)>,
-    /// The workers whose server has failed.
+    /// The workers whose server has failed, or whose program cannot start.
     failed: BTreeSet<Member>,
 }
 
@@ -56,6 +60,10 @@ pub(super) struct Worker {
     /// What its slots have done, as its last heartbeat said.
     work: Option<Work>,
     processes: Processes,
+    /// Its layout; `None`: the worker has an older release, or its control thread has not registered yet.
+    pub(super) layout: Option<Box<LayoutState>>,
+    /// Whether its slots know that the host is drained, and have no Hit.
+    is_quiet: bool,
     pid: u32,
     /// When the loop of each thread turned last, and whether its handler hangs. The control thread is first. Empty if
     /// the worker's state file cannot be read.
@@ -93,8 +101,15 @@ pub(super) struct Registry {
     private: BTreeMap<Member, String>,
     /// Counts the changes of [`pools`](Self::pools).
     changes: u64,
-    /// The pools for which [`stays`](Self::stays) has changed.
+    /// The pools for which [`stays`](Self::stays) or [`lacks_program`](Self::lacks_program) has changed.
     turned: BTreeSet<String>,
+}
+
+impl Pool {
+    /// Whether its workers stay, but fail each request.
+    const fn lacks_program(&self) -> bool {
+        self.able == 0 && self.without_program > 0
+    }
 }
 
 impl Worker {
@@ -127,9 +142,35 @@ impl Worker {
         !self.is_draining && self.slots_count() > 0
     }
 
-    /// Whether its server has failed, so that it serves no Hits.
+    /// Whether it cannot start its program (rule Q4).
+    pub(super) fn lacks_program(&self) -> bool {
+        self.server.0 == ServerState::NoProgram && !is_off(Rule::Q4)
+    }
+
+    /// Whether it stays, and serves Hits now or after the start of its server.
+    fn is_able(&self) -> bool {
+        self.stays() && !self.lacks_program() && self.server.0 != ServerState::Failed
+    }
+
+    /// Its share of [`Pool::staying`], [`Pool::able`] and [`Pool::without_program`].
+    fn shares(&self) -> [u32; 3] {
+        [self.stays(), self.is_able(), self.stays() && self.lacks_program()].map(u32::from)
+    }
+
+    /// Whether its slots accept leases. Without a program, they fail each request.
+    const fn takes_leases(&self) -> bool {
+        matches!(self.server.0, ServerState::Working | ServerState::NoProgram)
+    }
+
+    /// Whether its server has failed or its program cannot start, so that no client should wait for it.
     fn has_failed(&self) -> bool {
-        self.server.0 == ServerState::Failed && self.busy == 0
+        (self.server.0 == ServerState::Failed || self.lacks_program()) && self.busy == 0
+    }
+
+    /// Whether its last Hit on a drained host has ended. A worker of an older release does not report its offers.
+    /// Needed by: `zhit drain` on a host whose broker is newer than its workers.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.busy == 0 && self.control().is_some() && (self.is_quiet || self.layout.is_none())
     }
 
     /// Whether a slot may get a Hit, if [`is_responsive`](Self::is_responsive) is true, too.
@@ -140,7 +181,7 @@ impl Worker {
     /// Whether the slot would start a Hit at once: the worker's server works, the worker sends heartbeats,
     /// and the loops of the slot and of the control thread turn.
     pub(super) fn is_responsive(&self, now: Moment, number: u32, silence_max: Duration) -> bool {
-        self.server.0 == ServerState::Working
+        self.takes_leases()
             && now.since(self.last_message_at) < silence_max
             && self.loop_stopped_for(now, number) < silence_max
     }
@@ -166,7 +207,7 @@ impl Worker {
 
     fn load(&self) -> Load {
         let share = u64::from(self.busy) * 65_536 / u64::from(self.slots_count().max(1));
-        (share as u32, self.leased_at)
+        (self.lacks_program(), share as u32, self.leased_at)
     }
 
     /// Takes the slot that has been idle longest; `None`: none would start a Hit at once. Slots whose loop has stopped
@@ -217,7 +258,34 @@ impl Registry {
         self.pools.get(pool).is_some_and(|pool| pool.staying > 0)
     }
 
-    /// A pool that has begun or ended. Each is returned once.
+    /// Whether this pool has a worker that stays, and can serve.
+    pub(super) fn is_able(&self, pool: &str) -> bool {
+        self.pools.get(pool).is_some_and(|pool| pool.able > 0)
+    }
+
+    /// Whether no worker of this pool can serve, and one of them cannot start its program.
+    pub(super) fn lacks_program(&self, pool: &str) -> bool {
+        self.pools.get(pool).is_some_and(Pool::lacks_program)
+    }
+
+    /// A slot of this worker has found that its program cannot start. The next heartbeat has the reason.
+    pub(super) fn set_without_program(&mut self, id: Member) {
+        self.changes += 1;
+        self.change(id, |worker| worker.server.0 = ServerState::NoProgram);
+    }
+
+    /// The pools that other hosts may use.
+    pub(super) fn public_pools(&self) -> Vec<String> {
+        let pools = self.pools.keys().filter(|pool| !self.is_private(pool));
+        pools.cloned().collect()
+    }
+
+    /// The workers of these pools.
+    pub(super) fn public_workers(&self) -> impl Iterator<Item = (Member, &Worker)> {
+        self.workers().filter(|(id, _)| !self.private.contains_key(id))
+    }
+
+    /// A pool that has begun or ended, or has lost or regained its program. Each is returned once.
     pub(super) fn take_turned(&mut self) -> Option<String> {
         self.turned.pop_first()
     }
@@ -285,14 +353,17 @@ impl Registry {
         #[cfg(test)]
         CHANGES.set(CHANGES.get() + 1);
         let worker = self.workers.get_mut(&id)?;
-        let ((slots, busy), stayed) = (worker.counts(), worker.stays());
+        let ((slots, busy), [stayed, was_able, lacked]) = (worker.counts(), worker.shares());
         let result = change(worker);
         if !self.pools.contains_key(&worker.pool) {
             self.pools.insert(worker.pool.clone(), Pool::default());
         }
         let pool = self.pools.get_mut(&worker.pool)?;
-        let staying = pool.staying + u32::from(worker.stays()) - u32::from(stayed);
-        if (std::mem::replace(&mut pool.staying, staying) == 0) != (staying == 0) {
+        let (outline, [stays, is_able, lacks]) = ((pool.staying > 0, pool.lacks_program()), worker.shares());
+        pool.staying = pool.staying + stays - stayed;
+        pool.able = pool.able + is_able - was_able;
+        pool.without_program = pool.without_program + lacks - lacked;
+        if outline != (pool.staying > 0, pool.lacks_program()) {
             self.turned.insert(worker.pool.clone());
         }
         let counts = worker.counts();
@@ -303,8 +374,7 @@ impl Registry {
         } else {
             pool.failed.remove(&id);
         }
-        let has_server = worker.server.0 == ServerState::Working;
-        let is_listed = has_server && !worker.is_draining && !worker.idle.is_empty();
+        let is_listed = worker.takes_leases() && !worker.is_draining && !worker.idle.is_empty();
         let load = is_listed.then(|| worker.load());
         let before = std::mem::replace(&mut worker.listed, load);
         if before != load {
@@ -352,6 +422,8 @@ impl Registry {
                 worker.server = (register.server, register.trouble.clone());
                 worker.work = register.work.as_deref().cloned();
                 worker.processes.clone_from(&register.processes);
+                worker.layout.clone_from(&register.layout);
+                worker.is_quiet = register.is_quiet;
             }
             worker.is_draining |= register.draining;
             worker.votes |= register.votes;
@@ -455,9 +527,13 @@ impl Registry {
     }
 
     /// Takes an idle slot of the least busy worker of a pool. Workers that would not start a Hit at once are skipped.
+    /// A worker without its program is chosen only if the pool [has no other](Self::lacks_program).
     pub(super) fn take_idle(&mut self, now: Moment, pool: &str, silence_max: Duration) -> Option<SlotKey> {
         loop {
             let (load, id) = self.pools.get(pool)?.idle.first().copied()?;
+            if load.0 && !self.lacks_program(pool) {
+                return None;
+            }
             let taken = self.change(id, |worker| worker.take_idle(now, silence_max));
             if let Some(number) = taken.flatten() {
                 return Some((id, number));
@@ -469,10 +545,11 @@ impl Registry {
         }
     }
 
-    /// How many slots [`take_idle`](Self::take_idle) would take.
+    /// How many slots with a program [`take_idle`](Self::take_idle) would take.
     pub(super) fn count_idle(&self, now: Moment, pool: &str, silence_max: Duration) -> usize {
         let listed = self.pools.get(pool).into_iter().flat_map(|pool| &pool.idle);
         let workers = listed.filter_map(|(_, id)| self.workers.get(id));
+        let workers = workers.filter(|worker| !worker.lacks_program());
         workers.map(|worker| worker.count_idle(now, silence_max)).sum()
     }
 
@@ -508,7 +585,8 @@ impl Registry {
     pub(super) fn pools(&self, now: Moment, silence_max: Duration) -> BTreeMap<String, (u32, u32)> {
         let mut pools: BTreeMap<String, (u32, u32)> = BTreeMap::new();
         for worker in self.workers.values() {
-            let free = worker.slots().filter(|(_, slot)| worker.may_serve(slot));
+            let is_used = !worker.lacks_program() || self.lacks_program(&worker.pool);
+            let free = worker.slots().filter(|(_, slot)| is_used && worker.may_serve(slot));
             let idle = free.filter(|(number, _)| worker.is_responsive(now, *number, silence_max));
             let pool = pools.entry(worker.pool.clone()).or_default();
             *pool = (pool.0 + worker.slots_count(), pool.1 + idle.count() as u32);
@@ -539,6 +617,7 @@ impl Registry {
             trouble: worker.server.1.clone(),
             work: worker.work.clone(),
             processes: worker.processes.clone(),
+            is_drained: false,
         };
         self.workers.iter().take(max).map(describe).collect()
     }

@@ -8,7 +8,10 @@ use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
 use super::registry::{Registry, SlotKey, Worker};
 use super::totals::Totals;
-use crate::protocol::message::{AckPoint, Ask, Close, CloseReason, Message, Open, Placement, Probe, RefusalReason};
+use crate::protocol::message::{
+    AckPoint, Ask, Close, CloseReason, Drain, Manage, Message, Open, Placement, Probe, RefusalReason, ServerState,
+};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, DirId, HitKey, Member, Moment, Peer, Term};
 use crate::state::LeaseRecord;
 
@@ -58,6 +61,10 @@ pub enum Action {
     Unwatch(Member),
     /// Write this lease into the state file, before the next actions (rule L16).
     Record(LeaseRecord),
+    /// Store this drain for the next broker, or its end. Then call [`Machine::on_drain_stored`](super::Machine::on_drain_stored).
+    StoreDrain(Peer, Manage),
+    /// Read the layout again, and call [`Machine::set_layout_state`](super::Machine::set_layout_state). The order may be a repetition.
+    Reload(Manage),
 }
 
 /// State that several parts read, and the actions for the current event.
@@ -71,6 +78,8 @@ pub(super) struct Shared {
     pub(super) other_hosts: OtherHosts,
     pub(super) totals: Totals,
     pub(super) backlogs: Backlogs,
+    /// `None`: the host is not drained.
+    pub(super) drain: Option<Drain>,
     pub(super) actions: Vec<Action>,
 }
 
@@ -92,7 +101,7 @@ impl Shared {
             refusal: Some(reason),
             hints: self.other_hosts.hints(&open.pool),
             trouble: if reason == RefusalReason::NoWorker {
-                self.registry.trouble_of(&open.pool)
+                self.trouble_for(open)
             } else {
                 String::new()
             },
@@ -118,14 +127,57 @@ impl Shared {
     /// Whether a client that may use any host should ask another one than this. The choice is random, in proportion to the
     /// idle slots.
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
-        let (slots, busy) = self.registry.count(&open.pool);
+        let (slots, busy) = self.count_for(open);
         let (here, others) = (u64::from(slots - busy), self.other_hosts.idle(&open.pool));
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
     }
 
-    /// Whether this host leaves a pool to other hosts, because no worker stays here (rule Q3).
+    /// Whether this host leaves a pool to other hosts: no worker stays here (rule Q3), none can start its program (rule Q4), or the host is
+    /// drained (rule Q5).
     pub(super) fn leaves_to_others(&self, pool: &str) -> bool {
-        !self.registry.stays(pool) && self.other_hosts.serve(pool)
+        if !self.registry.stays(pool) || self.is_drained(pool) {
+            return self.other_hosts.serve(pool);
+        }
+        let has_program = |state| state == ServerState::Working;
+        self.registry.lacks_program(pool) && self.other_hosts.serve_with(pool, has_program)
+    }
+
+    /// Whether only [pinned](Open::is_pinned) clients get the slots of this pool.
+    pub(super) fn is_drained(&self, pool: &str) -> bool {
+        self.drain.is_some() && !self.registry.is_private(pool) && !is_off(Rule::Q5)
+    }
+
+    /// Whether this broker is so new that NEWS of other hosts, and heartbeats of listeners, may still be missing.
+    pub(super) fn is_new(&self) -> bool {
+        self.now.since(self.started_at) < self.config.interval
+    }
+
+    /// Whether this client must not get a slot here, even if one is idle.
+    pub(super) fn excludes(&self, open: &Open) -> bool {
+        if self.is_drained(&open.pool) {
+            return !open.is_pinned;
+        }
+        open.moves && self.registry.lacks_program(&open.pool) && (self.is_new() || self.leaves_to_others(&open.pool))
+    }
+
+    /// The slots for which this client can wait here, and how many of them serve a Hit.
+    pub(super) fn count_for(&self, open: &Open) -> (u32, u32) {
+        if self.excludes(open) {
+            (0, 0)
+        } else {
+            self.registry.count(&open.pool)
+        }
+    }
+
+    /// Why there are no slots for this client, for people; empty: the pool has no workers.
+    pub(super) fn trouble_for(&self, open: &Open) -> String {
+        match &self.drain {
+            Some(Drain { by }) if self.is_drained(&open.pool) && !open.is_pinned => {
+                let host = &self.config.host;
+                format!("{by} has drained {host}; to end this, run zhit resume {host}")
+            }
+            _ => self.registry.trouble_of(&open.pool),
+        }
     }
 
     /// Whether this worker would start a Hit at once, if it has an idle slot.

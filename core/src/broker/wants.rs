@@ -74,6 +74,9 @@ impl Wants {
         let (now, config) = (shared.now, &shared.config);
         let until = now + config.interval / PROMISES_PER_INTERVAL;
         brokers.retain(|(_, until)| now < *until);
+        if shared.is_drained(pool) {
+            return;
+        }
         let idle = shared.registry.count_idle(now, pool, config.silence_max());
         let mut free = idle.saturating_sub(promises.len());
         let share = free.div_ceil(brokers.len().max(1));

@@ -127,6 +127,13 @@ pub struct Open {
     /// The trace of the page, for the access log and crash reports.
     #[cbor(n(26), skip_if = "fields::is_default")]
     pub trace: TraceId,
+    /// From the broker: the slot must decline this lease if it cannot start its program (rule Q4). Otherwise the request fails.
+    #[cbor(n(27), skip_if = "fields::is_default")]
+    pub needs_program: bool,
+    /// The user has chosen this host (`--on`), so it serves the Hit even if it is drained (rule Q5). The broker clears this if the
+    /// client is not an operator.
+    #[cbor(n(28), skip_if = "fields::is_default")]
+    pub is_pinned: bool,
 }
 
 /// Identifies a process, even if its number is used again.
@@ -167,7 +174,7 @@ pub struct Placement {
     /// Hosts with idle slots of the pool, the best one first.
     #[cbor(n(4), decode_with = "fields::list::<HINTS_MAX, _, _>")]
     pub hints: Vec<Hint>,
-    /// If the servers of all workers of the pool have failed: the problem of one of them, for people.
+    /// If the host is drained, or the servers of all workers of the pool have failed: the reason, for people.
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
     /// To a listener: only its pages wait for this pool, and no slot has room. It may keep a backlog until RECALL, for
@@ -282,6 +289,8 @@ wire_enum! {
         Unknown = 4,
         /// The lease is from an earlier broker (rule L17).
         StaleTerm = 5,
+        /// The slot cannot start its program, and the lease [needs one](Open::needs_program).
+        NoProgram = 6,
     }
 }
 

@@ -174,6 +174,18 @@ pub const PONG_WORKERS_MAX: usize = 4096;
 /// Most hosts listed in one PONG: more than a layout can have.
 pub const PONG_HOSTS_MAX: usize = 4096;
 
+/// Most processes in one MANAGED. With the longest notes, they still fit into a frame.
+pub const RELOADED_LISTED_MAX: usize = 200;
+
+/// Most listeners that a broker remembers. A reload misses further ones.
+pub const LISTENERS_MAX: usize = 4096;
+
+/// How many orders to reload a process remembers. More operators hardly reload one host at the same time.
+pub const RELOADS_KEPT: usize = 8;
+
+/// Most processes with an old layout in one PONG. If there are more, the advice is the same.
+pub const REMARKS_MAX: usize = 32;
+
 /// Most busy slots in one USAGE: all that a broker registers.
 pub const BUSY_LISTED_MAX: usize = REGISTERED_MAX;
 

@@ -8,7 +8,7 @@ use super::fields;
 use super::head::{Command, Encoded, Head, MessageError};
 use super::ids::{Incarnation, ReturnPath, Term};
 use super::limits::{FRAME_BYTES_MAX, POOLS_LISTED_MAX};
-use super::message::Message;
+use super::message::{Message, ServerState};
 
 /// Hash of a layout, to compare it with others.
 pub type LayoutDigest = [u8; 16];
@@ -40,7 +40,7 @@ pub struct Greeting {
 }
 
 /// NEWS: a broker's heartbeat for the brokers that have sent it GREET.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct News {
     /// The broker's term.
     #[n(0)]
@@ -55,6 +55,9 @@ pub struct News {
     /// Needed by: clusters with a broker of 0.4.0 or older, and all later brokers, which send no WANT without it.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub knows_want: bool,
+    /// Whether the host is drained. It then lists no pools.
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub is_drained: bool,
 }
 
 /// WANT: asks another broker for ROOM. The sender repeats it each interval while its clients wait.
@@ -83,7 +86,7 @@ pub struct Room {
 }
 
 /// One pool in NEWS.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct PoolNews {
     /// Name of the pool.
     #[cbor(n(0), decode_with = "fields::name")]
@@ -94,6 +97,9 @@ pub struct PoolNews {
     /// Number of idle slots.
     #[n(2)]
     pub idle: u32,
+    /// The state of the pool's best worker. A server that is starting counts as working.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub server: ServerState,
 }
 
 /// RELAY: carries a message to the broker of another host, or an answer back.

@@ -15,6 +15,7 @@ pub use super::broadcast::*;
 pub use super::hit::*;
 pub use super::leasing::*;
 pub use super::methods::*;
+pub use super::operations::*;
 pub use super::ping::*;
 pub use super::registration::*;
 
@@ -72,6 +73,12 @@ messages! {
     Backlog(BacklogReport) = 0x57;
     /// Broker to listener: all pages of a pool must ask the broker. Listener to broker: they have asked.
     Recall(Recall) = 0x58;
+    /// Operator to broker: reloads, drains or resumes its host. The broker forwards it to workers and listeners.
+    Manage(Manage) = 0x59;
+    /// Broker to operator: answers MANAGE.
+    Managed(Managed) = 0x5a;
+    /// Listener to the broker of its host: a heartbeat, with the state of its layout.
+    Listens(Listens) = 0x5b;
     /// Issuer to broker: asks for the workers of a pool.
     Roll(Roll) = 0x60;
     /// Broker to issuer: lists these workers.

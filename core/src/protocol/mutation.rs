@@ -44,6 +44,10 @@ pub enum Rule {
     UntoldEnd,
     /// Q3: a page ignores what its listener knows about the hosts.
     UnwatchedHosts,
+    /// A worker that cannot start its program gets Hits like any other.
+    Q4,
+    /// A drained host leases its slots.
+    Q5,
     /// Messages with an old attach number count.
     O8,
     /// A long computation counts as hung.

@@ -12,6 +12,7 @@ use super::limits::{
     PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX, REQUEST_MICROS, REQUEST_TIMES, WAITING_LISTED_MAX,
 };
 use super::methods::MethodWork;
+use super::operations::HostState;
 use super::registration::{Processes, ServerState};
 
 /// PING: asks whether a broker works.
@@ -91,6 +92,9 @@ pub struct Pong {
         decode_with = "fields::names::<PONG_HOSTS_MAX, _>"
     )]
     pub hosts: Vec<String>,
+    /// Drains and layouts; `None` up to release 0.7.0, whose brokers know neither MANAGE nor LISTENS.
+    #[n(13)]
+    pub state: Option<Box<HostState>>,
 }
 
 /// Totals of a pool since the broker's start.
@@ -135,6 +139,7 @@ fn step_of(micros: u64) -> usize {
 
 /// One worker in a PONG.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct PongWorker {
     /// Id of the worker.
     #[n(0)]
@@ -181,6 +186,9 @@ pub struct PongWorker {
     /// The processes of its server; none if the worker has an older release.
     #[cbor(n(14), skip_if = "fields::is_default")]
     pub processes: Processes,
+    /// Whether its host is drained, and its pool is not private. It then gets new Hits only from `zhit client --on`.
+    #[cbor(n(15), skip_if = "fields::is_default")]
+    pub is_drained: bool,
 }
 
 /// Totals of a worker since its start.

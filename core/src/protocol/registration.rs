@@ -6,6 +6,7 @@ use super::fields::{self, wire_enum};
 use super::hit::ClosedReason;
 use super::ids::{Attach, DirId, HitKey, Incarnation, Member, SlotId, Term};
 use super::limits::{LISTED_PROCESSES_MAX, NAME_BYTES_MAX, WAITING_LISTED_MAX};
+use super::operations::LayoutState;
 use super::ping::{Waiting, Work};
 
 /// REGISTER: registers a slot, or the control thread of a worker. Each repeats it after a change of the broker. The
@@ -65,6 +66,12 @@ pub struct Register {
     /// Whether only processes of this host may use the pool, and know of it.
     #[cbor(n(16), skip_if = "fields::is_default")]
     pub is_private: bool,
+    /// From a control thread: the worker's layout; `None`: the worker has an older release.
+    #[n(17)]
+    pub layout: Option<Box<LayoutState>>,
+    /// From a control thread: whether all slots know that the host is drained, and none has a Hit or has made an offer.
+    #[cbor(n(18), skip_if = "fields::is_default")]
+    pub is_quiet: bool,
 }
 
 /// The server processes of a worker.
@@ -179,7 +186,7 @@ impl ProcessState {
 }
 
 wire_enum! {
-    /// Whether the server of a worker (`--server`, `--connect`) works.
+    /// Whether the server of a worker (`--server`, `--connect`) works, or whether its program can start.
     #[derive(Default)]
     pub enum ServerState {
         /// It does, or the worker needs no server.
@@ -189,6 +196,8 @@ wire_enum! {
         Starting = 1,
         /// It does not start, or does not answer. The slots get no Hits until it does.
         Failed = 2,
+        /// The worker has no server, and cannot start its program. It gets Hits only if no other worker can serve them (rule Q4).
+        NoProgram = 3,
     } or Working
 }
 
@@ -260,6 +269,9 @@ pub struct Registered {
         decode_with = "fields::list::<WAITING_LISTED_MAX, _, _>"
     )]
     pub gone: Vec<Waiting>,
+    /// Whether the host is drained. The slots then make no offers (rule Q5).
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub is_drained: bool,
 }
 
 wire_enum! {

@@ -157,6 +157,7 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
             within(session)
         ),
         NoSlot::Refused(RefusalReason::QueueFull) => "the broker's queue is full; try again later".to_owned(),
+        NoSlot::Refused(RefusalReason::Forbidden) if session.has_trouble() => one_line(&session.trouble).into_owned(),
         NoSlot::Refused(RefusalReason::Forbidden) => {
             let host = session.selector.forbidden_by.as_deref().unwrap_or(place);
             format!(

@@ -15,8 +15,15 @@ pub struct Hosts {
     pub others: Vec<String>,
     /// Whether hosts can join later. Then brokers may know more hosts than `others`.
     pub may_join: bool,
-    /// The only host to ask, because it has the Hit.
+    /// The only host to ask, because it has the Hit, or because the user has chosen it (`--on`).
     pub only: Option<String>,
+}
+
+impl Hosts {
+    /// The host that the client asks first.
+    fn first(&self) -> &String {
+        self.only.as_ref().unwrap_or(&self.here)
+    }
 }
 
 /// The next step of the client.
@@ -55,9 +62,10 @@ impl HostSelector {
     pub(super) fn new(mut hosts: Hosts) -> Self {
         if hosts.only.is_some() {
             hosts.others.clear();
+            hosts.may_join = false;
         }
         Self {
-            chosen: hosts.only.as_ref().unwrap_or(&hosts.here).clone(),
+            chosen: hosts.first().clone(),
             joins_queue: hosts.others.is_empty(),
             hosts,
             ..Self::default()
@@ -115,7 +123,7 @@ impl HostSelector {
 
     /// The chosen host has answered before, and now it cannot be reached.
     pub(super) fn on_lost(&mut self, key: HitKey) -> Next {
-        if self.other_host().is_none() {
+        if self.chosen == *self.hosts.first() {
             return self.choose_next(None, key);
         }
         let lost = self.chosen.clone();
@@ -137,7 +145,7 @@ impl HostSelector {
             self.hosts.others.retain(|host| host != chosen);
             self.forbidden_by = Some(chosen.clone());
             self.tried.insert(chosen.clone(), Some(reason));
-            if !self.has_others() && !self.serves(&self.hosts.here) {
+            if !self.has_others() && !self.serves(self.hosts.first()) {
                 return None;
             }
         }
@@ -192,14 +200,14 @@ impl HostSelector {
         // No host is left, or the queue is full.
         self.joins_queue = !self.has_others();
         self.tried.clear();
-        self.chosen.clone_from(&self.hosts.here);
+        self.chosen.clone_from(self.hosts.first());
         Next::Pause
     }
 
     /// One of the hosts. The choice is random, in proportion to the weights. Otherwise all clients with the same news would
     /// choose the same host, and clients without a broker of their own, too.
     fn choose(&self, key: HitKey, weight: impl Fn(&String) -> u32) -> Option<String> {
-        let hosts = || std::iter::once(&self.hosts.here).chain(&self.hosts.others);
+        let hosts = || std::iter::once(self.hosts.first()).chain(&self.hosts.others);
         let weights = hosts().map(|host| u64::from(weight(host)));
         let mut at = key.choose(self.tried.len(), weights.clone().sum());
         for (host, weight) in hosts().zip(weights) {
@@ -221,7 +229,7 @@ impl HostSelector {
     /// with a broker.
     fn queue_host(&self, key: HitKey) -> Option<String> {
         let own_or_any = |fits: &dyn Fn(&String) -> bool| {
-            let own = Some(&self.hosts.here).filter(|here| fits(here)).cloned();
+            let own = Some(self.hosts.first()).filter(|first| fits(first)).cloned();
             own.or_else(|| self.choose_among(key, fits))
         };
         let answers = |host: &String| matches!(self.tried.get(host), Some(Some(_)));

@@ -136,6 +136,7 @@ impl Session {
             trace: config.trace,
             origin: config.origin.clone(),
             server_speaks_first: config.server_speaks_first,
+            is_pinned: config.hosts.only.is_some(),
             starts_over: self.exchange.requests.has_beginning(),
             packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),
             ..Open::default()

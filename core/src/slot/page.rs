@@ -61,6 +61,8 @@ pub enum Reserved {
     Later,
     /// No server works.
     No,
+    /// The handler is a program that cannot start, and another worker may be able to serve.
+    NoProgram,
 }
 
 /// What a slot can do with the connection of a page.
@@ -150,7 +152,7 @@ impl<I: Io> Page<I> {
                 *self = Self::Connecting(connection);
                 return false;
             }
-            Reserved::No => {
+            Reserved::No | Reserved::NoProgram => {
                 io.turn_away(connection);
                 end_unbegun(now, hit, out);
                 return false;

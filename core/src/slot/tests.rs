@@ -173,6 +173,7 @@ impl Bench {
 pub(super) fn registered(term: u64) -> Message {
     Message::Registered(Registered {
         gone: Vec::new(),
+        is_drained: false,
         term: Term(term),
         dir: DirId([1; 16]),
         host: "alpha".to_owned(),

@@ -9,7 +9,7 @@ use zhit_core::protocol::message::{Pong, Waiting};
 use super::rates::{Rates, Recent};
 use super::requests::Request;
 use crate::inspect::cluster::pool_of;
-use crate::inspect::hosts::short_problem;
+use crate::inspect::hosts::{OFF, drained_by, short_problem};
 use crate::inspect::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::troubles::{self, PoolState};
 use crate::term::{Cell, Paint};
@@ -89,6 +89,7 @@ impl Facts {
                     host.describe(&pong, rates);
                     pongs.push(pong);
                 }
+                (Question::Broker, Answer::Off) => host.problem = Some(Cell::painted(OFF, Paint::Warn)),
                 (Question::Broker, answer) => {
                     let reason = answer.silence_reason().unwrap_or_default();
                     host.problem = Some(Cell::painted(format!("not reached: {reason}"), Paint::Bad));
@@ -147,6 +148,9 @@ fn troubles_of(pongs: &[Pong]) -> Vec<Cell> {
 impl Host {
     fn describe(&mut self, pong: &Pong, rates: &Rates) {
         (self.is_reached, self.queued, self.problem) = (true, pong.queued, short_problem(pong));
+        if self.problem.is_none() && drained_by(pong).is_some() {
+            self.problem = Some(Cell::painted("drained", Paint::Warn));
+        }
         for (pool, state) in troubles::dead_pools(pong) {
             self.pools.entry(pool.to_owned()).or_default().state = state;
         }

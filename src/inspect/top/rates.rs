@@ -50,6 +50,7 @@ impl Rates {
         let times = now.times.iter().zip(before_times);
         (seconds > 0.0).then(|| Recent {
             per_second: now.requests.saturating_sub(before.requests) as f64 / seconds,
+            failed_per_second: now.failed.saturating_sub(before.failed) as f64 / seconds,
             times: times.map(|(now, before)| now.saturating_sub(*before)).collect(),
         })
     }
@@ -59,6 +60,7 @@ impl Rates {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Recent {
     pub(super) per_second: f64,
+    pub(super) failed_per_second: f64,
     /// Their number by time, as in [`Work::times`].
     times: Vec<u64>,
 }
@@ -67,6 +69,7 @@ impl Recent {
     /// Adds the requests of another worker.
     pub(super) fn add(mut self, other: &Self) -> Self {
         self.per_second += other.per_second;
+        self.failed_per_second += other.failed_per_second;
         self.times.resize(self.times.len().max(other.times.len()), 0);
         self.times
             .iter_mut()
@@ -156,7 +159,11 @@ mod tests {
         ] {
             let mut times = vec![0; REQUEST_MICROS.len() + 1];
             times[step] = 2;
-            let recent = Recent { per_second: 0.2, times };
+            let recent = Recent {
+                per_second: 0.2,
+                times,
+                ..Recent::default()
+            };
             assert_eq!(
                 [50.0, 99.0].map(|percent| limit(recent.percentile(percent).unwrap())),
                 [wanted; 2]

@@ -9,7 +9,7 @@ use zhit_core::text::human::span;
 
 use super::facts::{Facts, Host, Load};
 use super::filter::Filter;
-use super::rates::{Recent, limit};
+use super::rates::limit;
 use super::requests::Request;
 use crate::inspect::hits::activity;
 use crate::inspect::slots::{client, progress};
@@ -18,6 +18,9 @@ use crate::term::{Cell, Paint, Table};
 /// A narrow screen omits these columns of pools and hosts, in this order, before it cuts a state. SLOTS is about the sum of the
 /// next two columns.
 const SPARE_COLUMNS: [&str; 3] = [">SLOTS", ">MEDIAN", ">P99"];
+
+/// The column with the failed requests of a second. It exists only while some fail.
+const FAILED: &str = ">FAIL/S";
 
 /// Where the tables of requests and waiting clients have the pool.
 const POOL_COLUMN: usize = 1;
@@ -65,6 +68,7 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
                 ">BUSY",
                 ">WAITING",
                 ">REQ/S",
+                FAILED,
                 ">MEDIAN",
                 ">P99",
                 "STATE",
@@ -75,7 +79,7 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
         },
         Section {
             headings: vec![
-                "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", ">MEDIAN", ">P99", "STATE",
+                "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", FAILED, ">MEDIAN", ">P99", "STATE",
             ],
             rows: hosts(facts, &filter),
             empty: "no hosts".to_owned(),
@@ -91,7 +95,12 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
             empty: unknown("no client waits"),
         },
     ];
+    let mut loads = facts.hosts.values().flat_map(|host| host.pools.values());
+    let has_failures = loads.any(|load| failure_rate(load) > 0.0);
     for section in &mut all {
+        if !has_failures {
+            section.remove(FAILED);
+        }
         match order {
             Order::Load => {}
             Order::Time => section.rows.sort_by_key(|row| Reverse(row.times)),
@@ -249,7 +258,14 @@ impl Row {
             ),
             load.state.busy.to_string().into(),
             Cell::painted(load.waiting.to_string(), paint(load.waiting > 0)),
-            load.recent.as_ref().map_or_else(dash, rate).into(),
+            load.recent
+                .as_ref()
+                .map_or_else(dash, |recent| rate(recent.per_second))
+                .into(),
+            match failure_rate(load) {
+                failed if failed > 0.0 => Cell::painted(rate(failed), Paint::Bad),
+                _ => "0".into(),
+            },
             median.into(),
             p99.into(),
         ];
@@ -265,8 +281,12 @@ fn dash() -> String {
     "-".to_owned()
 }
 
-fn rate(recent: &Recent) -> String {
-    match recent.per_second {
+fn failure_rate(load: &Load) -> f64 {
+    load.recent.as_ref().map_or(0.0, |recent| recent.failed_per_second)
+}
+
+fn rate(per_second: f64) -> String {
+    match per_second {
         rate if rate > 0.0 && rate < 9.95 => format!("{rate:.1}"),
         rate => format!("{rate:.0}"),
     }

@@ -8,12 +8,13 @@ mod any_certificate;
 mod current;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use rustls::{Error, ServerConnection};
 use tracing::{info, warn};
+use zhit_core::permissions::Principal;
 use zhit_core::protocol::Moment;
 
 use self::current::Current;
@@ -29,14 +30,38 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The guests of the layout, by name.
-pub(super) type Guests = BTreeMap<String, Arc<Known>>;
+type Guests = BTreeMap<String, Arc<Known>>;
+
+/// The guests for new connections, which a reload can replace. `None`: there is no layout, so every certificate of the CA may use the
+/// listener.
+#[derive(Clone, Debug, Default)]
+pub(super) struct GuestList(Arc<Mutex<Option<Arc<Guests>>>>);
+
+impl GuestList {
+    /// Replaces the guests. An unchanged guest keeps the count of its Hits.
+    pub(super) fn set(&self, guests: Option<&[Principal]>) {
+        let before = self.get().unwrap_or_default();
+        let entry = |guest: &Principal| {
+            let same = before.get(&guest.name).filter(|known| known.is(guest)).cloned();
+            (
+                guest.name.clone(),
+                same.unwrap_or_else(|| Arc::new(Known::new(guest.clone()))),
+            )
+        };
+        let guests = guests.map(|guests| Arc::new(guests.iter().map(entry).collect()));
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = guests;
+    }
+
+    fn get(&self) -> Option<Arc<Guests>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
 
 /// The certificates of a listener.
 #[derive(Debug)]
 pub(super) struct Certificates {
     files: TlsFiles,
-    /// `None`: there is no layout, so every certificate of the CA may use the listener.
-    guests: Option<Arc<Guests>>,
+    guests: GuestList,
     current: Arc<Current>,
     watched: WatchedFiles,
     /// Why the changed files cannot be used, and when to warn about it again.
@@ -59,14 +84,14 @@ impl Certificates {
     ///
     /// # Errors
     /// Which file cannot be used, and why.
-    pub(super) fn new(files: TlsFiles, guests: Option<Guests>) -> Result<Self, String> {
+    pub(super) fn new(files: TlsFiles, guests: GuestList) -> Result<Self, String> {
         let paths = [&files.certificate, &files.key, &files.clients].map(Clone::clone);
         Ok(Self {
             watched: WatchedFiles::new(paths.into(), Vec::new())?,
             failure: None,
             current: Arc::new(Current::read(&files)?),
             files,
-            guests: guests.map(Arc::new),
+            guests,
             look_at: Moment::ZERO,
         })
     }
@@ -103,7 +128,7 @@ impl Certificates {
         Ok(Encryption {
             connection,
             has_ended: false,
-            guests: self.guests.clone(),
+            guests: self.guests.get(),
             current: Arc::clone(&self.current),
         })
     }

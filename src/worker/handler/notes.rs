@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,6 +19,9 @@ use crate::os::path_of;
 
 /// Most bytes of output that are searched for the start of a text.
 const EXCERPT_BYTES_MAX: usize = 240;
+
+/// The kernel reads so many bytes of a script to find its interpreter.
+const SCRIPT_HEAD_BYTES: usize = 256;
 
 /// The cause and the advice if a program is on such a file system. `chmod +x` does not help there.
 const NOEXEC: &str = "its file system is mounted with noexec; move the program to another one, such as /usr/local/bin";
@@ -55,16 +59,33 @@ fn is_on_noexec_mount(program: &OsStr) -> bool {
     found.is_some_and(|found| found.f_flag.contains(StatVfsMountFlags::NOEXEC))
 }
 
+/// The first line of a script, after `#!`; `None`: the file is no script.
+fn first_line(script: &Path) -> Option<Vec<u8>> {
+    let mut start = [0; SCRIPT_HEAD_BYTES];
+    let count = File::open(script).and_then(|mut file| file.read(&mut start)).ok()?;
+    let line = start[..count]
+        .strip_prefix(b"#!")?
+        .split(|byte| *byte == b'\n')
+        .next()?;
+    Some(line.to_owned())
+}
+
 /// Whether the first line of a script ends with a carriage return. The kernel takes it for a part of the interpreter's name.
 fn has_dos_lines(script: &OsStr) -> bool {
-    let mut start = [0; 256];
-    let count = File::open(script)
-        .and_then(|mut file| file.read(&mut start))
-        .unwrap_or(0);
-    let mut lines = start[..count].split(|byte| *byte == b'\n');
-    lines
-        .next()
-        .is_some_and(|line| line.starts_with(b"#!") && line.ends_with(b"\r"))
+    first_line(Path::new(script)).is_some_and(|line| line.ends_with(b"\r"))
+}
+
+/// Why this script cannot be started, if the interpreter in its first line is missing.
+pub(super) fn lacks_interpreter(program: &OsStr, host: &str) -> Option<String> {
+    // After such a failure, the search goes on in the next directory of PATH.
+    let script = path_of(program).filter(|path| path == Path::new(program) && path.is_file())?;
+    let line = first_line(&script)?;
+    let name = line
+        .split(|byte| matches!(byte, b' ' | b'\t'))
+        .find(|word| !word.is_empty())?;
+    let interpreter = Path::new(OsStr::from_bytes(name));
+    let is_missing = interpreter.is_absolute() && matches!(interpreter.try_exists(), Ok(false));
+    is_missing.then(|| start_error(program, host, &io::ErrorKind::NotFound.into()))
 }
 
 /// Why this program cannot be started on this host, as far as its file shows.

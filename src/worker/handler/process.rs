@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::process::Signal;
-use tracing::{info, warn};
 use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
@@ -39,6 +38,9 @@ const KILLED_WITHIN: Duration = Duration::from_secs(1);
 /// Added to the standard error of a handler that has written invalid lines to file descriptor 3.
 const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write progress DONE TOTAL [note], or fail CODE \
                              [message] with a code from 1 to 255\n";
+
+/// Runs a handler that is one text.
+const SHELL: &str = "/bin/sh";
 
 /// A process with its pipes.
 pub struct Process {
@@ -93,8 +95,19 @@ impl Process {
             .transpose()?;
         command.env("ZHIT_DIR", dir);
         set_environment(&mut command, context);
-        Self::spawn(&mut command, notes::name_of(handler), cell, context, now)
-            .map_err(|error| explain(context.sandbox, notes::start_error(command.get_program(), host, &error)))
+        match Self::spawn(&mut command, notes::name_of(handler), cell, context, now) {
+            Ok(process) => {
+                context.program.inspect(|program| program.forget_failure());
+                Ok(process)
+            }
+            Err(error) => {
+                let cause = explain(context.sandbox, notes::start_error(command.get_program(), host, &error));
+                context
+                    .program
+                    .inspect(|program| program.on_failure(now, &error, &cause));
+                Err(cause)
+            }
+        }
     }
 
     fn spawn(
@@ -373,21 +386,16 @@ impl RunningHandler for Process {
     }
 }
 
-/// Logs if no handler was given, or if its program cannot be started. The program may be installed later; until then, each
-/// request fails. Servers start at once, and report such problems themselves.
-pub fn warn_if_missing(handler: &Handler, host: &str) {
-    if *handler == Handler::default() {
-        info!("no program given: each reply is World, from the builtin hello; to use a program, add -- CMD");
-    }
-    let Some(command) = command_of(handler)
-        .ok()
-        .filter(|_| !matches!(handler, Handler::Server(_)))
-    else {
-        return;
+/// Why the program of this handler cannot be started, as far as its file shows. Servers start at once, and report such problems
+/// themselves.
+pub fn cannot_start_handler(handler: &Handler, host: &str) -> Option<String> {
+    let program = match handler {
+        Handler::Command(words) => words.first()?,
+        Handler::Shell(_) => OsStr::new(SHELL),
+        Handler::Coprocess { program, .. } => return cannot_start_handler(program, host),
+        Handler::Server(_) | Handler::Builtin(_) => return None,
     };
-    if let Some(cause) = notes::cannot_start(command.get_program(), host) {
-        warn!("{cause}; until then, requests fail");
-    }
+    notes::cannot_start(program, host).or_else(|| notes::lacks_interpreter(program, host))
 }
 
 /// The command that starts a handler.
@@ -400,7 +408,7 @@ pub fn command_of(handler: &Handler) -> Result<Command, String> {
             Ok(command)
         }
         Handler::Shell(text) => {
-            let mut command = Command::new("/bin/sh");
+            let mut command = Command::new(SHELL);
             command.args([OsStr::new("-c"), text]);
             Ok(command)
         }

@@ -16,6 +16,7 @@ use zhit_core::slot::End;
 use crate::net::Poll;
 use crate::os::Words;
 use crate::sandbox::Sandbox;
+use crate::worker::program::Program;
 use crate::worker::scratch::Scratch;
 
 /// Most bytes of output in one turn, so that the slot's loop turns soon (rule A1).
@@ -42,6 +43,8 @@ pub struct RequestContext<'a> {
     pub scratch: &'a Arc<Scratch>,
     /// The sandbox of a new process.
     pub sandbox: Option<&'a Arc<Sandbox>>,
+    /// Learns whether a new process has started; `None`: the process is not the pool's program.
+    pub program: Option<&'a Program>,
     /// Time from SIGTERM to SIGKILL.
     pub grace: Duration,
     /// Time from the start to SIGTERM.

@@ -101,6 +101,7 @@ const fn context<'a>(scratch: &'a Arc<Scratch>, limits: &Limits) -> RequestConte
         timeout: limits.timeout,
         kill_memory: None,
         group_record: None,
+        program: None,
         label: "",
     }
 }

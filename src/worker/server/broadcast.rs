@@ -70,6 +70,7 @@ impl Question {
             timeout: self.timeout,
             kill_memory: None,
             group_record: None,
+            program: None,
             label: "",
         }
     }

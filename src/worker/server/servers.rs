@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zhit_core::fleet::{Fleet, Policy};
-use zhit_core::protocol::message::ServerState;
+use zhit_core::protocol::message::{Outcome, ServerState};
 use zhit_core::protocol::{SocketFraming, WorkerId};
 use zhit_core::text::human::count;
 
@@ -149,6 +149,23 @@ impl Servers {
     pub fn have_started(&self) -> bool {
         let state = self.0.lock();
         state.wanted.as_ref().is_none_or(|server| server.address().is_some()) || state.fleet.is_renewed()
+    }
+
+    /// How far the servers of the last [`set`](Self::set) have come, and their problem; empty: none.
+    pub fn renewal(&self) -> (Outcome, String) {
+        let state = self.0.lock();
+        if state.wanted.is_none() {
+            return (Outcome::Done, String::new());
+        }
+        let failed = state
+            .troubles
+            .values()
+            .find(|trouble| trouble.state == ServerState::Failed);
+        match (state.fleet.renewal(), failed) {
+            (Outcome::Pending | Outcome::Refused, Some(failed)) => (Outcome::Refused, failed.text.clone()),
+            (Outcome::Pending, None) => (Outcome::Pending, "its new servers are starting".to_owned()),
+            (outcome, _) => (outcome, state.fleet.trouble().unwrap_or_default()),
+        }
     }
 
     /// Whether no server is left.

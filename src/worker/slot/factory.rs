@@ -108,6 +108,7 @@ impl HandlerFactory {
         let scratch = Arc::new(Scratch::new(worker.presence.scratch(), slot, "ahead-", &self.started));
         let context = RequestContext {
             kill_memory: options.kill_memory,
+            program: Some(&worker.program),
             group_record: worker.presence.file().slot(slot.number).group_ahead(),
             ..worker.request_context(slot, &scratch, options.grace)
         };

@@ -87,6 +87,8 @@ pub(super) struct Runner {
     scratch: Option<Arc<Scratch>>,
     /// When the grace of the exiting worker was over.
     abandoned_at: Option<Moment>,
+    /// Whether the next Hit must go to another slot if the program cannot start. Only a lease can waive this (rule Q4).
+    pub(super) needs_program: bool,
     /// The journal of the current Hit.
     pub(super) journal: Option<Journal>,
 }
@@ -104,6 +106,7 @@ impl Runner {
             hang_check: HangCheck::new(worker.options.timing),
             scratch: None,
             abandoned_at: None,
+            needs_program: true,
             journal: None,
             worker,
         }
@@ -128,7 +131,7 @@ impl Runner {
             Step::Attached(_) | Step::Lent | Step::NotLent => {}
             Step::Ended(_) => {
                 // A Hit without a request has not used the connection that was reserved for it.
-                (self.scratch, self.handler) = (None, HitHandler::None);
+                (self.scratch, self.handler, self.needs_program) = (None, HitHandler::None, true);
                 let mut journal = self.journal.take()?;
                 journal.on_last_handler_end();
                 return Some(journal);
@@ -165,7 +168,12 @@ impl Runner {
             HitHandler::None => {
                 self.options = self.worker.latest_options();
                 if !matches!(self.options.handler, Handler::Server(_)) {
-                    return Reserved::NotNeeded;
+                    let can_start = self.worker.check_program(&self.options);
+                    return if self.needs_program && !can_start {
+                        Reserved::NoProgram
+                    } else {
+                        Reserved::NotNeeded
+                    };
                 }
                 self.worker.servers.connect(self.slot.number)
             }
@@ -272,6 +280,7 @@ impl Runner {
             timeout,
             kill_memory: options.kill_memory,
             group_record: Some(self.file.group()),
+            program: Some(&worker.program),
             ..worker.request_context(slot, self.scratch.get_or_insert_with(new_scratch), options.grace)
         };
         if self.handler.get().is_none() {

@@ -121,6 +121,7 @@ impl SlotThread {
             self.io.runner.file.record_turn(now);
             // Orders come first, so that a draining slot neither accepts the waiting lease nor offers itself.
             self.apply_orders(now)?;
+            let may_offer = self.follow_host(now)?;
             // A lease or a page may wait for the connection to a server. If that stands now, the steps below already serve the Hit.
             if let Some(open) = self.waiting_open.take() {
                 self.on_open(open)?;
@@ -145,7 +146,9 @@ impl SlotThread {
             if self.io.listener.offering.is_over(now, &self.slot) {
                 self.withdraw_offer()?;
             }
-            self.io.listener.turn(now, &mut self.slot, !self.io.leaving.is_full());
+            self.io
+                .listener
+                .turn(now, &mut self.slot, may_offer && !self.io.leaving.is_full());
             // Pages of ended Hits get their last replies. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
             if self.is_finished(now) {
@@ -181,6 +184,19 @@ impl SlotThread {
             self.io.runner.abandon();
         }
         Ok(())
+    }
+
+    /// Returns whether the slot may offer itself. If the host is drained or the program cannot start, the broker must choose the slots
+    /// (rules Q4 and Q5).
+    fn follow_host(&mut self, now: Moment) -> Result<bool, NetError> {
+        let is_drained = self.worker.host_drain.is_drained();
+        let may_offer = !is_drained && !self.worker.program.is_missing(now);
+        if !may_offer {
+            self.withdraw_offer()?;
+        }
+        let is_idle = self.slot.serving().is_none() && !self.slot.has_offered();
+        self.worker.host_drain.set_quiet(self.slot.id(), is_drained && is_idle);
+        Ok(may_offer)
     }
 
     /// Whether the thread ends now.
@@ -515,7 +531,10 @@ impl SlotThread {
         let reserved = match is_new {
             false => Reserved::NotNeeded,
             true if self.io.leaving.is_full() => Reserved::No,
-            true => self.io.runner.reserve(),
+            true => {
+                self.io.runner.needs_program = open.needs_program;
+                self.io.runner.reserve()
+            }
         };
         if is_new {
             self.io.listener.offering = Offering::No;
@@ -530,6 +549,9 @@ impl SlotThread {
                 }
                 self.broker.on_declined();
                 self.act(|slot, now, out| slot.decline(now, &open, DeclineReason::Draining, out))?;
+            }
+            Reserved::NoProgram => {
+                self.act(|slot, now, out| slot.decline(now, &open, DeclineReason::NoProgram, out))?;
             }
             Reserved::Server | Reserved::NotNeeded => {
                 self.act(|slot, now, out| slot.on_message(now, Message::Open(open), out))?;

@@ -4,14 +4,28 @@ use std::time::Duration;
 
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
-use zhit_core::protocol::message::Register;
+use zhit_core::protocol::message::{DeclineReason, Drain, Register, ServerState};
 use zhit_core::protocol::{DirId, Incarnation, Message, Moment, SlotId, Status, Term, WorkerId};
 use zhit_core::slot::{self, End, Slot};
+use zhit_core::state::Step;
 
 use super::world::{HOSTS, POOL, Party, START, World, number_of};
 
 /// The time that a worker without Hits needs to exit: a few messages.
 const EXIT_TAKES: Duration = Duration::from_millis(12);
+
+/// The time of a lease from the broker to its slot, with a margin.
+const LEASE_TAKES: Duration = Duration::from_millis(6);
+
+/// How a host stops serving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Departure {
+    Exits,
+    Vanishes,
+    IsDrained,
+    /// Only a slot that gets a lease notices this at once.
+    LosesProgram,
+}
 
 struct Thread {
     slot: Slot,
@@ -28,6 +42,7 @@ pub(super) struct Host {
     heartbeat: Register,
     heartbeat_at: Moment,
     needed_at: Moment,
+    departure: Option<(Departure, Moment)>,
 }
 
 impl Host {
@@ -73,6 +88,7 @@ impl Host {
             heartbeat: registration(0),
             heartbeat_at: START,
             needed_at: START,
+            departure: None,
         }
     }
 
@@ -83,17 +99,28 @@ impl Host {
     /// Since when a slot could serve a page.
     pub(super) fn idle_since(&self) -> Option<Moment> {
         let since = self.threads.iter().filter_map(|thread| thread.idle_since).min();
-        since.filter(|_| !self.heartbeat.draining)
+        since.filter(|_| self.departure.is_none())
     }
 
-    pub(super) fn end(&mut self, world: &mut World, vanishes: bool) {
-        if std::mem::replace(&mut self.heartbeat.draining, true) {
+    pub(super) fn end(&mut self, world: &mut World, departure: Departure) {
+        if self.departure.is_some() {
             return;
         }
-        if vanishes {
-            self.broker = None;
-            world.vanished.insert(self.number);
+        self.departure = Some((departure, world.now));
+        match departure {
+            Departure::Exits => {}
+            Departure::Vanishes => {
+                self.broker = None;
+                world.vanished.insert(self.number);
+            }
+            Departure::IsDrained => {
+                return self.with_broker(world, |broker, now, out| {
+                    broker.set_drain(now, Some(Drain::default()), out);
+                });
+            }
+            Departure::LosesProgram => return self.heartbeat.server = ServerState::NoProgram,
         }
+        self.heartbeat.draining = true;
         self.heartbeat_at = world.now;
         for thread in &mut self.threads {
             thread.slot.drain(world.now, &mut thread.out);
@@ -142,7 +169,16 @@ impl Host {
     pub(super) fn on_slot_message(&mut self, now: Moment, number: usize, message: Message) {
         if let Some(index) = number.checked_sub(1) {
             let thread = &mut self.threads[index];
-            thread.slot.on_message(now, message, &mut thread.out);
+            let lacks_program = self.heartbeat.server == ServerState::NoProgram;
+            match message {
+                Message::Open(open) if lacks_program && open.needs_program && thread.slot.would_accept(&open) => {
+                    thread
+                        .slot
+                        .decline(now, &open, DeclineReason::NoProgram, &mut thread.out);
+                    self.heartbeat_at = now;
+                }
+                message => thread.slot.on_message(now, message, &mut thread.out),
+            }
         }
     }
 
@@ -158,7 +194,13 @@ impl Host {
                 .to_brokers
                 .push((self.number, Party::Thread(0), Message::Register(self.heartbeat.clone())));
         }
+        let is_out = self.departure.is_some_and(|(_, at)| now.since(at) > LEASE_TAKES);
         for (number, thread) in (1..).zip(&mut self.threads) {
+            for action in thread.out.iter().filter(|_| is_out) {
+                if let slot::Action::Record(Step::Leased { key, .. }) = action {
+                    world.misplaced = Some((self.number, *key));
+                }
+            }
             thread.turn(world, self.number, number);
         }
         if !self.heartbeat.draining || self.threads.iter().any(|thread| thread.idle_since.is_none()) {

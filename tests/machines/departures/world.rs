@@ -6,12 +6,13 @@ use std::time::Duration;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::{HitKey, Message, Moment, Peer};
 
-use super::hosts::Host;
+use super::hosts::{Departure, Host};
 use super::pages::Listener;
 use crate::support::rng::{Rng, mix};
 use crate::support::seeds::{BrokenPromise, Summary, require};
 
 pub(super) const NO_DELAY: &str = "Q3: a host that has gone delays no page";
+pub(super) const NO_HIT: &str = "Q4, Q5: a host that is drained or lacks its program gets no Hit";
 pub(super) const HOSTS: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 pub(super) const POOL: &str = "default";
 pub(super) const START: Moment = Moment::from_micros(100_000_000);
@@ -57,6 +58,8 @@ pub(super) struct World {
     /// How often each request has started.
     pub(super) runs: BTreeMap<HitKey, u32>,
     pub(super) vanished: BTreeSet<usize>,
+    /// A Hit that has begun on a host that should get none.
+    pub(super) misplaced: Option<(usize, HitKey)>,
 }
 
 pub(super) fn number_of(host: &str) -> usize {
@@ -67,11 +70,38 @@ pub(super) fn number_of(host: &str) -> usize {
 }
 
 pub(super) fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
+    let departure = if seed.is_multiple_of(3) {
+        Departure::Vanishes
+    } else {
+        Departure::Exits
+    };
+    run_with(seed, departure, is_traced)
+}
+
+pub(super) fn run_maintenance(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
+    let departure = if seed % 4 < 2 {
+        Departure::IsDrained
+    } else {
+        Departure::LosesProgram
+    };
+    run_with(seed, departure, is_traced)
+}
+
+fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let mut rng = Rng::of([seed, 8, 9]);
-    let (slots, vanishes, has_local_pages) = (rng.within(1..5), seed.is_multiple_of(3), seed.is_multiple_of(2));
+    let (slots, vanishes, has_local_pages) = (
+        rng.within(1..5),
+        departure == Departure::Vanishes,
+        seed.is_multiple_of(2),
+    );
     let first_at = START + rng.millis(4000..5000);
     let second_at = first_at + rng.millis(0..600) * u32::from(rng.chance(50.0));
-    let ends = [None, None, rng.chance(50.0).then_some(second_at), Some(first_at)];
+    let mut ends = [None, None, rng.chance(50.0).then_some(second_at), Some(first_at)];
+    let stays_up = matches!(departure, Departure::IsDrained | Departure::LosesProgram);
+    if stays_up {
+        // The first host has pages of its own.
+        ends.swap(0, 2);
+    }
     // The listener asks four hosts every second interval, and waits for one more. A broker waits for the silence limit, and its last page
     // for one more interval.
     let noticed_within = INTERVAL * if has_local_pages { LIVENESS + 1 } else { 3 };
@@ -116,7 +146,7 @@ pub(super) fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> 
         }
         for (host, ends_at) in hosts.iter_mut().zip(ends) {
             if ends_at.is_some_and(|at| at <= now) {
-                host.end(&mut world, vanishes);
+                host.end(&mut world, departure);
             }
             host.turn(&mut world);
         }
@@ -138,7 +168,12 @@ pub(super) fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> 
     }
     let twice = world.runs.iter().find(|(_, runs)| **runs > 1);
     require(twice.is_none(), "O6: no request runs twice", || format!("{twice:?}"))?;
-    require(hosts[3].is_gone(), "a host that ends is gone soon", String::new)?;
+    require(world.misplaced.is_none(), NO_HIT, || format!("{:?}", world.misplaced))?;
+    require(
+        stays_up || hosts[3].is_gone(),
+        "a host that ends is gone soon",
+        String::new,
+    )?;
     let tally = [("pages".to_owned(), world.runs.len() as u64)].into_iter().collect();
     Ok(Summary { tally, hash })
 }

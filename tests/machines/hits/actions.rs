@@ -50,6 +50,9 @@ impl World {
                 broker::Action::Record(lease) => self.broker.leases.push(lease),
                 // These concern other hosts, and this simulation has only one.
                 broker::Action::SendToHost(..) | broker::Action::Log(..) => {}
+                broker::Action::StoreDrain(..) | broker::Action::Reload(_) => {
+                    unreachable!("this simulation has no operator")
+                }
                 broker::Action::Unwatch(member) => {
                     self.broker.watched.retain(|watched| *watched != member);
                 }

@@ -53,6 +53,7 @@ impl Bench {
             pool: POOL.to_owned(),
             slots: SLOTS,
             idle: 0,
+            ..PoolNews::default()
         }];
         let mut bench = Self {
             machine,

@@ -137,7 +137,15 @@ impl Leasing {
         };
         if let Some(slot) = shared.registry.peer_of(lease.slot()) {
             let (term, owner) = (shared.config.term, lease.owner().to_owned());
-            shared.send(slot, Message::Open(Open { term, owner, ..open }));
+            // A worker that is known to lack its program gets the Hit only because no other one can serve it.
+            let worker = shared.registry.worker(lease.slot().0);
+            let open = Open {
+                term,
+                owner,
+                needs_program: worker.is_some_and(|worker| !worker.lacks_program()) && !is_off(Rule::Q4),
+                ..open
+            };
+            shared.send(slot, Message::Open(open));
         }
     }
 
@@ -212,6 +220,10 @@ impl Leasing {
         };
         match declined.serving {
             Some(other) => shared.registry.occupy(slot, other),
+            None if declined.reason == DeclineReason::NoProgram => {
+                shared.registry.set_without_program(slot.0);
+                shared.registry.release(slot);
+            }
             // It registers again if it can serve later.
             None => shared.registry.set_draining(slot),
         }

@@ -164,6 +164,8 @@ impl Bench {
                 | Action::Unwatch(_)
                 | Action::Record(_)
                 | Action::SendToHost(..)
+                | Action::StoreDrain(..)
+                | Action::Reload(_)
                 | Action::Log(..) => {}
                 Action::Send(_, message) if !matches!(message.head().hit, hit if hit == key(1) || hit.is_none()) => {}
                 Action::Send(to, message) => {

@@ -6,6 +6,7 @@ use super::{Leasing, ttl_of};
 use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
 use crate::broker::queue::PendingOpen;
+use crate::broker::registry::SlotKey;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
@@ -26,7 +27,7 @@ impl Leasing {
         }
         let slot = if is_off(Rule::DoubleLease) {
             shared.registry.any_slot(&open.pool)
-        } else if self.permits.is_recalled(&open.pool) {
+        } else if self.permits.is_recalled(&open.pool) || shared.excludes(&open) {
             None
         } else {
             shared.take_idle(&open.pool)
@@ -34,15 +35,17 @@ impl Leasing {
         if let Some(slot) = slot {
             return self.lease(shared, slot, PendingOpen::new(shared.now, from, &open), open);
         }
+        let has_workers = shared.registry.count(&open.pool).0 > 0 || shared.excludes(&open);
+        let may_lag = open.was_queued && !shared.excludes(&open);
         let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
             RefusalReason::QueueFull
-        } else if open.moves && shared.registry.count(&open.pool).0 > 0 && shared.leaves_to_others(&open.pool) {
+        } else if open.moves && has_workers && shared.leaves_to_others(&open.pool) {
             RefusalReason::NoWorker
-        } else if open.queue || (open.was_queued && self.lags(shared, &open.pool, open.waited_ms)) {
+        } else if open.queue || (may_lag && self.lags(shared, &open.pool, open.waited_ms)) {
             let open = Open { queue: true, ..open };
             self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
             return self.on_queued(shared, open.hit);
-        } else if shared.registry.count(&open.pool).0 == 0 {
+        } else if shared.count_for(&open).0 == 0 {
             RefusalReason::NoWorker
         } else {
             RefusalReason::Busy
@@ -87,7 +90,7 @@ impl Leasing {
         self.queue.mark_as_queued(hit);
         let Some(pending) = self.queue.get(hit) else { return };
         let Open { pool, listener, .. } = &pending.open;
-        let (slots, busy) = shared.registry.count(pool);
+        let (slots, busy) = shared.count_for(&pending.open);
         // Slots of other hosts make no offers.
         let is_alone = *listener != 0
             && slots > 0
@@ -101,7 +104,7 @@ impl Leasing {
             slots,
             busy,
             trouble: if slots == 0 {
-                shared.registry.trouble_of(pool)
+                shared.trouble_for(&pending.open)
             } else {
                 String::new()
             },
@@ -129,10 +132,7 @@ impl Leasing {
         if self.permits.is_recalled(pool) {
             return;
         }
-        while self.queue.has(pool)
-            && let Some(slot) = shared.take_idle(pool)
-            && let Some(queued) = self.queue.dequeue(pool)
-        {
+        while let Some((slot, queued)) = self.take_next(shared, pool) {
             // The slot logs this time.
             let waited_ms = milliseconds(queued.waited(shared.now));
             let open = Open {
@@ -153,6 +153,18 @@ impl Leasing {
         }
     }
 
+    /// Takes an idle slot of this pool, and the next client that may have it.
+    fn take_next(&mut self, shared: &mut Shared, pool: &str) -> Option<(SlotKey, PendingOpen)> {
+        if !self.queue.has(pool) {
+            return None;
+        }
+        if shared.is_drained(pool) || shared.registry.lacks_program(pool) {
+            let hit = self.queue.first_with(pool, |open| !shared.excludes(open))?.open.hit;
+            return Some((shared.take_idle(pool)?, self.queue.remove(hit)?));
+        }
+        Some((shared.take_idle(pool)?, self.queue.dequeue(pool)?))
+    }
+
     /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a recall the message waits
     /// for the leases. Otherwise a new page would pass the whole queue.
     pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, (slot, hit): (Peer, HitKey)) {
@@ -171,7 +183,8 @@ impl Leasing {
 
     /// Handles WANT of another host's broker.
     pub(in crate::broker) fn on_want(&mut self, shared: &mut Shared, from: Peer, want: &Want) {
-        if shared.registry.count(&want.pool).0 > 0 && !shared.registry.hides(&want.pool, from) {
+        let has_slots = shared.registry.count(&want.pool).0 > 0 && !shared.is_drained(&want.pool);
+        if has_slots && !shared.registry.hides(&want.pool, from) {
             let lags = self.lags(shared, &want.pool, want.waited_ms);
             self.wants.set(shared, from, want, lags);
             if lags {
@@ -204,8 +217,9 @@ impl Leasing {
 
     /// If only other hosts can serve this pool, lets the clients in the queue ask there.
     pub(in crate::broker) fn send_away(&mut self, shared: &mut Shared, pool: &str) {
-        let is_served = shared.registry.stays(pool) && shared.registry.count(pool).0 > 0;
-        if !is_served && shared.other_hosts.serve(pool) && !self.recovery.may_miss_workers(shared.now) {
+        let has_failed = shared.registry.count(pool).0 == 0 && !shared.registry.lacks_program(pool);
+        let is_elsewhere = shared.leaves_to_others(pool) || (has_failed && shared.other_hosts.serve(pool));
+        if is_elsewhere && !self.recovery.may_miss_workers(shared.now) {
             while let Some(pending) = self.queue.dequeue_mover(pool) {
                 self.refuse(shared, &pending, RefusalReason::NoWorker);
             }

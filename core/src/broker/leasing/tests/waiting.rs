@@ -74,12 +74,14 @@ impl Bench {
             pool: pool(),
             slots: 9,
             idle,
+            ..PoolNews::default()
         }];
         let news = News {
             term: Term(1),
             workers: 1,
             pools: pools.clone(),
             knows_want,
+            is_drained: false,
         };
         self.machine.handle(self.now, &mut self.out, |machine| {
             machine.shared.other_hosts.set_news("beta", news);

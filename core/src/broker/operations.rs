@@ -1,0 +1,209 @@
+//! The orders of operators: reloads, drains and their ends (rule Q5).
+//!
+//! The broker stores nothing about a reload. The command repeats MANAGE, and each time the broker forwards it to the processes that have
+//! not reported its id. So a reload goes on with the next broker.
+
+use std::collections::BTreeMap;
+
+use super::members::Members;
+use super::registry::Worker;
+use super::{Action, Shared};
+use crate::protocol::limits::{LISTENERS_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
+use crate::protocol::message::{
+    LayoutState, Listens, Manage, Managed, Message, Order, Outcome, Reloaded, Remark, ServerState,
+};
+use crate::protocol::{Moment, Peer};
+
+/// The layouts of the broker and of this host's listeners. The registry has those of the workers.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Operations {
+    pub(super) own: LayoutState,
+    /// The last heartbeat of each listener, and when it has arrived.
+    listeners: BTreeMap<Peer, (Moment, Listens)>,
+}
+
+/// A process that reads the layout.
+struct Reader<'a> {
+    name: String,
+    /// Empty for the broker.
+    pool: &'a str,
+    /// `None` for the broker, and for a worker whose control thread has not registered.
+    peer: Option<Peer>,
+    /// `None`: unknown.
+    layout: Option<&'a LayoutState>,
+}
+
+impl Reader<'_> {
+    /// How far the reload with this id has come.
+    fn progress(&self, id: u64) -> Reloaded {
+        let (outcome, detail) = match self.layout {
+            None if self.peer.is_some() => (Outcome::TooOld, ""),
+            Some(layout) if layout.reloads.contains(&id) && layout.cause.is_empty() => {
+                (layout.outcome, &*layout.restart)
+            }
+            Some(layout) if layout.reloads.contains(&id) => (layout.outcome, &*layout.cause),
+            _ => (Outcome::Pending, "it has not answered"),
+        };
+        Reloaded {
+            process: self.name.clone(),
+            pool: self.pool.to_owned(),
+            outcome,
+            detail: detail.to_owned(),
+        }
+    }
+}
+
+impl Operations {
+    pub(super) fn on_listens(&mut self, now: Moment, from: Peer, listens: Listens) {
+        if self.listeners.len() < LISTENERS_MAX || self.listeners.contains_key(&from) {
+            self.listeners.insert(from, (now, listens));
+        }
+    }
+
+    /// Forgets the listeners whose heartbeats have stopped.
+    pub(super) fn expire(&mut self, shared: &Shared) {
+        self.listeners
+            .retain(|_, (at, _)| shared.now.since(*at) < shared.config.silence_max());
+    }
+
+    /// The broker, the workers that stay, and the listeners. Private pools are missing.
+    fn readers<'a>(&'a self, shared: &'a Shared) -> impl Iterator<Item = Reader<'a>> {
+        let broker = Reader {
+            name: "broker".to_owned(),
+            pool: "",
+            peer: None,
+            layout: Some(&self.own),
+        };
+        let staying = shared
+            .registry
+            .public_workers()
+            .filter(|(_, worker)| !worker.is_draining);
+        let workers = staying.map(|(id, worker)| Reader {
+            name: id.worker.to_string(),
+            pool: &worker.pool,
+            peer: worker.control(),
+            layout: worker.layout.as_deref(),
+        });
+        let listeners = self.listeners.iter().map(|(peer, (_, listens))| Reader {
+            name: format!("listener {}", listens.pid),
+            pool: &listens.pool,
+            peer: Some(*peer),
+            layout: Some(&listens.layout),
+        });
+        std::iter::once(broker).chain(workers).chain(listeners)
+    }
+
+    /// The processes that do not use the whole current layout.
+    pub(super) fn remarks(&self, shared: &Shared) -> Vec<Remark> {
+        let remarks = self.readers(shared).filter_map(|reader| {
+            let layout = reader
+                .layout
+                .filter(|layout| layout.is_outdated || !layout.restart.is_empty())?;
+            Some(Remark {
+                process: reader.name,
+                is_outdated: layout.is_outdated,
+                restart: layout.restart.clone(),
+            })
+        });
+        remarks.take(REMARKS_MAX).collect()
+    }
+
+    /// Handles MANAGE of a sender that has the right to it.
+    pub(super) fn on_manage(&self, shared: &mut Shared, members: &Members, from: Peer, manage: Manage) {
+        match manage.order {
+            _ if manage.host != shared.config.host => {
+                let refusal = format!("its address leads to {}; correct the layout", shared.config.host);
+                answer(shared, from, &manage, refusal);
+            }
+            // The sender repeats its order.
+            Order::Reload if shared.is_new() => {}
+            Order::Reload => self.reload(shared, members, from, &manage),
+            Order::Resume if shared.drain.is_none() => answer(shared, from, &manage, String::new()),
+            Order::Drain | Order::ForceDrain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
+            Order::Drain => match last_pools(shared) {
+                _ if members.expected().next().is_some() && shared.is_new() => {}
+                pools if pools.is_empty() => shared.actions.push(Action::StoreDrain(from, manage)),
+                _ if shared.is_new() => {}
+                pools => {
+                    let refusal = format!(
+                        "no other host has slots of pool {}; start a worker on another host, or add --force",
+                        pools.join(", ")
+                    );
+                    answer(shared, from, &manage, refusal);
+                }
+            },
+            Order::ForceDrain | Order::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
+        }
+    }
+
+    /// Forwards the order to the processes that have not got it, and answers how far all have come.
+    fn reload(&self, shared: &mut Shared, members: &Members, from: Peer, manage: &Manage) {
+        let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
+        let (mut processes, mut actions) = (Vec::new(), Vec::new());
+        for reader in self.readers(shared).filter(|reader| is_wanted(reader.pool)) {
+            processes.push(reader.progress(manage.id));
+            if reader.layout.is_some_and(|layout| !layout.reloads.contains(&manage.id)) {
+                actions.push(match reader.peer {
+                    Some(peer) => Action::Send(peer, Message::Manage(manage.clone())),
+                    None => Action::Reload(manage.clone()),
+                });
+            }
+        }
+        for worker in members.expected().filter(|worker| is_wanted(&worker.pool)) {
+            processes.push(Reloaded {
+                process: worker.worker.to_string(),
+                pool: worker.pool.clone(),
+                outcome: Outcome::Pending,
+                detail: "it has not registered with the new broker".to_owned(),
+            });
+        }
+        if processes.len() > RELOADED_LISTED_MAX {
+            processes.sort_by_key(|process| process.outcome);
+            processes.truncate(RELOADED_LISTED_MAX);
+        }
+        shared.actions.append(&mut actions);
+        let managed = Managed {
+            nonce: manage.nonce,
+            refusal: String::new(),
+            processes,
+        };
+        shared.send(from, Message::Managed(managed));
+    }
+}
+
+/// Answers an order. `refusal` is empty if the broker has followed it.
+pub(super) fn answer(shared: &mut Shared, to: Peer, manage: &Manage, refusal: String) {
+    let managed = Managed {
+        nonce: manage.nonce,
+        refusal,
+        processes: Vec::new(),
+    };
+    shared.send(to, Message::Managed(managed));
+}
+
+/// Makes the workers send a heartbeat now. The answer tells them whether the host is drained.
+pub(super) fn tell_workers(shared: &mut Shared, manage: &Manage) {
+    let workers = shared.registry.public_workers().map(|(_, worker)| worker);
+    let peers = workers
+        .filter(|worker| worker.layout.is_some())
+        .filter_map(Worker::control);
+    let actions = peers.map(|peer| Action::Send(peer, Message::Manage(manage.clone())));
+    shared.actions.extend(actions);
+}
+
+/// The pools that only this host can serve.
+fn last_pools(shared: &Shared) -> Vec<String> {
+    let works = |state| state == ServerState::Working;
+    let mut pools = shared.registry.public_pools();
+    pools.retain(|pool| shared.registry.is_able(pool) && !shared.other_hosts.serve_with(pool, works));
+    pools
+}
+
+/// Whether the host is drained, and its last Hit has ended.
+pub(super) fn is_quiet(shared: &Shared, members: &Members) -> bool {
+    let mut workers = shared.registry.public_workers();
+    shared.drain.is_some() && members.expected().next().is_none() && workers.all(|(_, worker)| worker.is_quiet())
+}
+
+#[cfg(test)]
+mod tests;

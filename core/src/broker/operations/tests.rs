@@ -1,0 +1,184 @@
+use super::super::testing::{INTERVAL, config, peer, receive, register};
+use super::*;
+use crate::broker::Machine;
+use crate::protocol::message::{Disconnect, Open, Ping, RefusalReason, Register};
+use crate::protocol::{Attach, Attempt, HitKey};
+
+const START: Moment = Moment::from_micros(100_000_000);
+
+/// A broker that is no longer new.
+struct Broker {
+    machine: Machine,
+    now: Moment,
+}
+
+impl Broker {
+    fn new() -> Self {
+        Self {
+            machine: Machine::new(START, config("alpha", 10)),
+            now: START + INTERVAL,
+        }
+    }
+
+    fn receive(&mut self, from: &str, message: Message) -> Vec<Action> {
+        receive(&mut self.machine, self.now, peer(from), message)
+    }
+
+    /// Registers a worker with one slot, or sends its heartbeat.
+    fn add_worker(&mut self, worker: u32, change: impl Fn(&mut Register)) {
+        for number in [0, 1] {
+            let mut register = register(worker, number);
+            register.layout = Some(Box::default());
+            change(&mut register);
+            self.receive(&format!("w{worker}.{number}"), Message::Register(register));
+        }
+    }
+
+    /// Gives an order, and stores a drain. Returns the answer, and the other actions.
+    fn order(&mut self, order: Order) -> (Managed, Vec<Action>) {
+        let mut actions = self.receive("ann", Message::Manage(manage(order)));
+        if let Some(Action::StoreDrain(operator, manage)) = actions.first().cloned() {
+            actions.clear();
+            self.machine
+                .on_drain_stored(self.now, (operator, &manage), Ok(()), &mut actions);
+        }
+        match actions.pop() {
+            Some(Action::Send(_, Message::Managed(managed))) => (managed, actions),
+            other => panic!("no answer: {other:?}"),
+        }
+    }
+
+    fn is_quiet(&mut self) -> bool {
+        match self.receive("ann", Message::Ping(Ping { nonce: 1 })).pop() {
+            Some(Action::Send(_, Message::Pong(pong))) => pong.state.unwrap().is_quiet,
+            other => panic!("no answer: {other:?}"),
+        }
+    }
+}
+
+fn manage(order: Order) -> Manage {
+    Manage {
+        nonce: 1,
+        order,
+        id: 7,
+        host: "alpha".to_owned(),
+        by: "ann".to_owned(),
+        pool: None,
+    }
+}
+
+fn open(number: u8, pool: &str, is_pinned: bool) -> Message {
+    Message::Open(Open {
+        hit: HitKey::from_bytes([number; 16]),
+        attach: Attach(1),
+        attempt: Attempt(1),
+        pool: pool.to_owned(),
+        is_pinned,
+        ..Open::default()
+    })
+}
+
+/// The slot that gets a lease, and whether it must have its program; or else the refusal.
+fn result(mut actions: Vec<Action>) -> Result<(Peer, bool), Option<RefusalReason>> {
+    match actions.pop() {
+        Some(Action::Send(slot, Message::Open(open))) => Ok((slot, open.needs_program)),
+        Some(Action::Send(_, Message::Placement(placement))) => Err(placement.refusal),
+        other => panic!("no answer: {other:?}"),
+    }
+}
+
+#[test]
+fn a_drained_host_serves_only_pinned_clients_and_private_pools() {
+    let mut broker = Broker::new();
+    broker.add_worker(1, |_| {});
+    broker.add_worker(2, |own| (own.pool, own.is_private) = ("own".to_owned(), true));
+    let refusal = broker.order(Order::Drain).0.refusal;
+    assert!(
+        refusal.starts_with("no other host has slots of pool default;"),
+        "{refusal}"
+    );
+    assert_eq!(broker.order(Order::ForceDrain).0.refusal, "");
+    let no_worker = Err(Some(RefusalReason::NoWorker));
+    assert_eq!(result(broker.receive("a", open(1, "default", false))), no_worker);
+    assert_eq!(
+        result(broker.receive("a", open(2, "own", false))),
+        Ok((peer("w2.1"), true))
+    );
+    assert!(!broker.is_quiet(), "a slot may still have an offer");
+    broker.add_worker(1, |worker| worker.is_quiet = true);
+    assert!(broker.is_quiet());
+    assert_eq!(
+        result(broker.receive("a", open(3, "default", true))),
+        Ok((peer("w1.1"), true))
+    );
+    assert!(!broker.is_quiet());
+}
+
+#[test]
+fn a_member_of_the_group_can_neither_manage_the_host_nor_use_it_while_it_is_drained() {
+    let mut broker = Broker::new();
+    broker.add_worker(1, |_| {});
+    broker.order(Order::ForceDrain);
+    let mut send = |message| {
+        let mut actions = Vec::new();
+        broker
+            .machine
+            .on_member_message(broker.now, peer("bob"), message, &mut actions);
+        actions
+    };
+    let forbidden = Action::Send(peer("bob"), Message::Disconnect(Disconnect::Forbidden));
+    assert_eq!(send(Message::Manage(manage(Order::Resume))), [forbidden]);
+    assert_eq!(
+        result(send(open(1, "default", true))),
+        Err(Some(RefusalReason::Forbidden))
+    );
+}
+
+#[test]
+fn a_worker_without_its_program_gets_hits_only_if_no_other_can_serve() {
+    let mut broker = Broker::new();
+    broker.add_worker(1, |worker| worker.server = ServerState::NoProgram);
+    broker.add_worker(2, |_| {});
+    assert_eq!(
+        result(broker.receive("a", open(1, "default", false))),
+        Ok((peer("w2.1"), true))
+    );
+    assert_eq!(
+        result(broker.receive("a", open(2, "default", false))),
+        Err(Some(RefusalReason::Busy))
+    );
+    broker.add_worker(2, |worker| worker.server = ServerState::NoProgram);
+    assert_eq!(
+        result(broker.receive("a", open(3, "default", false))),
+        Ok((peer("w1.1"), false))
+    );
+}
+
+#[test]
+fn a_reload_is_forwarded_until_a_process_reports_it_and_never_to_an_older_one() {
+    let mut broker = Broker::new();
+    broker.add_worker(1, |_| {});
+    broker.add_worker(2, |old| old.layout = None);
+    broker.add_worker(3, |own| (own.pool, own.is_private) = ("own".to_owned(), true));
+    let outcomes = |managed: Managed| -> Vec<Outcome> { managed.processes.iter().map(|one| one.outcome).collect() };
+    let (managed, actions) = broker.order(Order::Reload);
+    assert_eq!(outcomes(managed), [Outcome::Pending, Outcome::Pending, Outcome::TooOld]);
+    let order = manage(Order::Reload);
+    assert_eq!(
+        actions,
+        [
+            Action::Reload(order.clone()),
+            Action::Send(peer("w1.0"), Message::Manage(order))
+        ]
+    );
+    let mut state = LayoutState::default();
+    assert!(state.accept(7) && !state.accept(7));
+    broker.machine.set_layout_state(state.clone());
+    state.outcome = Outcome::OnTrial;
+    broker.add_worker(1, |worker| worker.layout = Some(Box::new(state.clone())));
+    let (managed, actions) = broker.order(Order::Reload);
+    assert_eq!(
+        (outcomes(managed), actions),
+        (vec![Outcome::Done, Outcome::OnTrial, Outcome::TooOld], Vec::new())
+    );
+}

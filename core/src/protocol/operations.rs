@@ -1,0 +1,185 @@
+//! Messages of `zhit reload`, `zhit drain` and `zhit resume`, and the state that they change.
+
+use minicbor::{Decode, Encode};
+
+use super::fields::{self, wire_enum};
+use super::limits::{NAME_BYTES_MAX, PONG_HOSTS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, REMARKS_MAX};
+use super::mesh::LayoutDigest;
+
+/// MANAGE: an order of an operator. The sender repeats it until it has its answer, and a repetition changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Manage {
+    /// Any number; the answer repeats it.
+    #[n(0)]
+    pub nonce: u64,
+    /// What to do.
+    #[n(1)]
+    pub order: Order,
+    /// Random number of the command. A process reloads once for each number.
+    #[n(2)]
+    pub id: u64,
+    /// The host that the command wants to reach. Another host can have got its address.
+    #[cbor(n(3), decode_with = "fields::name")]
+    pub host: String,
+    /// Who gives the order, for the log. The broker adds the owner of the sender's key.
+    #[cbor(n(4), with = "fields::note")]
+    pub by: String,
+    /// Reload only the workers and listeners of this pool.
+    #[cbor(n(5), decode_with = "fields::optional_name")]
+    pub pool: Option<String>,
+}
+
+wire_enum! {
+    /// What an operator wants.
+    pub enum Order {
+        /// Broker, workers and listeners read the layout again.
+        Reload = 1,
+        /// The host takes no new Hits, unless it has the last slots of a pool.
+        Drain = 2,
+        /// The host takes no new Hits, even then.
+        ForceDrain = 3,
+        /// The host takes new Hits again.
+        Resume = 4,
+    }
+}
+
+/// MANAGED: answers MANAGE.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Managed {
+    /// The number from MANAGE.
+    #[n(0)]
+    pub nonce: u64,
+    /// Why the broker has not followed the order, for people; empty: it has.
+    #[cbor(n(1), with = "fields::note")]
+    pub refusal: String,
+    /// After a reload: how far each process has come. If there are too many, processes with [`Outcome::Done`] are missing.
+    #[cbor(n(2), decode_with = "fields::list::<RELOADED_LISTED_MAX, _, _>")]
+    pub processes: Vec<Reloaded>,
+}
+
+/// One process in MANAGED.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Reloaded {
+    /// Such as `broker`, `w3` or `listener 4711`.
+    #[cbor(n(0), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
+    pub process: String,
+    /// Its pool; empty for the broker.
+    #[cbor(n(1), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
+    pub pool: String,
+    /// How far it has come.
+    #[n(2)]
+    pub outcome: Outcome,
+    /// The cause of a refusal, or the changes that need a restart; empty: none.
+    #[cbor(n(3), with = "fields::note")]
+    pub detail: String,
+}
+
+wire_enum! {
+    /// How far a reload has come in a process.
+    #[derive(Default, PartialOrd, Ord)]
+    pub enum Outcome {
+        /// The process keeps its old layout, program or server.
+        Refused = 0,
+        /// It has not read the layout yet, or its new servers are starting.
+        Pending = 1,
+        /// Its new servers run beside the old ones, until a request has succeeded there.
+        OnTrial = 2,
+        /// It has an older release, and reloads only after SIGHUP.
+        TooOld = 3,
+        /// It has applied the changes that it can, and others need a restart.
+        NeedsRestart = 4,
+        /// It has applied the whole layout.
+        #[default]
+        Done = 5,
+    } or Pending
+}
+
+/// What a broker, worker or listener knows about its layout.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct LayoutState {
+    /// Whether its file has changed since the process has read it.
+    #[n(0)]
+    pub is_outdated: bool,
+    /// The changes that it has read, and applies only after a restart; empty: none.
+    #[cbor(n(1), with = "fields::note")]
+    pub restart: String,
+    /// The ids of the last orders to reload.
+    #[cbor(n(2), decode_with = "fields::list::<RELOADS_KEPT, _, _>")]
+    pub reloads: Vec<u64>,
+    /// The outcome of the last reload.
+    #[n(3)]
+    pub outcome: Outcome,
+    /// Why the reload was refused, or what has gone wrong in its trial; empty: nothing.
+    #[cbor(n(4), with = "fields::note")]
+    pub cause: String,
+}
+
+impl LayoutState {
+    /// Remembers an order to reload. Returns whether it is new.
+    pub fn accept(&mut self, id: u64) -> bool {
+        if self.reloads.contains(&id) {
+            return false;
+        }
+        if self.reloads.len() >= RELOADS_KEPT {
+            self.reloads.remove(0);
+        }
+        self.reloads.push(id);
+        true
+    }
+}
+
+/// LISTENS: the heartbeat of a listener. Only a broker with [`HostState`] in its PONG knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Listens {
+    /// The listener's process id.
+    #[n(0)]
+    pub pid: u32,
+    /// The pool of its pages, unless they choose another one.
+    #[cbor(n(1), decode_with = "fields::name")]
+    pub pool: String,
+    /// Its layout.
+    #[n(2)]
+    pub layout: LayoutState,
+}
+
+/// The part of PONG about drains and layouts.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct HostState {
+    /// Who has drained this host; `None`: it is not drained.
+    #[cbor(n(0), decode_with = "fields::optional")]
+    pub drain: Option<Drain>,
+    /// Whether the host is drained, and its last Hit has ended. Private pools do not count.
+    #[n(1)]
+    pub is_quiet: bool,
+    /// The other hosts that were drained when they last sent NEWS.
+    #[cbor(n(2), decode_with = "fields::names::<PONG_HOSTS_MAX, _>")]
+    pub drained_hosts: Vec<String>,
+    /// Hash of the layout that the broker has read.
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub layout: LayoutDigest,
+    /// Processes that do not use the whole current layout.
+    #[cbor(n(4), decode_with = "fields::list::<REMARKS_MAX, _, _>")]
+    pub remarks: Vec<Remark>,
+}
+
+/// The drain of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Drain {
+    /// Who has ordered it.
+    #[cbor(n(0), with = "fields::note")]
+    pub by: String,
+}
+
+/// A process that does not use the whole current layout.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Remark {
+    /// Such as `broker`, `w3` or `listener 4711`.
+    #[cbor(n(0), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
+    pub process: String,
+    /// Whether its file has changed since the process has read it.
+    #[n(1)]
+    pub is_outdated: bool,
+    /// The changes that need a restart; empty: none.
+    #[cbor(n(2), with = "fields::note")]
+    pub restart: String,
+}

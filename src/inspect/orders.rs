@@ -1,0 +1,160 @@
+//! Gives an operator's orders to the broker of one host. The command connects to this broker itself, so that its key shows who it is.
+
+use std::time::Duration;
+
+use nix::unistd::{User, geteuid};
+use zhit_core::Exit;
+use zhit_core::protocol::message::{HostState, Manage, Managed, Order, Pong};
+
+use super::PingOptions;
+use super::health::silent_broker;
+use super::inquiry::{Answer, Inquiry};
+use super::prober::{Obstacle, Prober};
+use crate::net::dial;
+use crate::os::clock;
+use crate::term::exit::{Ended, Failure};
+use crate::term::shell;
+
+/// Pause between two questions how far an order has come.
+const CHECK_PAUSE: Duration = Duration::from_millis(100);
+
+/// The user of this command, for logs.
+pub(super) fn operator(options: &PingOptions) -> String {
+    let user = User::from_uid(geteuid()).ok().flatten();
+    let user = user.map_or_else(|| format!("uid {}", geteuid()), |user| user.name);
+    format!("{user} on {}", options.place.host)
+}
+
+/// The connection to the broker of a host.
+pub(super) struct Host<'a, 'b> {
+    pub(super) name: &'a str,
+    options: &'a PingOptions,
+    prober: &'a mut Prober<'b>,
+    /// What the command does, for errors, such as `drain`.
+    verb: &'static str,
+}
+
+impl<'a, 'b> Host<'a, 'b> {
+    /// Connects to this host, or returns why this user cannot manage it.
+    pub(super) fn connect(
+        name: &'a str,
+        verb: &'static str,
+        options: &'a PingOptions,
+        prober: &'a mut Prober<'b>,
+    ) -> Result<Self, Failure> {
+        let is_here = name == options.place.host;
+        let obstacle = if is_here && prober.home().socket_for_member().is_some() {
+            let why = "its services belong to another user; run this command as that user, or with sudo";
+            Some((Exit::Usage, why.to_owned()))
+        } else if is_here && prober.is_outside_without_broker() {
+            let why = format!(
+                "this machine is not a host of the cluster; name one: {} {verb} HOST",
+                shell::zhit()
+            );
+            Some((Exit::Usage, why))
+        } else if is_here || prober.brokers.current_others().contains_key(name) {
+            None
+        } else if let Some(why) = options.place.no_key() {
+            Some((Exit::Refused, why))
+        } else {
+            Some((
+                Exit::Usage,
+                "the layout has no address for it; run this command there".to_owned(),
+            ))
+        };
+        let host = Self {
+            name,
+            options,
+            prober,
+            verb,
+        };
+        if let Some((exit, why)) = obstacle {
+            return Err(host.error(exit, &why));
+        }
+        host.prober.brokers.connect_to_host(Some(name).filter(|_| !is_here))?;
+        Ok(host)
+    }
+
+    pub(super) fn error(&self, exit: Exit, why: &str) -> Failure {
+        Ended::with(exit, format!("cannot {} {}: {why}", self.verb, self.name))
+    }
+
+    /// Asks these questions once. Some may stay without an answer.
+    pub(super) fn try_to_ask(&mut self, mut inquiry: Inquiry) -> Result<Inquiry, Failure> {
+        let obstacle = self.prober.ask(&mut inquiry, self.options.wait, true)?;
+        match (self.prober.signal(), obstacle) {
+            (Some(number), _) => Err(Ended::with(Exit::of_signal(number), "")),
+            (None, Some(Obstacle::Refusal(why))) => Err(self.error(Exit::Refused, &why)),
+            (None, Some(Obstacle::NoBroker)) => Err(self.prober.no_broker("no broker is running there", false)),
+            (None, None) => Ok(inquiry),
+        }
+    }
+
+    /// Asks one question, until the workers have had the time to replace a broker that has died or hangs.
+    fn ask(&mut self, question: &Inquiry) -> Result<Answer, Failure> {
+        let until = clock::now() + self.options.timing.patience + self.options.timing.silence_max();
+        loop {
+            match self.try_to_ask(question.clone())?.into_answer() {
+                Some(Answer::Unreachable(why)) => return Err(self.error(Exit::Incomplete, &why)),
+                Some(Answer::Silent(_)) | None if clock::now() < until => {}
+                Some(Answer::Silent(_)) | None => return Err(self.silence()?),
+                Some(answer) => return Ok(answer),
+            }
+        }
+    }
+
+    fn silence(&self) -> Result<Failure, Failure> {
+        let why = match self.prober.brokers.others().get(self.name) {
+            Some(remote) => dial::explain(self.name, &remote.address),
+            None => silent_broker(self.prober.home())?,
+        };
+        Ok(self.error(Exit::Incomplete, &why))
+    }
+
+    /// The state of the host.
+    pub(super) fn ping(&mut self) -> Result<Pong, Failure> {
+        match self.ask(&Inquiry::of_hosts(&[self.name.to_owned()], &[]))? {
+            Answer::Pong(pong, _) => Ok(*pong),
+            _ => Err(self.silence()?),
+        }
+    }
+
+    /// The same, for a broker that knows orders.
+    pub(super) fn state(&mut self) -> Result<HostState, Failure> {
+        let pong = self.ping()?;
+        let why = format!(
+            "its broker has zhit {}, which is too old; upgrade it first",
+            pong.version
+        );
+        Ok(*pong.state.ok_or_else(|| self.error(Exit::Incomplete, &why))?)
+    }
+
+    /// An order for this host.
+    pub(super) fn order(&self, order: Order) -> Result<Manage, Failure> {
+        Ok(Manage {
+            nonce: 0,
+            order,
+            id: getrandom::u64().map_err(|error| format!("cannot get random bytes: {error}"))?,
+            host: self.name.to_owned(),
+            by: operator(self.options),
+            pool: self.options.pool.clone(),
+        })
+    }
+
+    /// Sends an order, or repeats it. If the broker refuses it, this is an error.
+    pub(super) fn send(&mut self, order: &Manage) -> Result<Managed, Failure> {
+        match self.ask(&Inquiry::of_order(order.clone()))? {
+            Answer::Managed(managed) if managed.refusal.is_empty() => Ok(managed),
+            Answer::Managed(managed) => Err(self.error(Exit::Incomplete, &managed.refusal)),
+            _ => Err(self.silence()?),
+        }
+    }
+
+    /// Waits before the next question.
+    pub(super) fn pause(&mut self) -> Result<(), Failure> {
+        match self.prober.pause_until(clock::now() + CHECK_PAUSE)? {
+            Some(number) => Err(Ended::with(Exit::of_signal(number), "")),
+            None => Ok(()),
+        }
+    }
+}

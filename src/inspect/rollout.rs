@@ -1,0 +1,91 @@
+//! Finds a half-done rollout in the answers of brokers. Pure.
+
+use std::collections::BTreeMap;
+
+use zhit_core::protocol::mesh::LayoutDigest;
+use zhit_core::protocol::message::{HostState, Pong};
+
+use crate::term::fold;
+
+/// The last answer of each host: its release, and the state of its layout.
+#[derive(Debug, Default)]
+pub(super) struct Rollout(BTreeMap<String, (String, HostState)>);
+
+impl Rollout {
+    pub(super) fn add(&mut self, pong: &Pong) {
+        if let Some(state) = &pong.state {
+            self.0
+                .insert(pong.host.clone(), (pong.version.clone(), (**state).clone()));
+        }
+    }
+
+    /// A sentence for each thing that is left to do. Suggested commands begin with `zhit`.
+    pub(super) fn notes(&self, zhit: &str) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (host, (_, state)) in &self.0 {
+            let outdated = state.remarks.iter().filter(|remark| remark.is_outdated);
+            let names: Vec<&str> = outdated.map(|remark| remark.process.as_str()).collect();
+            if !names.is_empty() {
+                let names = names.join(", ");
+                notes.push(format!(
+                    "the layout on {host} has changed, and was not read by: {names}; run {zhit} reload {host}"
+                ));
+            }
+            for remark in state.remarks.iter().filter(|remark| !remark.restart.is_empty()) {
+                notes.push(format!(
+                    "restart {} on {host} to apply: {}",
+                    remark.process, remark.restart
+                ));
+            }
+        }
+        notes.extend(self.disagreements(zhit));
+        notes
+    }
+
+    /// Only brokers of one release can be compared, because each release has its own hashes.
+    fn disagreements(&self, zhit: &str) -> Vec<String> {
+        let mut releases: BTreeMap<&str, BTreeMap<LayoutDigest, Vec<String>>> = BTreeMap::new();
+        for (host, (version, state)) in &self.0 {
+            let layouts = releases.entry(version).or_default();
+            layouts.entry(state.layout).or_default().push(host.clone());
+        }
+        let describe = |layouts: BTreeMap<LayoutDigest, Vec<String>>| {
+            let mut groups: Vec<String> = layouts.values().map(|hosts| fold(hosts)).collect();
+            groups.sort();
+            let groups = groups.join("; another on ");
+            format!(
+                "the hosts use different layouts (one on {groups}); copy one file to all, and run {zhit} reload --all"
+            )
+        };
+        let differing = releases.into_values().filter(|layouts| layouts.len() > 1);
+        differing.map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_hosts_of_one_release_can_disagree() {
+        let mut rollout = Rollout::default();
+        let mut add = |host: &str, version: &str, layout| {
+            let state = HostState {
+                layout: [layout; 16],
+                ..HostState::default()
+            };
+            rollout.add(&Pong {
+                host: host.to_owned(),
+                version: version.to_owned(),
+                state: Some(Box::new(state)),
+                ..Pong::default()
+            });
+            rollout.notes("zhit")
+        };
+        assert_eq!(add("alpha", "1.0.0", 1), [""; 0]);
+        assert_eq!(add("beta", "1.1.0", 2), [""; 0]);
+        let note = "the hosts use different layouts (one on alpha; another on gamma); copy one file to all, and run zhit reload --all";
+        assert_eq!(add("gamma", "1.0.0", 2), [note]);
+        assert_eq!(add("gamma", "1.0.0", 1), [""; 0]);
+    }
+}

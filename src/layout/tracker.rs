@@ -1,0 +1,182 @@
+//! What a broker, worker or listener knows about its layout: whether the file has changed, and how the last reload has ended.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tracing::{info, warn};
+use zhit_core::protocol::message::{LayoutState, Manage, Outcome};
+use zhit_core::text::one_line;
+
+use super::{Layout, Place, parse_stored, read_file};
+use crate::os::signals;
+
+/// How often in an interval the thread looks at the file.
+const LOOKS_PER_INTERVAL: u32 = 4;
+
+/// The layout of a process.
+pub struct Tracker {
+    state: LayoutState,
+    /// `None`: the process has no layout, or has read it from a pipe.
+    watch: Option<Watch>,
+}
+
+/// A thread that looks at the file. The loops of zhit must not do that, because a file system can hang.
+struct Watch {
+    file: PathBuf,
+    seen: Arc<Mutex<Seen>>,
+    /// Dropping it ends the thread.
+    _owner: mpsc::Sender<()>,
+}
+
+/// The content of the file at two times. `None`: it could not be read.
+struct Seen {
+    /// When the process read its layout.
+    read: Option<String>,
+    /// Whether the layout in the file differs from that now.
+    has_changed: bool,
+    /// What the file looked like at the last comparison; `None`: compare again.
+    stamp: Option<Stamp>,
+}
+
+/// Inode, size, and the time of the last change; zeros if there is no file.
+type Stamp = (u64, u64, i64, i64);
+
+impl Tracker {
+    /// Begins to watch the layout that this process has just read.
+    pub fn new(place: &Place, interval: Duration) -> Self {
+        let watch = |file: &Path| Watch::start(file, &place.cluster, interval / LOOKS_PER_INTERVAL);
+        Self {
+            state: LayoutState::default(),
+            watch: place.layout_file().and_then(watch),
+        }
+    }
+
+    /// Whether this order to reload is new. Then it is logged, and the caller must reload.
+    pub fn accept(&mut self, order: &Manage) -> bool {
+        let is_new = self.state.accept(order.id);
+        if is_new {
+            info!("{} has ordered a reload", one_line(&order.by));
+        }
+        is_new
+    }
+
+    /// Calls `read`, which returns the options from the current layout. The reload then counts as done or refused.
+    pub fn read<T>(&mut self, read: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+        // This comes first. If the file changes in between, the process rather counts as outdated.
+        let text = self.watch.as_ref().and_then(|watch| read_file(&watch.file, "").ok());
+        let options = read().inspect_err(|cause| self.refuse(cause))?;
+        if let Some(watch) = &self.watch {
+            *lock(&watch.seen) = Seen::new(text);
+        }
+        self.need_restart(String::new());
+        Ok(options)
+    }
+
+    /// The process keeps its old options, for this reason.
+    pub fn refuse(&mut self, cause: &str) {
+        (self.state.outcome, self.state.cause) = (Outcome::Refused, cause.to_owned());
+    }
+
+    /// The process applies these changes only after a restart; empty: it has applied all.
+    pub fn need_restart(&mut self, changes: String) {
+        self.state.outcome = if changes.is_empty() {
+            Outcome::Done
+        } else {
+            Outcome::NeedsRestart
+        };
+        (self.state.restart, self.state.cause) = (changes, String::new());
+    }
+
+    /// The state, for the broker.
+    pub fn state(&self) -> LayoutState {
+        LayoutState {
+            is_outdated: self.watch.as_ref().is_some_and(|watch| lock(&watch.seen).has_changed),
+            ..self.state.clone()
+        }
+    }
+}
+
+impl Seen {
+    const fn new(read: Option<String>) -> Self {
+        Self {
+            read,
+            has_changed: false,
+            stamp: None,
+        }
+    }
+}
+
+impl Watch {
+    fn start(file: &Path, cluster: &str, pause: Duration) -> Option<Self> {
+        let seen = Arc::new(Mutex::new(Seen::new(read_file(file, "").ok())));
+        let (owner, owner_exists) = mpsc::channel();
+        let (path, cluster, shared) = (file.to_owned(), cluster.to_owned(), Arc::clone(&seen));
+        let thread = signals::spawn("layout", move || {
+            while owner_exists.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                look(&path, &cluster, &shared);
+            }
+        });
+        if let Err(error) = thread {
+            warn!("cannot watch the layout: {error}; zhit ping will not show if it changes");
+            return None;
+        }
+        Some(Self {
+            file: file.to_owned(),
+            seen,
+            _owner: owner,
+        })
+    }
+}
+
+fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+    seen.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Compares the file with what the process has read, if the file looks different. Comments and other clusters do not count.
+fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
+    let stamp = file.metadata().map_or_else(
+        |_| Stamp::default(),
+        |found| (found.ino(), found.size(), found.ctime(), found.ctime_nsec()),
+    );
+    let read = match &*lock(seen) {
+        seen if seen.stamp == Some(stamp) => return,
+        seen => seen.read.clone(),
+    };
+    let parse = |text: &Option<String>| -> Option<Layout> { parse_stored("", text.as_ref()?).ok()?.0.remove(cluster) };
+    let now = read_file(file, "").ok();
+    let has_changed = now != read && parse(&now) != parse(&read);
+    let mut seen = lock(seen);
+    // The process may have reloaded in the meantime.
+    if seen.read == read {
+        (seen.has_changed, seen.stamp) = (has_changed, Some(stamp));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_of_the_own_layout_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, first) = (
+            dir.path().join("layout.yaml"),
+            "cluster: a\npools: {one: {handler: [cat]}}\n",
+        );
+        let seen = Mutex::new(Seen::new(Some(first.to_owned())));
+        for (text, is_change) in [
+            (format!("# a comment\n{first}"), false),
+            (first.replace("cat", "sort"), true),
+            (format!("{first}---\ncluster: b\n"), false),
+            ("cluster: [".to_owned(), true),
+            (first.to_owned(), false),
+        ] {
+            std::fs::write(&file, &text).unwrap();
+            look(&file, "a", &seen);
+            assert_eq!(lock(&seen).has_changed, is_change, "{text}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! `zhit reload` in a listener. The process goes on, so it takes only the hosts and the guests from the new layout.
+
+use std::time::Duration;
+
+use tracing::{error, info, warn};
+use zhit_core::protocol::limits::UNUSED_BROKER_LIFETIME;
+use zhit_core::protocol::message::{LayoutState, Listens, Ping};
+use zhit_core::protocol::{Message, Moment};
+
+use super::ListenOptions;
+use crate::layout::Tracker;
+
+/// Returns the options from the current layout.
+pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
+
+/// Pause between two questions to a broker of an older release, which a newer one can replace unnoticed. Each question counts as a use,
+/// so the pause must let an unused broker exit.
+const ASK_OLD_BROKER_AFTER: Duration = UNUSED_BROKER_LIFETIME.saturating_mul(2);
+
+/// The reloads of a listener.
+pub(super) struct Reloads {
+    read: ReadOptions,
+    layout: Tracker,
+    broker: Broker,
+    /// When the next message to the broker is due.
+    send_at: Moment,
+}
+
+/// What the listener knows about the broker of its host.
+enum Broker {
+    /// It may not know LISTENS. A broker up to release 0.7.0 would log each as an unknown message, so the listener sends PING first.
+    /// Needed by: listeners beside a broker of 0.7.0 or older.
+    Unknown,
+    /// It knows LISTENS, and has got this state last.
+    Informed(Option<LayoutState>),
+}
+
+impl Reloads {
+    pub(super) fn new(options: &ListenOptions, read: ReadOptions) -> Self {
+        Self {
+            read,
+            layout: Tracker::new(&options.place, options.timing.interval),
+            broker: Broker::Unknown,
+            send_at: Moment::ZERO,
+        }
+    }
+
+    /// A new broker of this host has connected.
+    pub(super) fn on_connected(&mut self) {
+        (self.broker, self.send_at) = (Broker::Unknown, Moment::ZERO);
+    }
+
+    /// Handles a message of this host's broker. Returns whether the listener must reload.
+    pub(super) fn on_message(&mut self, now: Moment, message: &Message) -> bool {
+        match message {
+            Message::Pong(pong) if pong.state.is_some() => self.broker = Broker::Informed(None),
+            Message::Pong(_) => self.send_at = now + ASK_OLD_BROKER_AFTER,
+            Message::Manage(order) => return self.layout.accept(order),
+            _ => {}
+        }
+        false
+    }
+
+    /// The next message for the broker, if one is due.
+    pub(super) fn next_message(&mut self, now: Moment, options: &ListenOptions) -> Option<Message> {
+        let message = match &mut self.broker {
+            Broker::Unknown if now < self.send_at => return None,
+            Broker::Unknown => Message::Ping(Ping::HOSTS),
+            Broker::Informed(sent) => {
+                let layout = self.layout.state();
+                if now < self.send_at && sent.as_ref() == Some(&layout) {
+                    return None;
+                }
+                *sent = Some(layout.clone());
+                Message::Listens(Listens {
+                    pid: std::process::id(),
+                    pool: options.hit.pool.clone(),
+                    layout,
+                })
+            }
+        };
+        self.send_at = now + options.timing.interval;
+        Some(message)
+    }
+
+    /// Reads the layout again. Returns the new options, if it is valid. `now`: the options of the process.
+    pub(super) fn read(&mut self, now: &ListenOptions) -> Option<ListenOptions> {
+        let wanted = self.layout.read(&self.read);
+        let wanted = wanted
+            .inspect_err(|cause| error!("cannot reload the layout: {cause}; the listener keeps its options"))
+            .ok()?;
+        info!("the listener has read the hosts and guests of the layout again");
+        let changes = changes_after_restart(now, &wanted);
+        if !changes.is_empty() {
+            warn!("restart the listener to apply: {changes}");
+        }
+        self.layout.need_restart(changes);
+        Some(wanted)
+    }
+}
+
+/// The keys that differ and cannot change in a running listener.
+fn changes_after_restart(now: &ListenOptions, wanted: &ListenOptions) -> String {
+    let times = |options: &ListenOptions| -> [Option<Duration>; 4] {
+        [
+            options.hit.wait,
+            options.hit.timeout,
+            Some(options.hit.ttl),
+            options.idle,
+        ]
+    };
+    let changed_times = times(now)
+        .into_iter()
+        .zip(times(wanted))
+        .map(|(now, wanted)| now != wanted);
+    let others = [
+        ("address", now.address != wanted.address),
+        ("mode", now.mode != wanted.mode),
+        ("group", now.group != wanted.group),
+        ("certificates", now.tls != wanted.tls),
+        ("insecure", now.insecure != wanted.insecure),
+        ("framing", now.framing != wanted.framing),
+        (
+            "server_speaks_first",
+            now.hit.server_speaks_first != wanted.hit.server_speaks_first,
+        ),
+        ("pool", now.hit.pool != wanted.hit.pool),
+        ("limit", now.limit != wanted.limit),
+        ("timing", now.timing != wanted.timing),
+        ("the host's name", now.place.host != wanted.place.host),
+        ("the host's key", now.place.key != wanted.place.key),
+    ];
+    let all = ["wait", "timeout", "ttl", "idle"]
+        .into_iter()
+        .zip(changed_times)
+        .chain(others);
+    let changed: Vec<&str> = all.filter_map(|(name, differs)| differs.then_some(name)).collect();
+    changed.join(", ")
+}

@@ -1,0 +1,64 @@
+//! The file that marks a host as drained. It outlives brokers, but not a reboot. Only the broker may write it.
+//!
+//! The first line has the id of the boot, and the rest names the operator.
+
+use std::fs;
+use std::io::{self, Read as _, Write as _};
+
+use rustix::fs::OFlags;
+use zhit_core::protocol::limits::NOTE_BYTES_MAX;
+use zhit_core::protocol::message::Drain;
+
+use super::{RuntimeDir, RuntimeError, files};
+
+const FILE: &str = "drained";
+
+/// Room for the operator's name, and for the first line.
+const BYTES_MAX: u64 = 2 * NOTE_BYTES_MAX as u64;
+
+/// The drain of this host; `None`: it was not drained since the last boot.
+pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
+    let mut bytes = Vec::new();
+    let read = files::open(dir, FILE, OFlags::RDONLY).and_then(|file| {
+        file.map(|file| file.take(BYTES_MAX).read_to_end(&mut bytes))
+            .transpose()
+    });
+    read.map_err(RuntimeError::io("read", dir.path().join(FILE)))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let by = text.strip_prefix(&format!("{:x}\n", dir.boot()?));
+    Ok(by.map(|by| Drain { by: by.to_owned() }))
+}
+
+/// Stores the drain of this host, or its end.
+pub fn store_drain(dir: &RuntimeDir, drain: Option<&Drain>) -> Result<(), RuntimeError> {
+    let path = dir.path().join(FILE);
+    match fs::remove_file(dir.open_path().join(FILE)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(RuntimeError::io("remove", path)(error)),
+        _ => {}
+    }
+    let Some(Drain { by }) = drain else { return Ok(()) };
+    let text = format!("{:x}\n{by}", dir.boot()?);
+    files::create(dir, FILE, |mut file| file.write_all(text.as_bytes())).map_err(RuntimeError::io("write", path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::RuntimePath;
+
+    #[test]
+    fn a_drain_ends_with_a_reboot() {
+        let base = tempfile::tempdir().unwrap();
+        let dir = RuntimeDir::open(&RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap()).unwrap();
+        assert_eq!(read_drain(&dir).unwrap(), None);
+        let drain = Drain { by: "ann".to_owned() };
+        store_drain(&dir, Some(&drain)).unwrap();
+        assert_eq!(read_drain(&dir).unwrap(), Some(drain.clone()));
+        fs::write(dir.path().join(FILE), format!("{:x}\nann", dir.boot().unwrap() ^ 1)).unwrap();
+        assert_eq!(read_drain(&dir).unwrap(), None);
+        store_drain(&dir, Some(&drain)).unwrap();
+        assert_eq!(read_drain(&dir).unwrap(), Some(drain));
+        store_drain(&dir, None).unwrap();
+        assert_eq!(read_drain(&dir).unwrap(), None);
+    }
+}

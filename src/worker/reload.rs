@@ -1,0 +1,167 @@
+//! Gives a running worker the options of a new layout, and reports how far that has come.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tracing::{error, info, warn};
+use zhit_core::protocol::message::{LayoutState, Outcome};
+use zhit_core::text::human::size;
+
+use super::handler::cannot_start_handler;
+use super::shared::Worker;
+use super::{OnBroadcast, WorkerOptions};
+use crate::layout::{Kept, Recording, Tracker};
+
+/// The reloads of a worker.
+pub(super) struct Reloads {
+    worker: Arc<Worker>,
+    pub(super) layout: Tracker,
+    /// New options whose program cannot start, with the cause. The worker takes them when the program is there.
+    waiting: Option<(WorkerOptions, String)>,
+}
+
+impl Reloads {
+    pub(super) fn new(worker: Arc<Worker>) -> Self {
+        Self {
+            layout: Tracker::new(&worker.options.place, worker.options.timing.interval),
+            waiting: None,
+            worker,
+        }
+    }
+
+    /// Reads the options again, for the next Hits. Running Hits keep theirs.
+    pub(super) fn reload(&mut self, read: impl FnOnce() -> Result<WorkerOptions, String>) {
+        match self.layout.read(read) {
+            // Otherwise the new handler would run in the old sandbox, or in none.
+            Ok(options) if options.sandbox != self.worker.options.sandbox => {
+                error!(
+                    "cannot reload the layout: the sandbox has changed; restart the worker, which keeps its options until then"
+                );
+                self.waiting = None;
+                self.layout
+                    .need_restart("the sandbox, and until then no other change applies".to_owned());
+            }
+            Ok(options) => {
+                self.worker.context.admit_only(options.guests.clone());
+                let changes = changes_after_restart(&self.worker.options, &options);
+                self.offer(options);
+                if !changes.is_empty() {
+                    warn!("restart the worker to apply: {changes}");
+                }
+                self.layout.need_restart(changes);
+            }
+            Err(cause) => error!("cannot reload the layout: {cause}; the worker keeps its options"),
+        }
+    }
+
+    /// Looks at the program again. Call this each interval.
+    pub(super) fn check_program(&mut self) {
+        if let Some((options, _)) = &self.waiting
+            && self.obstacle(options).is_none()
+            && let Some((options, _)) = self.waiting.take()
+        {
+            self.apply(options);
+        }
+        self.worker.check_program(&self.worker.latest_options());
+    }
+
+    /// Why the old handler must stay: the new one cannot start, and the old one can.
+    fn obstacle(&self, options: &WorkerOptions) -> Option<String> {
+        let (old, host) = (self.worker.latest_options(), &options.place.host);
+        cannot_start_handler(&options.handler, host).filter(|_| cannot_start_handler(&old.handler, host).is_none())
+    }
+
+    /// Takes these options, or keeps them until their program can start.
+    fn offer(&mut self, options: WorkerOptions) {
+        self.waiting = None;
+        match self.obstacle(&options) {
+            Some(cause) => {
+                let cause = format!("{cause}; the old handler stays in use");
+                error!("cannot reload the layout: {cause}");
+                self.waiting = Some((options, cause));
+            }
+            None => self.apply(options),
+        }
+    }
+
+    fn apply(&self, options: WorkerOptions) {
+        let worker = &self.worker;
+        // The program may have changed even if its name is the same.
+        worker.servers.set(&options.handler, options.grace);
+        let (before, pool) = (worker.latest_options(), &worker.options.pool);
+        let limits = |options: &WorkerOptions| (options.grace, options.timeout_max, options.kill_memory);
+        options.warn_of_memory_limit();
+        if options.place.layout.is_none() {
+            info!("reloading pool {pool}; there is no layout to read again");
+        } else if limits(&before) == limits(&options) && before.handler == options.handler {
+            info!("the layout was read again: nothing new for pool {pool}");
+        } else {
+            info!("the layout was read again: new Hits of pool {pool} get its handler");
+        }
+        worker.set_options(options);
+        worker.program.forget_failure();
+        worker.check_program(&worker.latest_options());
+    }
+
+    /// Why the worker does not run the program of its layout; `None`: it does.
+    pub(super) fn trouble(&self) -> Option<String> {
+        let waiting = self.waiting.as_ref().map(|(_, cause)| cause.clone());
+        self.worker.program.trouble().or(waiting)
+    }
+
+    /// The state, for the broker.
+    pub(super) fn state(&self) -> LayoutState {
+        let state = self.layout.state();
+        if state.outcome == Outcome::Refused || state.reloads.is_empty() {
+            return state;
+        }
+        let (outcome, cause) = match self.trouble() {
+            Some(cause) => (Outcome::Refused, cause),
+            None => self.worker.servers.renewal(),
+        };
+        LayoutState {
+            outcome: outcome.min(state.outcome),
+            cause,
+            ..state
+        }
+    }
+}
+
+/// The options that differ and cannot change in a running worker, as text: "slots 4 (now 2)".
+fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String {
+    let values = |options: &WorkerOptions| {
+        let span = |span| humantime::format_duration(span).to_string();
+        let path = |path: Option<&PathBuf>| path.map_or_else(|| "none".to_owned(), |path| path.display().to_string());
+        let record = options.record.as_ref();
+        let kept = match record.map(|record| record.kept) {
+            None | Some(Kept::All) => "",
+            Some(Kept::Failed) => " for failed Hits",
+            Some(Kept::FailedOrRaised) => " for failed Hits and raised errors",
+        };
+        let broadcasts = match &options.on_broadcast {
+            OnBroadcast::Stats => "statistics".to_owned(),
+            OnBroadcast::Command(command) => command.display().to_string(),
+            OnBroadcast::Servers => "the server".to_owned(),
+        };
+        [
+            ("access_log", path(options.access_log.as_ref())),
+            ("crashes", path(options.crashes.as_ref())),
+            ("records", path(record.map(|record| &record.dir)) + kept),
+            (
+                "record_max",
+                size(record.map_or(Recording::DOCUMENT_BYTES, |record| record.document_bytes)),
+            ),
+            ("broadcasts to", broadcasts),
+            ("slots", options.slots.to_string()),
+            ("processes", options.processes().to_string()),
+            ("cluster", options.place.cluster.clone()),
+            ("interval", span(options.timing.interval)),
+            ("liveness", options.timing.liveness.to_string()),
+            ("patience", span(options.timing.patience)),
+        ]
+    };
+    let both = values(now).into_iter().zip(values(wanted));
+    let changed = both.filter(|(now, wanted)| now != wanted);
+    let texts = changed.map(|((what, now), (_, wanted))| format!("{what} {wanted} (now {now})"));
+    texts.collect::<Vec<_>>().join(", ")
+}
