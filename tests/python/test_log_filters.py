@@ -320,6 +320,15 @@ def test_a_filter_sees_the_values_that_a_text_shows(logged, call, line):
     equal(lines, ["WARNING " + line.replace("H", "'[hidden]'")])
 
 
+def test_a_filter_sees_the_value_of_an_enum(lib, page):
+    lines = lib.Lines(logger := lib.prepare("enums", [])).lines
+    logger.addFilter(lambda record: record.args != ("ping",))
+    code = "import enum; State = enum.Enum('State', {'PING': 'ping', 'PAID': 'paid'}, type=str)\n"
+    page.run(code + "for state in State: logging.getLogger('enums.part').warning('%s', state)")
+    logger.filters.clear()
+    equal(lines, ["WARNING State.PAID"])
+
+
 def test_a_filter_sees_the_end_of_a_long_ordered_dict(logged):
     [line], _ = logged("log.warning('%s', collections.OrderedDict.fromkeys(range(6000), 'x'))", "rebuild")
     assert line.endswith("5999: 'x'}") and "[hidden]" not in line, line[-200:]

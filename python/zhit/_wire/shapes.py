@@ -6,6 +6,7 @@ type. Unless it has exactly this type, it also has the results of `str`, `repr`,
 from __future__ import annotations
 
 import contextlib
+import enum
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
@@ -57,9 +58,11 @@ class _Forms(dict[str, Any]):
         return self[form]
 
     def set_content(self, *shows: Callable[[Any], str]) -> None:
-        """Leaves out the values that one of these texts hides."""
+        """Leaves out the values that one of these texts hides. The text of an enum hides nothing: it only has the name instead."""
         content = self._content
-        if content:
+        if isinstance(self._value, enum.Enum):
+            self.update(content)
+        elif content:
             for show in shows:
                 content = hidden_items.hide(content, Printer(SEARCHED_CHARACTERS).text(self._value, show), self._named)
             self.update(content)
