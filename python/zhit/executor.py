@@ -22,7 +22,7 @@ from zhit._page.assigned_submit import Showing, Watcher
 from zhit._page.callers import NO_KEYWORDS, Served
 from zhit._page.places import Options
 from zhit._serve import functions
-from zhit._warning import warn_once
+from zhit._warning import raise_pending, warn_once
 from zhit._wire import pickles
 from zhit.client import Duration
 from zhit.sandbox import Sandbox, checked
@@ -175,6 +175,7 @@ class Executor(concurrent.futures.Executor):
             self.__jobs.cancel()
         if wait and not self.__jobs.is_in_callback():
             _close(self.__jobs)
+            raise_pending()
         else:
             _close_later(self.__jobs)
 

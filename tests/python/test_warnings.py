@@ -124,6 +124,11 @@ def test_calls_jobs_and_blocks_raise_and_the_pool_goes_on(site):
     equal(run(site, "error", PAGES, code=1), [*["raised [file-closed]"] * 3, "raised [of-thread]", "True"])
 
 
+def test_the_shutdown_of_an_executor_raises(site):
+    source = "with shown(), zhit.Executor(1) as executor:\n    executor.submit(abs, -1).result()\n    _warning.warn('late', 'a text')"
+    equal(run(site, "error", source, code=1), ["raised [late]"])
+
+
 def test_a_warning_at_the_exit_fails_the_program_after_its_pool_has_ended(site):
     source = """
 import atexit
