@@ -125,7 +125,7 @@ class Executor(concurrent.futures.Executor):
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         """Returns the future of `fn(*args, **kwargs)`. Do not change an argument until the job is done."""
-        if (future := self.__showing.future_for(fn)) is not None:
+        if (future := self.__showing.future_for(fn, args, kwargs)) is not None:
             return future
         self._check_open()
         return self.__jobs.submit(self.__options, "run", (fn, args, kwargs), NO_KEYWORDS)

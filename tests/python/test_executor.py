@@ -342,6 +342,20 @@ def test_map_starts_no_job_for_a_submit_that_wraps(here, wrap, chunksize, first)
         equal(executor.submit(abs, -5).result(), 5)
 
 
+def test_a_submit_that_watches_map_starts_its_own_job_first(here):
+    own = []
+    with zhit.Executor(1) as executor:
+        plain = executor.submit
+
+        def submit(function, *args):
+            own.append(plain(pow, 2, 10))
+            return plain(function, *args)
+
+        executor.submit = submit
+        assert list(executor.map(abs, [-1, -2])) == [1, 2]
+        assert [future.result() for future in own] == [1024, 1024]
+
+
 def test_a_submit_that_watches_map_starts_jobs_from_a_callback(here):
     later = []
     with zhit.Executor(1) as executor:

@@ -28,15 +28,27 @@ class Showing(threading.local):
 
     job: Submitted | None = None
 
-    def future_for(self, function: object) -> Future[Any] | None:
+    def future_for(self, function: object, args: object, kwargs: object) -> Future[Any] | None:
         """Returns the future that `Executor.submit` must return instead of starting a job."""
         if type(function) is Submitted:
             self.job = None  # A callback of the future may now run on this thread, and submit a real job.
             return function.future
-        if self.job is None:
-            return None
+        if self.job is None or _can_pickle((function, args, kwargs)):
+            return None  # This job does not contain the placeholder, so it is the program's own.
         self.job.is_replaced = True
         return self.job.future
+
+
+def _can_pickle(job: object) -> bool:
+    try:
+        from cloudpickle import dumps
+    except ImportError:
+        from pickle import dumps
+    try:
+        dumps(job)
+    except Exception:  # noqa: BLE001 - objects refuse with any exception
+        return False
+    return True
 
 
 class Watcher:
