@@ -312,7 +312,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --progress --local --builtin --handler --framing --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --progress --local --builtin --handler --framing --kill-memory --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -384,6 +384,10 @@ _zhit() {
                     ;;
                 --framing)
                     COMPREPLY=($(compgen -W "lines netstring u32" -- "${cur}"))
+                    return 0
+                    ;;
+                --kill-memory)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 --allow-read)

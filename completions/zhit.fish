@@ -133,6 +133,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l handler -d 'With --
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l framing -d 'Start the --handler once for the whole Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
 u32\t'the length as 4 bytes (big endian), then the bytes'"
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if it allocates more memory, such as 2GiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r

@@ -14,6 +14,7 @@ mod exec;
 pub mod family;
 pub mod fault;
 pub mod flood;
+mod group;
 pub mod kernel;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;
@@ -34,6 +35,7 @@ pub use archive::{Archive, ArchiveLimits};
 pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
+pub use group::give_to_group;
 pub use mapped::Words;
 pub use process::{
     Container, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process, start_ticks,

@@ -19,8 +19,9 @@ use super::values::{self, choice, shell_text};
 use super::{Command, ping, texts};
 use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
 use crate::inspect::{PingOptions, Target, Task};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place};
 use crate::net::{Others, Remote};
+use crate::os::memory;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
 
@@ -86,6 +87,11 @@ pub(super) struct ClientArgs {
     /// Start the --handler once for the whole Hit; HOW separates its requests and replies
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::pipe_framing(), help_heading = LOCAL)]
     framing: Option<AnyFraming>,
+    /// Kill the --handler at once if it allocates more memory, such as 2GiB
+    ///
+    /// Its request fails. The memory counts as for zhit worker --kill-memory, together with the handler's children.
+    #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]
+    kill_memory: Option<u64>,
     #[command(flatten)]
     sandbox: SandboxArgs,
     #[command(flatten)]
@@ -133,6 +139,25 @@ impl ClientArgs {
     pub(super) const fn ends_a_hit(&self) -> bool {
         matches!(self.hit_use.close, Some(HitToClose::Shown(..)))
     }
+
+    /// Refuses the flags for the `--handler` if they cannot work.
+    fn check_flags_of_handler(&self) -> Result<(), &'static str> {
+        let (lacks_handler, has_limit) = (self.handler.is_none(), self.kill_memory.is_some());
+        if lacks_handler && self.framing.is_some() {
+            Err("--framing needs a --handler")
+        } else if lacks_handler && self.sandbox.is_given() {
+            Err("a client has a sandbox only with --local --handler; for a pool, give --sandbox to its workers")
+        } else if lacks_handler && has_limit {
+            Err("a client limits the memory only with --local --handler; for a pool, give --kill-memory to its workers")
+        } else if has_limit && !memory::can_measure() {
+            Err(
+                "cannot limit the memory: /proc does not show the memory and the children of processes here, as in gVisor; \
+                 remove --kill-memory",
+            )
+        } else {
+            Ok(())
+        }
+    }
 }
 
 pub(super) fn options(
@@ -142,13 +167,7 @@ pub(super) fn options(
     timing: Timing,
     layout: &Layout,
 ) -> Result<Command, String> {
-    if args.framing.is_some() && args.handler.is_none() {
-        return Err("--framing needs a --handler".to_owned());
-    }
-    if args.sandbox.is_given() && args.handler.is_none() {
-        let text = "a client has a sandbox only with --local --handler; for a pool, give --sandbox to its workers";
-        return Err(text.to_owned());
-    }
+    args.check_flags_of_handler()?;
     if args.replay.is_some() && args.pool.is_none() && !args.local {
         let text = "--replay needs --pool NAME: the requests run again, so choose a pool that no users need";
         return Err(text.to_owned());
@@ -213,6 +232,7 @@ pub(super) fn options(
         input,
         sandbox: args.sandbox.or(None, &handler)?,
         local: args.local.then_some(handler),
+        kill_memory: args.kill_memory,
         others,
         format: args.format,
         progress: args.progress,

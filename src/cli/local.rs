@@ -51,7 +51,7 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
     };
     let worker_options = WorkerOptions {
         timeout_max: None,
-        kill_memory: None,
+        kill_memory: options.kill_memory,
         record: None,
         access_log: None,
         crashes: None,

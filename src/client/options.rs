@@ -96,6 +96,8 @@ pub struct ClientOptions {
     pub local: Option<Handler>,
     /// The rights of this handler's sandbox; `None`: it has none.
     pub sandbox: Option<Allowed>,
+    /// This handler is killed if it allocates more bytes.
+    pub kill_memory: Option<u64>,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,
     /// Format of the output.

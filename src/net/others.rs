@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::ops::Deref;
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -104,8 +104,8 @@ fn publish(dir: &RuntimeDir, all: &BTreeMap<String, Listed>) -> io::Result<()> {
 fn replace(path: &Path, bytes: &[u8], group: Option<u32>) -> io::Result<()> {
     let next = path.with_extension("new");
     fs::write(&next, bytes)?;
-    if group.is_some() {
-        chown(&next, None, group)?;
+    if let Some(group) = group {
+        crate::os::give_to_group(&next, group)?;
         fs::set_permissions(&next, fs::Permissions::from_mode(0o640))?;
     }
     fs::rename(next, path)

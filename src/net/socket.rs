@@ -4,7 +4,7 @@
 //! a process at once. libzmq chooses all routing ids, even if a peer asks for one (`libzmq/build.rs`).
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::Duration;
@@ -338,7 +338,7 @@ impl Router {
         self.serves_group = true;
         self.bind(path)?;
         let cannot = |error| NetError::Listen(path.display().to_string(), error);
-        chown(path, None, Some(group)).map_err(cannot)?;
+        crate::os::give_to_group(path, group).map_err(cannot)?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(cannot)
     }
 

@@ -228,6 +228,11 @@ pub fn can_measure() -> bool {
     Counters::of(pid).is_some() && fs::metadata(format!("/proc/{pid}/task/{pid}/children")).is_ok()
 }
 
+/// Whether this kernel tells the share of a process in its pages, as Linux does from 5.3 on. Otherwise only the largest process counts.
+pub fn can_add_up() -> bool {
+    bytes_of(&read(std::process::id(), "smaps_rollup"), "Pss_Anon:").is_some()
+}
+
 /// The memory of this machine, or the limit of this process's control group if that is lower.
 pub fn available_bytes() -> Option<u64> {
     let total = bytes_of(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;

@@ -21,7 +21,7 @@ mod tests;
 pub use self::coprocess::Coprocess;
 pub use self::guard::{Excess, Guard, memory_kills};
 pub use self::leader::{Exit, Leader};
-pub use self::notes::{cannot_start, name_of, start_error};
+pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};
 pub use self::pipes::Outlet;
 pub use self::process::{Process, cannot_start_handler, command_of};
 pub(super) use self::running::TURN_BYTES_MAX;

@@ -7,12 +7,13 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use rustix::process::Signal;
+use tracing::warn;
 use zhit_core::protocol::Moment;
 use zhit_core::text::human::size;
 
 use crate::os::family::Family;
-use crate::os::memory::{Meter, Usage};
-use crate::os::{clock, signal_process, signals, start_ticks};
+use crate::os::memory::{Meter, Usage, can_add_up};
+use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
 use crate::worker::kept;
 
 /// The next look is due when a process could have used its room at this speed, which needs several threads with huge pages.
@@ -34,12 +35,15 @@ pub struct Excess {
 impl Excess {
     /// The limit, with the name by which the user has set it.
     pub fn limit(self) -> String {
-        let name = if kept::is_kept() {
-            "kill_memory"
-        } else {
-            "--kill-memory"
-        };
-        format!("{name} ({})", size(self.limit))
+        format!("{} ({})", name_of_limit(), size(self.limit))
+    }
+}
+
+fn name_of_limit() -> &'static str {
+    if kept::is_kept() {
+        "kill_memory"
+    } else {
+        "--kill-memory"
     }
 }
 
@@ -101,6 +105,7 @@ impl Guard {
         if !schedule.has_thread {
             signals::spawn("memory", watch)?;
             schedule.has_thread = true;
+            warn_of_old_kernel();
         }
         let due = clock::now() + pause(limit);
         if schedule.looks.iter().all(|(at, _)| *at > due) {
@@ -115,11 +120,19 @@ impl Guard {
         self.excess.get().copied()
     }
 
+    /// The memory of the processes, as `--max-memory` counts it.
+    pub fn resident_bytes(&self) -> u64 {
+        resident_bytes(self.roots())
+    }
+
+    fn roots(&self) -> Vec<u32> {
+        self.family.orphans(self.pid).chain([self.pid]).collect()
+    }
+
     /// Measures the processes, and kills them if they exceed the limit. Otherwise returns how many more bytes they may use.
     pub fn look(&self) -> Option<u64> {
         let mut meter = self.meter.lock().unwrap_or_else(PoisonError::into_inner);
-        let roots: Vec<u32> = self.family.orphans(self.pid).chain([self.pid]).collect();
-        let (bytes, processes) = match meter.measure(&roots, self.limit) {
+        let (bytes, processes) = match meter.measure(&self.roots(), self.limit) {
             Usage::Within(bytes) => return self.excess().is_none().then_some(self.limit - bytes),
             Usage::Exceeded(bytes, processes) => (bytes, processes),
         };
@@ -134,6 +147,23 @@ impl Guard {
             signal_process(pid, started, Signal::KILL);
         }
         None
+    }
+}
+
+fn warn_of_old_kernel() {
+    if can_add_up() {
+        return;
+    }
+    let text = format!(
+        "{} misses children and shared memory: this kernel does not show their share, so only the largest process counts; use \
+         Linux 5.3 or later, or also limit the service or container",
+        name_of_limit()
+    );
+    // `zhit client --local` has no log.
+    if tracing::dispatcher::has_been_set() {
+        warn!("{text}");
+    } else {
+        crate::term::note(&format_args!("client: {text}"));
     }
 }
 

@@ -133,6 +133,19 @@ pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
     format!("cannot start \"{quoted}\" on {host}: {why}")
 }
 
+/// The usual cause if SIGSYS has ended a process, and what to do; `None`: it has ended in another way.
+pub fn cause_of_sigsys(status: Status, is_sandboxed: bool) -> Option<String> {
+    let cause = "the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; allow the call that the \
+                 kernel's log names, or add SystemCallErrorNumber=EPERM";
+    let other = if is_sandboxed {
+        "; a sandbox also ends each 32-bit program in this way"
+    } else {
+        ""
+    };
+    matches!(status, Status::Signal(number) if i32::from(number) == Signal::SIGSYS as i32)
+        .then(|| format!("{cause}{other}"))
+}
+
 /// The note for this status; empty if the request succeeded. `has_core_file`: the process left a core file.
 /// `killed_after`: its grace, if it had to be killed.
 pub(super) fn end_note(

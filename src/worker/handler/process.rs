@@ -175,6 +175,9 @@ impl Process {
         }
         let killed_after = self.is_killed().then_some(self.grace);
         let note = notes::end_note(&self.name, status, exit.has_core_file, self.timeout, killed_after);
+        if let Some(cause) = notes::cause_of_sigsys(status, self.sandbox.is_some()) {
+            return (status, format!("{note}: {cause}"));
+        }
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_));
         (status, explain(self.sandbox.as_ref().filter(|_| has_failed), note))
     }

@@ -39,7 +39,7 @@ impl Connecting {
     /// Begins to connect a Hit to a server; `None`: no server has a place. `left`: the server that the Hit leaves.
     pub(super) fn begin(servers: &Arc<Registry>, slot: u32, left: Option<ServerId>) -> Option<Self> {
         servers.check_retirements();
-        let mut guard = servers.lock();
+        let mut guard = servers.lock_for_hit(left);
         let state = &mut *guard;
         let now = clock::now();
         state.free_places(now);

@@ -271,6 +271,34 @@ impl Registry {
         }
     }
 
+    /// Locks the state for a new Hit. If the process that would get the Hit has both limits of memory and belongs to its Hit, this first
+    /// measures it. So no Hit begins above `--max-memory`, where the leaks of earlier ones could get it killed. `left`: the server that
+    /// the Hit leaves.
+    pub(super) fn lock_for_hit(&self, left: Option<ServerId>) -> MutexGuard<'_, State> {
+        let mut measured = None;
+        loop {
+            let state = self.lock();
+            let limited = |id| {
+                let entry = state.entries.get(&id)?;
+                let guard = entry.process.as_ref()?.guard.clone()?;
+                Some((id, entry.connected, guard, entry.server.upkeep().max_memory?))
+            };
+            let next = state.fleet.policy().belongs_to_hit.then(|| state.fleet.vacant(left));
+            let Some((id, connected, guard, limit)) = next.flatten().and_then(limited) else {
+                return state;
+            };
+            // Another slot may have taken the process during the measurement.
+            if measured.replace((id, connected)) == Some((id, connected)) {
+                return state;
+            }
+            drop(state);
+            let bytes = guard.resident_bytes();
+            if bytes > limit {
+                self.treat(id, None, Symptom::Grown { bytes });
+            }
+        }
+    }
+
     /// Stores and logs why a server cannot be used. A repeated problem is logged once.
     fn report(&self, id: ServerId, found: ServerState, mut text: String) {
         let mut state = self.lock();

@@ -391,6 +391,7 @@ impl Supervisor {
                 let report = servers
                     .reports
                     .on_end(info, exit, program, process.ending, cause.as_deref());
+                let cause = cause.or_else(|| handler::cause_of_sigsys(exit.status, info.is_sandboxed));
                 let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
                 (servers.lock().history).on_end(clock::now(), info, exit.status, process.ending, report.as_deref());
                 let how = match process.ending {
@@ -400,7 +401,7 @@ impl Supervisor {
                     Ending::TooLarge(excess) => format!("the server (pid {pid}) {excess}"),
                     _ => format!("the server (pid {pid}) has ended ({}){cause}", exit.status),
                 };
-                let has_failed = process.ending == Ending::No && start_lines.is_none() && !is_killed;
+                let has_failed = process.ending == Ending::No && start_lines.is_none() && cause.is_empty();
                 let how = explain(servers.context.sandbox.as_ref().filter(|_| has_failed), how);
                 let how = with_report(how, report.as_deref());
                 let is_unasked = matches!(process.ending, Ending::No | Ending::TooLarge(_));

@@ -64,6 +64,7 @@ static void use_memory(char how) {
             if (!fork()) stay();
         poll(0, 0, ENOUGH_LOOKS_MS);
         return;
+    case 'l': fill(16, MAP_PRIVATE); return; /* a leak */
     default: return;
     }
     stay();

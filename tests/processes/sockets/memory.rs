@@ -54,6 +54,31 @@ fn each_kind_of_bomb_loses_only_its_page() {
     site.stop();
 }
 
+/// Each page leaks 16 MiB, so the third one takes its process above `--max-memory`.
+#[test]
+fn no_page_begins_above_max_memory() {
+    let site = site_on(Host::new(), &["--processes", "1", "--max-memory", "46MiB"]);
+    let pids: Vec<String> = (0..12).map(|_| text(site.connect().ask(b"l"))).collect();
+    let most = pids.chunk_by(PartialEq::eq).map(<[_]>::len).max();
+    assert!(matches!(most, Some(2..=3)), "{pids:?}");
+    site.stop();
+}
+
+#[test]
+fn a_local_client_limits_its_handler() {
+    let host = Host::new();
+    let local = |how: &str| {
+        let handler = format!("{} {how}", program());
+        host.client(&[&LIMIT[..], &["--local", "--handler", &handler, "x"]].concat())
+            .run()
+    };
+    local("c").code(1).says(EXCEEDED);
+    local("l").code(0);
+    let refused = host.client(&[&LIMIT[..], &["x"]].concat()).run();
+    refused.code(2).says("only with --local --handler");
+    host.stop();
+}
+
 #[test]
 fn operators_see_a_kill_and_can_replay_its_page() {
     let host = Host::new();
