@@ -12,9 +12,11 @@ import shutil
 import stat
 import time
 
+from zhit import _warning
 from zhit._keeper.peers import DOOR
 
 BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
+_IN_RUNTIME_DIR = ".python"  # The name of the base in a runtime directory.
 
 
 def of_family(base: str, family: str) -> list[str]:
@@ -65,16 +67,23 @@ def private_base() -> str:
         with contextlib.suppress(OSError):  # zhit serve reports this.
             os.makedirs(runtime, 0o700, exist_ok=True)
         _check_parents(runtime, user)
-        if len(os.fsencode(base := os.path.join(runtime, ".python"))) <= BASE_BYTES and _is_own(runtime, user):
-            return _claim(base, user)
+        if not (problem := _why_unusable(runtime, user)):
+            return _claim(os.path.join(runtime, _IN_RUNTIME_DIR), user)
+        _warning.warn_once("runtime-dir-unusable", f"the sockets of pools are not in ZHIT_RUNTIME_DIR: {runtime} {problem}")
     _check_parents(base := os.path.join(os.path.realpath("/tmp"), f"zhit-{user}-python"), user)
     return _claim(base, user)
 
 
-def _is_own(folder: str, user: int) -> bool:
-    with contextlib.suppress(OSError):
-        return (status := os.stat(folder)).st_uid == user and not status.st_mode & 0o022
-    return False
+def _why_unusable(runtime: str, user: int) -> str | None:
+    if (size := len(os.fsencode(runtime))) > (most := BASE_BYTES - len(f"/{_IN_RUNTIME_DIR}")):
+        return f"has {size} bytes; choose a path of at most {most}"
+    try:
+        status = os.stat(runtime)
+    except OSError as error:
+        return f"is not available ({error.strerror}); choose a folder of your own"
+    if status.st_uid != user:
+        return f"belongs to user {status.st_uid}; choose a folder of your own"
+    return "is writable for other users; change its mode" if status.st_mode & 0o022 else None
 
 
 def _check_parents(folder: str, user: int) -> None:

@@ -23,6 +23,11 @@ OUTPUT_SECONDS = 5  # After the exit of `zhit serve`, the keeper has read the re
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
 LAST_LINES = 20  # So many lines of output explain a failed start.
 
+KILLED_BY_SIGSYS = (
+    "was killed by SIGSYS: the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; "
+    "allow the call that the kernel's log names, or add SystemCallErrorNumber=EPERM"
+)
+
 # A child program of a server has inherited these. They do not describe its own pool.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
 
@@ -110,7 +115,10 @@ class Service:
     def last_output(self) -> str:
         """Call this after the exit."""
         self._copier.join(OUTPUT_SECONDS)
-        return b"".join(self._last_lines).decode(errors="replace").strip() or f"zhit serve has exited with {self.process.returncode}"
+        text = b"".join(self._last_lines).decode(errors="replace").strip()
+        if self.process.returncode == -signal.SIGSYS:
+            return f"{text}\nzhit serve {KILLED_BY_SIGSYS}".lstrip()
+        return text or f"zhit serve has exited with {self.process.returncode}"
 
     def end_pages_of(self, pid: int, cluster: str, pool: str) -> None:
         """A child of this dead process may still have the connections of its pages. This blocks, so give it a thread."""

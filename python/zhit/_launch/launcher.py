@@ -11,6 +11,7 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, Any
 
+from zhit import _warning
 from zhit._keeper.peers import is_listening
 from zhit._keeper.protocol import Serves
 from zhit._launch import exits
@@ -47,6 +48,7 @@ class Launcher(PerProcess):
         self._closing: Seat | None = None  # The seat for whose end `close` waits.
         self.lends_stdout = False  # Whether the servers write to the stdout of this process.
         self.refusal: Failure | None = None  # Why the pool never starts again.
+        self._has_root_pool = False  # Whether a parent process used the pool as root when it forked.
         super().__init__()
         _launchers.add(self)
 
@@ -146,6 +148,7 @@ class Launcher(PerProcess):
                 raise self.refusal()
             if not self._seat or self._seat.is_over:
                 self._leave()
+                self._warn_of_root_pool()
                 try:
                     family, plan = self._planner.make(self._start_seconds)
                 except OSError as error:
@@ -162,6 +165,14 @@ class Launcher(PerProcess):
                     seat.run()
             assert self._seat
             return self._seat
+
+    def _warn_of_root_pool(self) -> None:
+        if self._has_root_pool and (user := os.geteuid()) != 0:
+            _warning.warn_once(
+                "pool-of-root",
+                f"the parent process has started the pool of {self._name} as root, so this process of user {user} needs a second one; "
+                "start the web server as this user (User= in systemd, instead of gunicorn's --user), or call start() only after the fork",
+            )
 
     def start(self) -> None:
         self._start()
@@ -221,7 +232,8 @@ class Launcher(PerProcess):
 
     def _reset(self) -> None:
         """Makes a child forget the seat of its parent. It becomes a user when it needs the pool."""
-        self._forget()
+        if (seat := self._forget()) and not seat.is_over:
+            self._has_root_pool = seat.user == 0
 
 
 _launchers: weakref.WeakSet[Launcher] = weakref.WeakSet()

@@ -10,6 +10,7 @@ import errno
 import math
 import os
 import select
+import signal
 import socket
 import subprocess
 import sys
@@ -23,6 +24,7 @@ from typing import Union
 from zhit._keeper import failed_starts, folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
 from zhit._keeper.protocol import Answer, FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
+from zhit._keeper.service import KILLED_BY_SIGSYS
 from zhit._launch import orphans, plan
 from zhit._load import greenlets, script
 from zhit._load.origins import Origin
@@ -81,7 +83,7 @@ class Seat:
         self.served: Future[Outcome] = Future()
         self.ready: Future[Outcome] = Future()
         self.peer: Peer[ToUser, FromUser] | None = None
-        self.folder, self.pid = "", os.getpid()
+        self.folder, self.pid, self.user = "", os.getpid(), os.geteuid()
         self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
         self.rival = ""  # Why this process does not share another pool of the class, which goes on running.
         self.is_over = self._has_forked = self._has_left = False
@@ -206,7 +208,9 @@ class Seat:
             finally:
                 os.close(writer)
         with open(reader, "rb", buffering=0) as output:
-            if first.wait() > 0:
+            if first.wait() == -signal.SIGSYS:
+                raise RuntimeError(f"cannot start the pool of {self.name}: {command[0]} {KILLED_BY_SIGSYS}")
+            if first.returncode > 0:
                 text = (output.read(PIECE_BYTES) or b"").decode(errors="replace") or f"{command[0]} has exited with {first.returncode}"
                 raise RuntimeError(f"cannot start the pool of {self.name}:\n{text}")
         orphans.reap_later()
