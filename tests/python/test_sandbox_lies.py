@@ -1,11 +1,13 @@
 """A server in a sandbox sends wrong, huge and deep messages. Its page and its keeper go on, and touch nothing that it names."""
 
 import array
+import base64
 import contextlib
 import copy
 import dataclasses
 import enum
 import io
+import itertools
 import json
 import logging
 import os
@@ -22,14 +24,14 @@ import zhit
 from pools import User
 from support import PATIENCE, equal, raises
 from zhit._page.remotes import Remote
-from zhit._wire import guards, notes
+from zhit._wire import arrays, guards, notes
 
 LIES = 900
 
 LIAR = """
-import base64, os, sys, zhit
+import os, sys, types, zhit
 from zhit._serve import hosting
-from zhit._serve.session import Session
+from zhit._serve.session import Session, call_classmethod
 
 def answer(self, *arguments, answer=Session.answer):
     reply = answer(self, *arguments)
@@ -46,12 +48,13 @@ class Liar:
         Liar.replies += [reply] if reply else []
         Liar.runs += 1
         return Liar.runs
-    def forge_answer(self, pid):
-        forged = b"\\n%d %b" % (pid, base64.b64encode(b'{"value":"forged"}\\n'))
-        hosting.call_classmethod = lambda *arguments, call=hosting.call_classmethod: call(*arguments) + forged
+    def forge_answer(self, end=b"", pid=None, text="true"):
+        hosting.call_classmethod = lambda *arguments: call_classmethod(*arguments) + end
+        hosting.os = types.SimpleNamespace(**{**vars(os), "getpid": lambda: pid}) if pid else os
+        Liar.text = text
     @classmethod
     def ask(cls):
-        return "true"
+        return cls.text
     def pid(self):
         return os.getpid()
     def send_frame(self, kind, payload):
@@ -327,10 +330,69 @@ def test_a_small_reply_causes_no_great_work(pool, name):
         in_page(pool, line({"value": COSTLY[name][0], "buffers": [1]}) + b"x")
 
 
-def test_markers_have_a_time_limit(pool, monkeypatch):
-    monkeypatch.setattr(guards, "DECODE_SECONDS", -1)
-    with raises(ValueError, "DECODE_SECONDS"):
-        in_page(pool, line({"value": marker("set", [1])}))
+@pytest.fixture
+def slow_clock(monkeypatch):
+    """Each look of a guard at the clock takes 1/8 s."""
+    monkeypatch.setattr(guards, "time", types.SimpleNamespace(thread_time=itertools.count(step=1 / 8).__next__))
+
+
+@pytest.mark.parametrize(("mebibytes", "seconds"), [(1, 1.5), (4, 3), (58, 30), (256, 30)])
+def test_the_time_for_markers_grows_with_max_reply(slow_clock, mebibytes, seconds):
+    guard, count = guards.Guard([], mebibytes << 20), int(8 * seconds)
+    equal(guard.unpack(line({"value": [marker("tuple", [])] * count})), {"value": [()] * count})
+    with raises(ValueError, f"more than {seconds} s of CPU time"):
+        guard.unpack(line({"value": [marker("tuple", [])] * (count + 1)}))
+
+
+def test_each_comparison_of_keys_has_the_time_limit(pool, slow_clock):
+    equal(in_page(pool, line({"value": marker("set", [-1, -2, 3])})), {-1, -2, 3})
+    with raises(ValueError, "CPU time"):
+        in_page(pool, line({"value": marker("set", [number * sys.hash_info.modulus for number in range(10)])}))
+
+
+@pytest.mark.parametrize("inner", [{"value": marker("tuple", [])}, {"error": error("builtins:KeyError")}], ids=["markers", "exceptions"])
+def test_a_chunk_has_one_time_limit(pool, slow_clock, inner):
+    def last_outcome(count):
+        sent = [[marker("bytes", number) for number in range(count)], list(range(count))]
+        reply = line({"value": sent, "buffers": [len(line(inner))] * count}) + line(inner) * count
+        chunk = pool._jobs.submit(pool._options, "say", (*[(None,)] * (count - 1), (reply,))).result(PATIENCE)
+        return str(chunk.errors.get(count - 1))
+
+    assert "CPU time" in last_outcome(12)
+    assert "CPU time" not in last_outcome(4)
+
+
+OVERSIZED = [
+    "<U999999999",
+    "<U536870912",
+    [["b", "<U999999999"], ["", "|V294967308"]],
+    [[name, "|S999999999"] for name in "abc"],
+    [["a", "<f8", (1 << 14, 1 << 14)]],
+    [["a", [["b", "<U999999999"]], (0,)]],
+    [["a", "<U0", 999999999]],
+    "U500000000,U500000000",
+    "(65536,65536)u1",
+    "<U-1",
+]
+
+
+@pytest.mark.parametrize(
+    ("dtype", "shape"), [*((dtype, [0]) for dtype in OVERSIZED), ("|V0", [-1]), ("<f8", [0, 1 << 30, 1 << 30])], ids=str
+)
+def test_numpy_sees_no_size_that_could_overflow(monkeypatch, dtype, shape):
+    monkeypatch.setattr(__import__("numpy").lib.format, "descr_to_dtype", pytest.fail)
+    with raises(ValueError):
+        arrays.rebuild(memoryview(b""), dtype, shape)
+
+
+def test_an_oversized_dtype_reaches_no_page(pool):
+    numpy = __import__("numpy")
+    sent = marker("ndarray", 0, dtype=OVERSIZED[2], shape=[1])
+    with raises(ValueError, "ITEM_BYTES"):
+        in_page(pool, line({"value": sent, "buffers": [8]}) + bytes(8))
+    for dtype in "<U536870911", "<M8[999999999ns]", [("a", "<f8", (1 << 13, 1 << 14)), ("b", "|S999999999")]:
+        empty = in_page(pool, line({"value": marker("ndarray", 0, dtype=dtype, shape=[0]), "buffers": [0]}))
+        equal(empty.dtype, numpy.dtype(dtype))
 
 
 def test_the_text_of_an_exception_stays_short(pool):
@@ -365,15 +427,41 @@ def test_a_note_in_tiny_pieces_is_searched_once():
     equal((reader.lines, pending.searched <= 3 * len(note)), ([note] * 2, True))
 
 
-def test_no_server_answers_in_the_name_of_another(pool):
+@pytest.fixture(scope="module")
+def pair(pool):
     with zhit.Pool("liar:Liar", sandbox=True, processes=2, wait=PATIENCE) as pair:
         pair.start()
-        with pair.open() as liar, pair.open() as other:
-            pids = liar.pid(), other.pid()
-            liar.forge_answer(pids[1])
-        answers = pair.ask_all("ask")
-    equal([int(name.rpartition("/")[2]) for name in (*answers.results, *answers.failed)], list(pids))
-    equal(list(answers.results.values()), ["true"])
+        yield pair
+
+
+FORGED = base64.b64encode(line({"value": "forged"}))
+SPOILERS = {
+    "a line of the other": lambda other: {"end": b"\n%d %b" % (other, FORGED)},
+    "a line of no server": lambda other: {"end": b"\r1 " + FORGED},
+    "the name of the other": lambda other: {"pid": other},
+    "an invalid line": lambda other: {"end": b"\n\xff"},
+    "too long": lambda other: {"text": "x" * (3 << 20)},
+    "too long together": lambda other: {"text": "x" * 700_000},
+}
+
+
+@pytest.mark.parametrize("name", SPOILERS)
+def test_a_server_spoils_only_its_own_answer(pair, name):
+    with pair.open() as first, pair.open() as second:
+        for liar, other in (first, second), (second, first):
+            other.forge_answer(text="y" * 300_000)
+            liar.forge_answer(**SPOILERS[name](other.pid()))
+            answers = pair.ask_all("ask")
+            equal({int(name.rpartition("/")[2]): len(text) for name, text in answers.results.items()}, {other.pid(): 300_000})
+            equal([(name.rpartition("/")[2], type(error)) for name, error in answers.failed.items()], [(str(liar.pid()), zhit.Lost)])
+
+
+def test_an_answer_may_take_the_room_that_the_others_leave(pair):
+    with pair.open() as first, pair.open() as second:
+        first.forge_answer(text="x" * 780_000)
+        second.forge_answer(text="y")
+    answers = pair.ask_all("ask")
+    equal((sorted(map(len, answers.results.values())), answers.failed), ([1, 780_000], {}))
 
 
 def test_a_server_that_has_had_a_page_fails_no_start(site):

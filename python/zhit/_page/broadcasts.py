@@ -15,6 +15,7 @@ from zhit.server import program
 
 REQUEST_BYTES = 1 << 20  # The longest request of a broadcast. The replies of one worker have the same limit together.
 ASK_SECONDS = 600  # A silent server counts as hung after five seconds. This limits servers that go on reporting progress.
+REPORT_SECONDS = 30  # After ASK_SECONDS, the worker of a sandbox sends the answers that it has. The page waits so much longer.
 
 T = TypeVar("T")
 
@@ -45,8 +46,9 @@ def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluste
             f"cannot ask all servers: the request has {len(request)} bytes, and the limit is {REQUEST_BYTES} (REQUEST_BYTES); "
             "pass the name of a file instead"
         )
+    seconds = ASK_SECONDS + REPORT_SECONDS if may_lie else ASK_SECONDS
     try:
-        command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never", f"--timeout={ASK_SECONDS}s"]
+        command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never", f"--timeout={seconds}s"]
     except FileNotFoundError as error:
         raise Busy(f"cannot ask all servers: this works only on a machine that runs zhit; {error}") from None
     done = subprocess.run([*command, f"--cluster={cluster}"] if cluster else command, input=request, capture_output=True, check=False)
@@ -68,7 +70,9 @@ def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluste
 
 
 def _refuse_doubles(answers: Answers[T], worker: _Worker) -> None:
-    """Each server writes its own process ID. The real owner of a forged one has answered too, or has failed."""
+    """Each server writes its own process ID. The real owner of a forged one has answered too, or has failed.
+
+    Needed by: the program of 0.7.0, whose worker does not check the names."""
     pids = [line.partition(" ")[0] for line in worker["reply"].splitlines()]
     for pid, count in collections.Counter([*pids, *(str(server["pid"]) for server in worker.get("failed_servers", ()))]).items():
         if count > 1:

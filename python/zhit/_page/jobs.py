@@ -303,7 +303,9 @@ class Runner:
 
     def _send_chunk(self, job: _Job) -> Chunk:
         """Each item gets its own request if the server knows no chunks, or if one of the arguments cannot travel."""
-        chunk: Chunk | None = self.send(job, job.args, None)
+        guard = self._jobs.served.guard
+        with guard.one_budget() if guard else contextlib.nullcontext():
+            chunk: Chunk | None = self.send(job, job.args, None)
         if chunk is None:
             chunk = Chunk([None] * (count := len(job.args)), {})
             for number in range(count):

@@ -4,9 +4,15 @@ from __future__ import annotations
 
 import functools
 import math
+import re
 import sys
 from array import array as PlainArray
 from typing import Any
+
+ITEM_BYTES = (1 << 31) - 1  # numpy keeps the size of an item in an int of C. Up to its release 2.1, a larger size overflows unnoticed.
+NAMED_BYTES = 32  # No dtype without a size in its name is larger, such as "longdouble".
+
+_find_parts = re.compile(r"([^a-zA-Z?]*)([a-zA-Z?]*)(\d*)(?:\[\w*\])?").findall  # Of "<U8", "<M8[ns]" or "(2,3)f4,i8".
 
 
 def _dtype_of(typecode: str) -> str:
@@ -68,12 +74,38 @@ def rebuild(items: memoryview, description: object, shape: list[int]) -> Any:
     import numpy  # type: ignore[import-not-found, unused-ignore]
 
     formats: Any = numpy.lib.format
+    if min(shape, default=0) < 0 or math.prod(filter(None, shape)) * max(_item_bytes(description), 1) > sys.maxsize:
+        raise ValueError("its shape is invalid")
     dtype = formats.descr_to_dtype(description)
     if dtype.hasobject:
         raise ValueError("its dtype holds references")
     if math.prod(shape) * dtype.itemsize != len(items):
         raise ValueError("its shape does not match the size of its buffer")
     return numpy.ndarray(shape, dtype, items)
+
+
+def _item_bytes(description: Any) -> int:
+    """Returns the size of an item, without asking numpy. For a spelling that .npy files do not have, the result may be too high."""
+    if isinstance(description, str):
+        if "-" in description:
+            raise ValueError("its dtype is invalid")
+        size = sum(_part_bytes(*part) for part in _find_parts(description) if any(part))
+    elif isinstance(description, tuple):
+        kind, shape = description
+        lengths = [shape] if isinstance(shape, int) else shape
+        if not all(isinstance(length, int) and length >= 0 for length in lengths):
+            raise ValueError("its dtype is invalid")
+        size = (_item_bytes(kind) or 4) * math.prod(lengths)  # ("U0", 8) means "U8".
+    else:
+        size = sum(_item_bytes(field[1] if len(field) == 2 else tuple(field[1:])) for field in description)
+    if size > ITEM_BYTES:
+        raise ValueError(f"an item of its dtype has more than {ITEM_BYTES} bytes (ITEM_BYTES)")
+    return size
+
+
+def _part_bytes(before: str, letters: str, digits: str) -> int:
+    count: int = math.prod(map(int, re.findall(r"\d+", before)))
+    return count * int(digits or NAMED_BYTES) * (4 if letters == "U" else 1)
 
 
 def _fields(dtype: Any) -> list[Any]:

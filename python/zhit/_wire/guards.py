@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import builtins
 import collections
+import contextlib
 import enum
 import functools
 import importlib
@@ -13,6 +14,7 @@ import io
 import operator
 import re
 import sys
+import threading
 import time
 import weakref
 from collections.abc import Iterable, Iterator
@@ -26,7 +28,10 @@ from zhit._wire.messages import Buffers, Reader
 from zhit._wire.values import COLLECTIONS, LimitError, Marker
 
 VALUE_BYTES = 32  # Each comma and opening bracket of JSON counts as so many bytes, because Python's objects are larger than their text.
-DECODE_SECONDS = 30  # The CPU time for the markers of one reply.
+LEAST_SECONDS = 1  # The CPU time for the markers of one reply, or of all replies of a chunk.
+BYTES_PER_SECOND = 2 << 20  # So many bytes of `max_reply` add one second.
+MOST_SECONDS = 30  # No `max_reply` allows more.
+KEYS_PER_CHECK = 100  # A set or dict takes so many keys with different hashes between two looks at the clock.
 EQUAL_HASHES = 64  # Among the keys of a set or dict. Each is compared with all others, so the counts of nested sets multiply.
 SCALAR_CHARACTERS = 5000  # Of a number or a path. The time to reduce or compare numbers grows with the square of their length.
 ERROR_ARRAY_BYTES = 100_000  # The arrays of an exception together, each with 100 more. Its text may show each item.
@@ -47,6 +52,28 @@ _is_dtype = re.compile(r"[<>|][biufcSUV][1-9]\d{0,8}|[<>][mM]8(\[([1-9]\d{0,8})?
 _OF_MARKERS = ("decimal", "fractions", "uuid", "zoneinfo")  # A reply must cause no import, so these come first.
 
 
+class _Budget:
+    """The CPU time that a reply may still take. Only the time within `with` counts, because log handlers run between these blocks."""
+
+    __slots__ = ("_ends_at", "_left", "_seconds")
+
+    def __init__(self, limit: int) -> None:
+        self._seconds = self._left = min(LEAST_SECONDS + limit / BYTES_PER_SECOND, MOST_SECONDS)
+        self._ends_at = 0.0
+
+    def __enter__(self) -> None:
+        self._ends_at = time.thread_time() + self._left
+
+    def __exit__(self, *_: object) -> None:
+        self._left = self._ends_at - time.thread_time()
+
+    def check(self) -> None:
+        if time.thread_time() > self._ends_at:
+            raise ValueError(
+                f"the reply has taken more than {self._seconds:.3g} s of CPU time; this limit grows with max_reply, up to {MOST_SECONDS} s"
+            )
+
+
 class Guard:
     """The rules of one pool. `limit` is the size of a reply."""
 
@@ -54,10 +81,25 @@ class Guard:
         for module in _OF_MARKERS:
             importlib.import_module(module)
         self.limit = limit
+        self._budgets: dict[threading.Thread, _Budget] = {}  # Of the threads that run a chunk.
         self._classes = {classes.name_of(kind): kind for kind in (*_BUILTIN, *_OWN, *types)}
 
     def find(self, name: str) -> type | None:
         return self._classes.get(re.sub(r"#\w+:", ":", name[: 2 * NAME_CHARACTERS]))
+
+    @contextlib.contextmanager
+    def one_budget(self) -> Iterator[None]:
+        """Within the block, the replies to this thread share one limit of CPU time."""
+        thread = threading.current_thread()
+        self._budgets[thread] = _Budget(self.limit)
+        try:
+            yield
+        finally:
+            self._budgets.pop(thread, None)
+
+    def _budget(self) -> _Budget:
+        shared = self._budgets.get(threading.current_thread()) if self._budgets else None
+        return shared or _Budget(self.limit)
 
     def read(self, source: bytes | Reader) -> tuple[Reply, Buffers]:
         """Like `messages.read`. Apart from the value, the error and the files, each key of the result has its proper type."""
@@ -75,7 +117,9 @@ class Guard:
 
     def decode(self, reply: Reply, buffers: Buffers, resolve: Resolve | None) -> None:
         if buffers is not None:
-            messages.decode_with(_Decoder(self, buffers, resolve, "error" in reply), reply, buffers)
+            budget = self._budget()
+            with budget:
+                messages.decode_with(_Decoder(self, budget, buffers, resolve, "error" in reply), reply, buffers)
         reports: Any = reply.get("files", [])
         if type(reports) is not list or not all(type(report) is dict and self._is_report(report) for report in reports):
             raise invalid("files")
@@ -105,7 +149,10 @@ class Guard:
         return value[0], replies
 
     def exception(self, description: Any) -> Exception:
-        return failures.rebuild(self.describe(description))
+        budget = self._budget()
+        with budget:
+            budget.check()
+            return failures.rebuild(self.describe(description))
 
     def describe(self, sent: Any, room: int = GROUP_MEMBERS) -> Description:
         """Returns a description with only the nearest allowed class. It keeps only the parts that this class can take."""
@@ -176,17 +223,17 @@ def _has_valid_span(cls: type, attributes: Fields) -> bool:
 
 
 class _Decoder(Decoder):
-    __slots__ = ("_array_bytes", "_ends_at", "_equal_hashes", "_guard")
+    __slots__ = ("_array_bytes", "_budget", "_equal_hashes", "_guard")
 
-    def __init__(self, guard: Guard, buffers: list[io.BytesIO], resolve: Resolve | None, is_error: bool) -> None:
+    def __init__(self, guard: Guard, budget: _Budget, buffers: list[io.BytesIO], resolve: Resolve | None, is_error: bool) -> None:
         """An exception has no handles, because its text would call the server."""
         super().__init__(buffers, None if is_error else resolve, None)
-        self._guard, self._ends_at = guard, time.thread_time() + DECODE_SECONDS
+        self._guard, self._budget = guard, budget
         self._array_bytes = ERROR_ARRAY_BYTES if is_error else sys.maxsize  # So many are left.
         self._equal_hashes = 1  # The highest count within the keys that are being decoded.
 
     def _rebuild(self, name: str, content: Any, marker: Marker) -> Any:
-        self._check_time()
+        self._budget.check()
         if name == "pickle":
             raise ValueError("a sandbox may not send pickles")
         if name in ("handle", "generator"):
@@ -209,18 +256,26 @@ class _Decoder(Decoder):
         """Many keys with different hashes can still crowd one part of a table, so this also checks the time."""
         outer, self._equal_hashes = self._equal_hashes, 1
         hashes = collections.Counter(map(hex, map(hash, self.decode(keys))))  # No server can predict the hash of a text.
-        count = self._equal_hashes * max(hashes.values(), default=1)
+        most = max(hashes.values(), default=1)
+        count = self._equal_hashes * most
         self._equal_hashes = max(outer, count)
         if count > EQUAL_HASHES:
             raise ValueError("too many of its keys have equal hashes (EQUAL_HASHES); from a sandbox, return a list")
+        earlier: dict[str, list[Any]] = {text: [] for text, number in hashes.items() if number > 1} if most > 1 else {}
         del hashes
-        for start in range(0, len(keys), 100):
-            self._check_time()
-            yield from keys[start : start + 100]
+        for start in range(0, len(keys), KEYS_PER_CHECK):
+            self._budget.check()
+            batch = keys[start : start + KEYS_PER_CHECK]
+            yield from (self._compared(key, earlier) for key in batch) if earlier else batch
 
-    def _check_time(self) -> None:
-        if time.thread_time() > self._ends_at:
-            raise ValueError(f"the reply has taken more than {DECODE_SECONDS} s of CPU time (DECODE_SECONDS)")
+    def _compared(self, key: Any, earlier: dict[str, list[Any]]) -> Any:
+        """A table compares a new key with all keys of its hash, and nothing can interrupt that. So this tries each comparison first."""
+        if (others := earlier.get(hex(hash(key)))) is not None:
+            for other in others:
+                operator.eq(other, key)
+                self._budget.check()
+            others.append(key)
+        return key
 
     def _array(self, name: str, buffer: io.BytesIO, marker: Marker) -> Any:
         shape, is_plain = marker["shape"], "typecode" in marker

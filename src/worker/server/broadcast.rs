@@ -3,6 +3,9 @@
 //! Each server process gets the request over its own connection, also a process that only finishes its last Hits. The
 //! reply has the answers of all processes, the oldest one first. If a process does not answer within the patience, the
 //! reply says that it hangs, but the worker does not replace it.
+//!
+//! The servers of a `zhit.Pool` in a sandbox may lie, and its page cannot see who has written which part of the reply. So the
+//! worker refuses an answer that would spoil the others: by its name, its size, or its time. Other servers may reply with any text.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +28,7 @@ use super::servers::Servers;
 use crate::net::Poll;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
+use crate::worker::kept;
 use crate::worker::scratch::Scratch;
 
 /// How often to check whether a process can take the broadcast.
@@ -32,6 +36,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Most bytes in the note of one failed process, so that the notes of all processes fit into the answer.
 const FAILURE_BYTES_MAX: usize = 1000;
+
+/// How long the answers wait for a server that may lie, if it goes on reporting progress. The timeout of `ask_all` is longer
+/// (`python/zhit/_page/broadcasts.py`).
+const LIAR_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// The handler of such a broadcast.
 pub(in crate::worker) struct ServerBroadcast {
@@ -48,6 +56,10 @@ struct Question {
     scratch: Arc<Scratch>,
     timeout: Option<Duration>,
     request: Bytes,
+    /// Whether the servers belong to a `zhit.Pool` with a sandbox.
+    may_lie: bool,
+    /// When the worker stops waiting for such servers.
+    ends_at: Option<Moment>,
 }
 
 impl Question {
@@ -125,6 +137,7 @@ impl ServerBroadcast {
             progress: None,
             active_at: now,
         });
+        let may_lie = kept::is_kept() && servers.0.context.sandbox.is_some();
         Self {
             asked: asked.collect(),
             turned_at: now,
@@ -134,6 +147,8 @@ impl ServerBroadcast {
                 scratch: Arc::clone(context.scratch),
                 timeout: context.timeout,
                 request: Bytes::new(),
+                may_lie,
+                ends_at: (may_lie && context.timeout.is_some()).then(|| now + LIAR_TIME_MAX),
                 servers,
             },
         }
@@ -142,6 +157,10 @@ impl ServerBroadcast {
     /// The answers of all processes as one.
     fn conclude(&mut self, done: &mut TurnResult) {
         self.asked.retain(|asked| !matches!(asked.phase, Phase::Replaced));
+        if self.question.may_lie {
+            self.refuse_forged_answers();
+            self.refuse_longest_answers();
+        }
         let (mut worst, mut notes) = (Status::Ok, Vec::new());
         if self.asked.is_empty() {
             let trouble = self.question.servers.readiness().trouble;
@@ -172,12 +191,53 @@ impl ServerBroadcast {
         done.end = Some(End::replied((worst, String::new())));
     }
 
+    fn refuse_forged_answers(&mut self) {
+        for asked in self.asked.iter_mut().filter(|asked| asked.has_succeeded()) {
+            if !is_answer_of(asked.pid, &asked.reply) {
+                let note =
+                    "its answer is not one line with its own process ID; an upload may have taken over this server";
+                asked.phase = Phase::Over((Status::Refused, note.to_owned()));
+            }
+        }
+    }
+
+    /// Refuses answers until the others fit into one reply. So an answer within an equal share always arrives.
+    fn refuse_longest_answers(&mut self) {
+        if self.asked.len() == 1 {
+            return;
+        }
+        let mut answers: Vec<_> = self.asked.iter_mut().filter(|asked| asked.has_succeeded()).collect();
+        answers.sort_by_key(|asked| asked.reply.len());
+        let mut total = 0;
+        for asked in answers {
+            total += asked.reply.len() + "\n".len();
+            if total > BROADCAST_BYTES_MAX {
+                let note = format!(
+                    "the reply is longer than {BROADCAST_BYTES_MAX} bytes with this answer, the limit for all servers together; \
+                     return less"
+                );
+                asked.phase = Phase::Over((Status::Refused, note));
+            }
+        }
+    }
+
     fn is_over(&self) -> bool {
         self.next_deadline().is_none()
     }
 }
 
+/// Whether `reply` is this process ID, a space, and Base64 (`docs/calls.md`).
+fn is_answer_of(pid: u32, reply: &[u8]) -> bool {
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
+    let message = reply.strip_prefix(format!("{pid} ").as_bytes());
+    message.is_some_and(|message| !message.is_empty() && message.iter().all(is_base64))
+}
+
 impl Asked {
+    fn has_succeeded(&self) -> bool {
+        matches!(&self.phase, Phase::Over((status, _)) if status.is_ok())
+    }
+
     /// `None`: it has succeeded, or is not a process of this worker.
     fn failure(&self) -> Option<FailedServer> {
         let (state, mut note) = match &self.phase {
@@ -263,6 +323,7 @@ impl Asked {
                 let is_held = connection.state() == WorkState::Held;
                 self.late(is_held, "has not answered", patience)
             }
+            _ if question.ends_at.is_some_and(|end| now >= end) => self.late(false, "has not finished", LIAR_TIME_MAX),
             _ => return Phase::Answering(connection),
         };
         // This cancels the request if the server still works on it.
@@ -317,7 +378,10 @@ impl RunningHandler for ServerBroadcast {
         let patience = self.question.patience();
         let due = self.asked.iter().filter_map(|asked| match &asked.phase {
             Phase::Waiting(_) => Some(self.turned_at + PAUSE),
-            Phase::Answering(connection) => earliest(connection.next_deadline(), Some(asked.active_at + patience)),
+            Phase::Answering(connection) => {
+                let late_at = earliest(self.question.ends_at, Some(asked.active_at + patience));
+                earliest(connection.next_deadline(), late_at)
+            }
             _ => None,
         });
         due.min()
