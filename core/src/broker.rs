@@ -179,6 +179,11 @@ impl Machine {
         });
     }
 
+    /// MANAGE could not be sent to this peer, because its connection has ended.
+    pub fn on_order_undelivered(&mut self, peer: Peer) {
+        self.operations.on_disconnected(peer);
+    }
+
     /// Sets what the broker knows about its own layout.
     pub fn set_layout_state(&mut self, state: LayoutState) {
         self.operations.own = state;
@@ -249,7 +254,7 @@ impl Machine {
             self.last_used_at = shared.now;
         }
         match message {
-            Message::Listens(listens) => self.operations.on_listens(shared.now, from, listens),
+            Message::Listens(listens) => self.operations.on_listens(shared, from, listens),
             Message::Manage(manage) => self.operations.on_manage(shared, &self.members, from, manage),
             Message::Register(register) => {
                 self.members.on_register(shared, &mut self.leasing, from, &register);
@@ -661,7 +666,6 @@ impl Machine {
                 machine.last_used_at = now;
             }
             machine.shared.backlogs.expire(now, machine.shared.config.silence_max());
-            machine.operations.expire(&machine.shared);
             machine.leasing.tick(&mut machine.shared, &machine.members);
         });
     }

@@ -475,8 +475,11 @@ impl Loop {
 
     fn send(&mut self, to: Peer, message: Message) -> Result<(), Failure> {
         fault::at_sending(&message);
-        if let Some((to, message)) = self.machine.wrap_for_relay(to, message) {
-            let (Sent::Done | Sent::NoRoute) = self.sockets.send(to, message.encode())?;
+        if let Some((to, message)) = self.machine.wrap_for_relay(to, message)
+            && self.sockets.send(to, message.encode())? == Sent::NoRoute
+            && matches!(message, Message::Manage(_))
+        {
+            self.machine.on_order_undelivered(to);
         }
         Ok(())
     }

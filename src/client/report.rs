@@ -36,7 +36,9 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
         text.clear();
     } else if exit == Exit::NoBroker {
         causes.extend(other_brokers(broker.home()));
-        causes.extend(unreachable_hosts(broker.others()));
+        let mut asked = broker.others().clone();
+        asked.retain(|host, _| session.config.hosts.only.as_ref().is_none_or(|only| only == host));
+        causes.extend(unreachable_hosts(&asked));
     }
     if matches!(exit, Exit::NoBroker | Exit::NoSlot | Exit::Lost) {
         causes.extend(broker.losses());

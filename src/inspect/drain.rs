@@ -1,5 +1,6 @@
 //! `zhit drain` and `zhit resume`: take a host out of use, and bring it back.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use zhit_core::Exit;
@@ -11,14 +12,14 @@ use super::cluster::{busy_slots, pool_of};
 use super::inquiry::{Answer, Inquiry, Question};
 use super::orders::Host;
 use super::prober::Prober;
-use super::slots::client;
+use super::ready::has_slot;
 use super::{DrainOptions, PingOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Output, Progress, print, shell};
 
 /// The progress line names so many Hits, and counts the others.
-const NAMED_MAX: usize = 3;
+const NAMED_MAX: usize = 2;
 
 /// Pause between two looks at these Hits. Each look is a question to their slots.
 const NAMES_PAUSE: Duration = Duration::from_millis(500);
@@ -34,13 +35,9 @@ fn target(options: &PingOptions) -> &str {
 pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let (name, zhit) = (target(options), shell::zhit());
     let mut host = Host::connect(name, "drain", options, prober)?;
-    host.state()?;
-    let order = host.order(if drain.is_forced {
-        Order::ForceDrain
-    } else {
-        Order::Drain
-    })?;
-    host.send(&order)?;
+    if host.state()?.drain.is_none() {
+        begin(&mut host, drain.is_forced)?;
+    }
     print(
         &mut Output::Stdout,
         format!("{name} gets no new Hits until you run {zhit} resume {name}\n"),
@@ -60,7 +57,7 @@ pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Pr
         if until.is_some_and(|until| until <= clock::now()) {
             let waited = span(clock::now().since(began_at));
             let why = format!(
-                "{name} stays drained, but after {waited} it still waits for {}; to end a Hit, run {zhit} client --close ID",
+                "{name} stays drained, but after {waited} it still waits for {}; to see more, run {zhit} ping {name} --hits",
                 running(&mut host)?
             );
             return Err(Ended::with(Exit::Incomplete, why));
@@ -81,6 +78,38 @@ pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Pr
     Ok(Exit::Success)
 }
 
+/// Drains the host, unless a pool would have no slots left.
+fn begin(host: &mut Host<'_, '_>, is_forced: bool) -> Result<(), Failure> {
+    let (drain, resume) = (host.order(Order::Drain)?, host.order(Order::Resume)?);
+    if is_forced {
+        return host.send(&drain).map(drop);
+    }
+    let pong = host.ping()?;
+    let public = pong.workers.iter().filter(|worker| !worker.is_private);
+    let pools: BTreeSet<&str> = public.map(|worker| worker.pool.as_str()).collect();
+    let pools: Vec<&str> = pools.into_iter().filter(|pool| has_slot(&pong, Some(pool))).collect();
+    require_other_slots(host, &pools)?;
+    host.send(&drain)?;
+    // Another operator may have drained the last other host at the same time.
+    require_other_slots(host, &pools).or_else(|refusal| host.send(&resume).and(Err(refusal)))
+}
+
+/// Asks the other hosts, and fails unless they can serve each of these pools.
+fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Failure> {
+    let others = host.others();
+    let answers = host.try_to_ask(Inquiry::of_hosts(&others, &[]))?;
+    let is_last = |pool: &&str| !answers.pongs().any(|pong| has_slot(pong, Some(pool)));
+    let last: Vec<&str> = pools.iter().copied().filter(is_last).collect();
+    if last.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "no other host has slots of pool {}; start a worker on another host, or add --force",
+        last.join(", ")
+    );
+    Err(host.error(Exit::Incomplete, &why))
+}
+
 /// Ends the drain of the host.
 pub(super) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let name = target(options);
@@ -97,7 +126,7 @@ pub(super) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<E
     Ok(Exit::Success)
 }
 
-/// Names the Hits that still run, such as `2 Hits: 1933f5b764407117 of /orders (www-data) for 12s, …`.
+/// Names the Hits that still run, such as `2 Hits: 1933f5b764407117 (pages, 12s, /orders), …`.
 fn running(host: &mut Host<'_, '_>) -> Result<String, Failure> {
     let usage = host.try_to_ask(Inquiry::of_hosts(&[host.name.to_owned()], &[Question::Usage]))?;
     let workers = || usage.pongs().flat_map(|pong| &pong.workers);
@@ -107,7 +136,11 @@ fn running(host: &mut Host<'_, '_>) -> Result<String, Failure> {
         matches!(question, Question::Slot(slot) if pool_of(&usage, name, slot.worker).is_none_or(is_drained))
     });
     if slots.is_empty() {
-        return Ok("its workers to confirm".to_owned());
+        let silent = workers().find(|worker| worker.silent);
+        return Ok(silent.map_or_else(
+            || "its workers".to_owned(),
+            |worker| format!("the silent worker {}", worker.worker),
+        ));
     }
     let hits = count(slots.len() as u64, "Hit");
     let more = if slots.len() > NAMED_MAX { ", …" } else { "" };
@@ -115,15 +148,24 @@ fn running(host: &mut Host<'_, '_>) -> Result<String, Failure> {
     let names = answers
         .answers()
         .filter_map(|((_, question), answer)| match (question, answer) {
-            (_, Answer::State(state, _)) => (!state.hit.is_none()).then(|| describe(state)),
+            (_, Answer::State(state, _)) => {
+                (!state.hit.is_none()).then(|| describe(state, pool_of(&usage, host.name, state.slot.worker)))
+            }
             (Question::Slot(slot), _) => Some(format!("the silent slot {slot}")),
             _ => None,
         });
     Ok(format!("{hits}: {}{more}", names.collect::<Vec<_>>().join(", ")))
 }
 
-fn describe(state: &State) -> String {
-    let age = span(Duration::from_millis(state.held_ms));
-    let idle = if state.idle_ms.is_some() { ", idle" } else { "" };
-    format!("{} of {} ({age}{idle})", state.hit, one_line(&client(state)))
+fn describe(state: &State, pool: Option<&str>) -> String {
+    let mut facts: Vec<String> = pool.map(str::to_owned).into_iter().collect();
+    facts.push(span(Duration::from_millis(state.held_ms)));
+    facts.extend(state.idle_ms.map(|_| "idle".to_owned()));
+    facts.extend(
+        [&state.label, &state.user]
+            .into_iter()
+            .find(|name| !name.is_empty())
+            .cloned(),
+    );
+    format!("{} ({})", state.hit, one_line(&facts.join(", ")))
 }

@@ -44,7 +44,8 @@ impl Health {
     /// Why this host cannot serve a Hit, of this pool or of any. `None`: a worker is ready, whatever other problems there are.
     pub(super) fn obstacle(&self, pool: Option<&str>) -> Option<String> {
         match &self.pong {
-            Some(pong) if has_slot(pong, pool) => None,
+            // A private pool goes on, but counts only if the question names it.
+            Some(pong) if has_slot(pong, pool) && (pool.is_some() || drained_by(pong).is_none()) => None,
             Some(pong) if drained_by(pong).is_some() => Some(format!(
                 "this host is drained; to end this, run zhit resume {}",
                 pong.host

@@ -75,6 +75,13 @@ impl<'a, 'b> Host<'a, 'b> {
         Ok(host)
     }
 
+    /// The other hosts of the cluster.
+    pub(super) fn others(&mut self) -> Vec<String> {
+        let here = Some(&self.options.place.host).filter(|_| !self.options.is_outside);
+        let all = self.prober.brokers.current_others().keys().chain(here);
+        all.filter(|host| *host != self.name).cloned().collect()
+    }
+
     pub(super) fn error(&self, exit: Exit, why: &str) -> Failure {
         Ended::with(exit, format!("cannot {} {}: {why}", self.verb, self.name))
     }

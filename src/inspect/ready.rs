@@ -29,6 +29,8 @@ struct Found {
     ready: u32,
     /// Number of server processes that have not started.
     unstarted: u32,
+    /// Whether a worker cannot start its program.
+    lacks_program: bool,
     /// Whether workers of all hosts count.
     is_of_cluster: bool,
 }
@@ -103,6 +105,7 @@ fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Resu
     Ok((!pongs.is_empty()).then(|| Found {
         ready: ready.count() as u32,
         unstarted: workers().map(|worker| worker.processes.unstarted).sum(),
+        lacks_program: workers().any(|worker| worker.server == ServerState::NoProgram),
         is_of_cluster,
     }))
 }
@@ -127,6 +130,7 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
     let zhit = shell::zhit();
     // The flags of this command, such as --host and --key, fit only a worker on this machine.
     let advice = match (found.unstarted, prober.remote_target(), pool) {
+        _ if found.lacks_program => format!("a worker cannot start its program; see {zhit} ping"),
         (0, Some(host), _) => format!("start a worker{of_pool} on {host}"),
         (0, ..) if found.is_of_cluster && options.is_outside => {
             format!("start a worker{of_pool} on a host of the cluster")

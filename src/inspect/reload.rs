@@ -3,7 +3,6 @@
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Order, Outcome, Reloaded};
 use zhit_core::text::human::span;
-use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Question};
 use super::orders::Host;
@@ -11,7 +10,7 @@ use super::prober::Prober;
 use super::{PingOptions, ReloadOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Output, Paint, Progress, Screen, fold, print, shell};
+use crate::term::{Bar, Cell, Output, Paint, Progress, Screen, fold, paragraph, print, shell};
 
 /// Reloads the hosts, and returns the exit code.
 pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
@@ -90,6 +89,7 @@ fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Re
     let lines: String = processes.iter().map(|process| line(host.name, process)).collect();
     print(&mut Output::Stdout, lines)?;
     let has = |outcome| processes.iter().any(|process| process.outcome == outcome);
+    let tried = processes.iter().find(|process| process.outcome == Outcome::OnTrial);
     let (name, limit) = (host.name, span(reload.wait));
     let why = if has(Outcome::Refused) {
         format!("a process on {name} has refused the reload; correct the cause, and reload again")
@@ -98,11 +98,12 @@ fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Re
             "{name} has not finished within {limit}; see {} ping {name}, or raise --wait",
             shell::zhit()
         )
-    } else if has(Outcome::OnTrial) && reload.hosts.is_none() {
+    } else if let Some(tried) = tried.filter(|_| reload.hosts.is_none()) {
         format!(
-            "no request has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle, send one \
-             meanwhile: {} client --on {name}",
-            shell::zhit()
+            "no request has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle or the host \
+             is drained, send one meanwhile: {} client --on {name} --pool {}",
+            shell::zhit(),
+            tried.pool
         )
     } else {
         return Ok(processes);
@@ -127,7 +128,7 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
             return Ok(processes);
         };
         let trial = if open.outcome == Outcome::OnTrial {
-            "the trial of "
+            "a request that succeeds on the new server of "
         } else {
             ""
         };
@@ -153,7 +154,10 @@ fn line(host: &str, process: &Reloaded) -> String {
     }
     let detail = match &process.detail[..] {
         "" => String::new(),
-        detail => format!(": {}", one_line(detail)),
+        detail => format!(": {detail}"),
     };
-    format!("{}: {}{detail}\n", one_line(&text), Screen::stdout().paint(paint, word))
+    paragraph(
+        &Cell::painted(format!("{text}: {word}{detail}"), paint),
+        Screen::stdout(),
+    )
 }

@@ -170,9 +170,9 @@ impl<'a> Listener<'a> {
         Ok(())
     }
 
-    /// Tells the broker the state of the layout, while this process takes new clients.
+    /// Tells the broker the state of the layout.
     fn send_heartbeat(&mut self, now: Moment) {
-        let reloads = self.reloads.as_mut().filter(|_| !self.acceptor.is_closed());
+        let reloads = self.reloads.as_mut();
         if let Some(heartbeat) = reloads.and_then(|reloads| reloads.next_message(now, self.options)) {
             self.clients.shared.brokers.tell(&heartbeat);
         }

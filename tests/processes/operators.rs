@@ -304,17 +304,25 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
 }
 
 #[test]
+fn two_drains_at_the_same_time_leave_a_host() {
+    let site = Site::started();
+    for _ in 0..5 {
+        let drains = site.hosts().map(|host| host.zhit(&["drain"]).start());
+        let drained = drains.map(|drain| drain.wait().text().contains("is drained"));
+        assert_ne!(drained, [true, true]);
+        for host in site.hosts() {
+            host.zhit(&["resume"]).run().code(0);
+        }
+    }
+    site.0.stop();
+}
+
+#[test]
 fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
     let mut site = Site(Site::new().0.with_short_silence());
     let ann = site.guest("ann", "operator: true");
     site.start();
-    eventually("a drain", || {
-        ann.zhit(&["drain", "beta"])
-            .run()
-            .text()
-            .contains("is drained")
-            .then_some(())
-    });
+    ann.zhit(&["drain", "beta", "--force"]).run().code(0);
     site.0.hosts[0].wait_for("the news", |pong| {
         !pong.state.as_ref().unwrap().drained_hosts.is_empty()
     });

@@ -692,6 +692,7 @@ fn worker(number: u32, pool: &str) -> PongWorker {
         silent: number == 0,
         expected: false,
         is_drained: number == 1,
+        is_private: number == 1,
         server: ServerState::Starting,
         trouble: "the server (pid 7) has taken no connection for 5s".into(),
         work: (number > 0).then(work),

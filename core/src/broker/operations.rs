@@ -9,9 +9,7 @@ use super::members::Members;
 use super::registry::Worker;
 use super::{Action, Shared};
 use crate::protocol::limits::{LISTENERS_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
-use crate::protocol::message::{
-    LayoutState, Listens, Manage, Managed, Message, Order, Outcome, Reloaded, Remark, ServerState,
-};
+use crate::protocol::message::{LayoutState, Listens, Manage, Managed, Message, Order, Outcome, Reloaded, Remark};
 use crate::protocol::{Moment, Peer};
 
 /// The layouts of the broker and of this host's listeners. The registry has those of the workers.
@@ -31,39 +29,48 @@ struct Reader<'a> {
     peer: Option<Peer>,
     /// `None`: unknown.
     layout: Option<&'a LayoutState>,
+    /// Whether this is a listener without heartbeats. It has probably exited.
+    is_silent: bool,
 }
 
 impl Reader<'_> {
+    const fn is_too_old(&self) -> bool {
+        self.layout.is_none() && self.peer.is_some()
+    }
+
     /// How far the reload with this id has come.
     fn progress(&self, id: u64) -> Reloaded {
-        let (outcome, detail) = match self.layout {
-            None if self.peer.is_some() => (Outcome::TooOld, ""),
-            Some(layout) if layout.reloads.contains(&id) && layout.cause.is_empty() => {
-                (layout.outcome, &*layout.restart)
+        let (outcome, detail) = match self.layout.filter(|layout| layout.reloads.contains(&id)) {
+            None if self.is_too_old() => (Outcome::TooOld, String::new()),
+            None => (Outcome::Pending, "it has not answered".to_owned()),
+            Some(layout) if !layout.cause.is_empty() => (layout.outcome, layout.cause.clone()),
+            Some(layout) if layout.outcome == Outcome::OnTrial && !layout.restart.is_empty() => {
+                (layout.outcome, format!("it also needs a restart: {}", layout.restart))
             }
-            Some(layout) if layout.reloads.contains(&id) => (layout.outcome, &*layout.cause),
-            _ => (Outcome::Pending, "it has not answered"),
+            Some(layout) => (layout.outcome, layout.restart.clone()),
         };
         Reloaded {
             process: self.name.clone(),
             pool: self.pool.to_owned(),
             outcome,
-            detail: detail.to_owned(),
+            detail,
         }
     }
 }
 
 impl Operations {
-    pub(super) fn on_listens(&mut self, now: Moment, from: Peer, listens: Listens) {
+    pub(super) fn on_listens(&mut self, shared: &Shared, from: Peer, listens: Listens) {
+        if self.listeners.len() >= LISTENERS_MAX {
+            self.listeners.retain(|_, (at, _)| !is_silent(shared, *at));
+        }
         if self.listeners.len() < LISTENERS_MAX || self.listeners.contains_key(&from) {
-            self.listeners.insert(from, (now, listens));
+            self.listeners.insert(from, (shared.now, listens));
         }
     }
 
-    /// Forgets the listeners whose heartbeats have stopped.
-    pub(super) fn expire(&mut self, shared: &Shared) {
-        self.listeners
-            .retain(|_, (at, _)| shared.now.since(*at) < shared.config.silence_max());
+    /// An order could not be sent to this peer. Only this tells a listener that has exited from one that is stopped.
+    pub(super) fn on_disconnected(&mut self, peer: Peer) {
+        self.listeners.remove(&peer);
     }
 
     /// The broker, the workers that stay, and the listeners. Private pools are missing.
@@ -73,6 +80,7 @@ impl Operations {
             pool: "",
             peer: None,
             layout: Some(&self.own),
+            is_silent: false,
         };
         let staying = shared
             .registry
@@ -83,28 +91,33 @@ impl Operations {
             pool: &worker.pool,
             peer: worker.control(),
             layout: worker.layout.as_deref(),
+            is_silent: false,
         });
-        let listeners = self.listeners.iter().map(|(peer, (_, listens))| Reader {
+        let listeners = self.listeners.iter().map(|(peer, (at, listens))| Reader {
             name: format!("listener {}", listens.pid),
             pool: &listens.pool,
             peer: Some(*peer),
             layout: Some(&listens.layout),
+            is_silent: is_silent(shared, *at),
         });
         std::iter::once(broker).chain(workers).chain(listeners)
     }
 
     /// The processes that do not use the whole current layout.
     pub(super) fn remarks(&self, shared: &Shared) -> Vec<Remark> {
-        let remarks = self.readers(shared).filter_map(|reader| {
-            let layout = reader
-                .layout
-                .filter(|layout| layout.is_outdated || !layout.restart.is_empty())?;
-            Some(Remark {
-                process: reader.name,
-                is_outdated: layout.is_outdated,
-                restart: layout.restart.clone(),
-            })
-        });
+        let remarks = self
+            .readers(shared)
+            .filter(|reader| !reader.is_silent)
+            .filter_map(|reader| {
+                let layout = reader
+                    .layout
+                    .filter(|layout| layout.is_outdated || !layout.restart.is_empty())?;
+                Some(Remark {
+                    process: reader.name,
+                    is_outdated: layout.is_outdated,
+                    restart: layout.restart.clone(),
+                })
+            });
         remarks.take(REMARKS_MAX).collect()
     }
 
@@ -119,21 +132,25 @@ impl Operations {
             Order::Reload if shared.is_new() => {}
             Order::Reload => self.reload(shared, members, from, &manage),
             Order::Resume if shared.drain.is_none() => answer(shared, from, &manage, String::new()),
-            Order::Drain | Order::ForceDrain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
-            Order::Drain => match last_pools(shared) {
-                _ if members.expected().next().is_some() && shared.is_new() => {}
-                pools if pools.is_empty() => shared.actions.push(Action::StoreDrain(from, manage)),
-                _ if shared.is_new() => {}
-                pools => {
+            Order::Drain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
+            Order::Drain if shared.is_new() && members.expected().next().is_some() => {}
+            Order::Drain => match self.too_old_worker(shared) {
+                // Its slots would go on offering themselves to listeners.
+                Some(worker) => {
                     let refusal = format!(
-                        "no other host has slots of pool {}; start a worker on another host, or add --force",
-                        pools.join(", ")
+                        "its worker {worker} has a release of zhit that is too old; restart it with this release"
                     );
                     answer(shared, from, &manage, refusal);
                 }
+                None => shared.actions.push(Action::StoreDrain(from, manage)),
             },
-            Order::ForceDrain | Order::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
+            Order::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
         }
+    }
+
+    /// The name of a worker that knows no orders.
+    fn too_old_worker(&self, shared: &Shared) -> Option<String> {
+        Some(self.readers(shared).find(Reader::is_too_old)?.name)
     }
 
     /// Forwards the order to the processes that have not got it, and answers how far all have come.
@@ -171,6 +188,10 @@ impl Operations {
     }
 }
 
+fn is_silent(shared: &Shared, last_heartbeat_at: Moment) -> bool {
+    shared.now.since(last_heartbeat_at) >= shared.config.silence_max()
+}
+
 /// Answers an order. `refusal` is empty if the broker has followed it.
 pub(super) fn answer(shared: &mut Shared, to: Peer, manage: &Manage, refusal: String) {
     let managed = Managed {
@@ -189,14 +210,6 @@ pub(super) fn tell_workers(shared: &mut Shared, manage: &Manage) {
         .filter_map(Worker::control);
     let actions = peers.map(|peer| Action::Send(peer, Message::Manage(manage.clone())));
     shared.actions.extend(actions);
-}
-
-/// The pools that only this host can serve.
-fn last_pools(shared: &Shared) -> Vec<String> {
-    let works = |state| state == ServerState::Working;
-    let mut pools = shared.registry.public_pools();
-    pools.retain(|pool| shared.registry.is_able(pool) && !shared.other_hosts.serve_with(pool, works));
-    pools
 }
 
 /// Whether the host is drained, and its last Hit has ended.

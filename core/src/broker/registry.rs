@@ -167,8 +167,9 @@ impl Worker {
         (self.server.0 == ServerState::Failed || self.lacks_program()) && self.busy == 0
     }
 
-    /// Whether its last Hit on a drained host has ended. A worker of an older release does not report its offers.
-    /// Needed by: `zhit drain` on a host whose broker is newer than its workers.
+    /// Whether its last Hit on a drained host has ended. A worker of an older release does not report this. But it has started after the
+    /// drain, so it has got no page, and makes no offer.
+    /// Needed by: a drained host on which an older release is installed again.
     pub(super) fn is_quiet(&self) -> bool {
         self.busy == 0 && self.control().is_some() && (self.is_quiet || self.layout.is_none())
     }
@@ -618,6 +619,7 @@ impl Registry {
             work: worker.work.clone(),
             processes: worker.processes.clone(),
             is_drained: false,
+            is_private: self.private.contains_key(id),
         };
         self.workers.iter().take(max).map(describe).collect()
     }

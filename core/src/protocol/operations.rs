@@ -34,12 +34,10 @@ wire_enum! {
     pub enum Order {
         /// Broker, workers and listeners read the layout again.
         Reload = 1,
-        /// The host takes no new Hits, unless it has the last slots of a pool.
+        /// The host takes no new Hits.
         Drain = 2,
-        /// The host takes no new Hits, even then.
-        ForceDrain = 3,
         /// The host takes new Hits again.
-        Resume = 4,
+        Resume = 3,
     }
 }
 

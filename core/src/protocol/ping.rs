@@ -189,6 +189,9 @@ pub struct PongWorker {
     /// Whether its host is drained, and its pool is not private. It then gets new Hits only from `zhit client --on`.
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub is_drained: bool,
+    /// Whether only processes of its host may use its pool. Other hosts do not see such a worker.
+    #[cbor(n(16), skip_if = "fields::is_default")]
+    pub is_private: bool,
 }
 
 /// Totals of a worker since its start.

@@ -1,7 +1,7 @@
 use super::super::testing::{INTERVAL, config, peer, receive, register};
 use super::*;
 use crate::broker::Machine;
-use crate::protocol::message::{Disconnect, Open, Ping, RefusalReason, Register};
+use crate::protocol::message::{Disconnect, Open, Ping, RefusalReason, Register, ServerState};
 use crate::protocol::{Attach, Attempt, HitKey};
 
 const START: Moment = Moment::from_micros(100_000_000);
@@ -92,12 +92,7 @@ fn a_drained_host_serves_only_pinned_clients_and_private_pools() {
     let mut broker = Broker::new();
     broker.add_worker(1, |_| {});
     broker.add_worker(2, |own| (own.pool, own.is_private) = ("own".to_owned(), true));
-    let refusal = broker.order(Order::Drain).0.refusal;
-    assert!(
-        refusal.starts_with("no other host has slots of pool default;"),
-        "{refusal}"
-    );
-    assert_eq!(broker.order(Order::ForceDrain).0.refusal, "");
+    assert_eq!(broker.order(Order::Drain).0.refusal, "");
     let no_worker = Err(Some(RefusalReason::NoWorker));
     assert_eq!(result(broker.receive("a", open(1, "default", false))), no_worker);
     assert_eq!(
@@ -115,10 +110,31 @@ fn a_drained_host_serves_only_pinned_clients_and_private_pools() {
 }
 
 #[test]
+fn a_host_with_a_worker_of_an_older_release_cannot_be_drained() {
+    let mut broker = Broker::new();
+    broker.add_worker(1, |old| old.layout = None);
+    let refusal = broker.order(Order::Drain).0.refusal;
+    assert!(
+        refusal.starts_with("its worker w1 has a release of zhit that is too old"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn a_reload_waits_for_a_silent_listener_until_it_disconnects() {
+    let mut broker = Broker::new();
+    broker.receive("listener", Message::Listens(Listens::default()));
+    broker.now = broker.now + INTERVAL * 10;
+    assert_eq!(broker.order(Order::Reload).0.processes.len(), 2);
+    broker.machine.on_order_undelivered(peer("listener"));
+    assert_eq!(broker.order(Order::Reload).0.processes.len(), 1);
+}
+
+#[test]
 fn a_member_of_the_group_can_neither_manage_the_host_nor_use_it_while_it_is_drained() {
     let mut broker = Broker::new();
     broker.add_worker(1, |_| {});
-    broker.order(Order::ForceDrain);
+    broker.order(Order::Drain);
     let mut send = |message| {
         let mut actions = Vec::new();
         broker
