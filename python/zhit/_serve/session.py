@@ -8,7 +8,7 @@ import functools
 import gc
 import hmac
 import time
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from operator import length_hint
 from types import GeneratorType, MemberDescriptorType
 from typing import Any, Literal, Union
@@ -86,7 +86,7 @@ class Session:
         self._is_closed = False
         self._bare_method: str | None = None  # A job has passed the checks of this method, and its class needs no closing.
         self._last_job: LastJob | None = None
-        self._has_exit = False  # Whether `__exit__` is still to run. Each reply says so, because a page need not send `open`.
+        self._has_exit = False  # Whether `__exit__` is still to run.
         self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
         self._form = _JSON  # Of results.
@@ -120,6 +120,8 @@ class Session:
             if self._handles.instance is not None:
                 self._drop_instance()
             return marked(reply, b"more")
+        if self._has_exit and _asks_for_exit(request):
+            reply = marked(reply, b"exit")
         if self._has_proxy and classes.hides_method(self._handles.instance):
             return marked(reply, b"hides")
         return reply
@@ -183,8 +185,6 @@ class Session:
             self._namer.raised(error)
         refusals.explain(error)
         reply = pack_error(error, Encoder(self._handles.refuse), self._form == _PICKLE)
-        if self._has_exit:
-            reply = marked(reply, b"exit")
         return marked(reply, b"ordinary") if is_ordinary and request and "traceparent" in request else reply
 
     def _is_ordinary(self, error: BaseException, request: Request) -> bool:
@@ -292,6 +292,8 @@ class Session:
             stream.raise_if_cut()
         if files:
             reply = files.added_to(reply)
+        if self._has_exit and _asks_for_exit(request):
+            reply = marked(reply, b"exit")
         yield marked(reply, b"hides") if self._has_proxy and classes.hides_method(self._handles.instance) else reply
 
     def _may_be_ctrl_c(self) -> bool:
@@ -504,8 +506,6 @@ class Session:
             if isinstance(packed, list) and self._has_end():  # The result may lie in memory that `close` frees.
                 return [bytes(part) for part in packed]
             return packed
-        if self._has_exit:
-            reply["exit"] = True
         before = self._handles.last
         refer = functools.partial(self._handles.refer_in, reply, value)
         try:
@@ -521,6 +521,11 @@ def _invoke(method: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, A
     if _warning.pending:
         _warning.raise_pending()
     return value
+
+
+def _asks_for_exit(request: Mapping[str, object] | None) -> bool:
+    """Only such a call gets the key `exit`, because scripts and replays compare replies. An unreadable request is None."""
+    return request is not None and request.get("ask_exit") is True and request.get("do", "call") == "call"
 
 
 def _as_list(reply: Packed) -> list[Any]:
