@@ -110,6 +110,7 @@ public sealed class Zhit : System.IDisposable
     private readonly Tracing _tracing; // Null if nobody traces this page.
     private System.Collections.Generic.Queue<Address> _addresses;
     private volatile bool _mustClose;
+    private volatile bool _mustAskForExit = true; // Until the page sends open, or a call gets the answer.
     private volatile bool _hasExit; // A reply has said that the instance has __exit__.
     private volatile bool _hasNativeObjects;
     private volatile Connection _connection;
@@ -833,6 +834,11 @@ public sealed class Zhit : System.IDisposable
         var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped, Binding = binding };
         request.AddArguments(arguments);
         request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
+        if (_mustAskForExit)
+        {
+            request.AskForExit();
+        }
+
         var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
         var value = reply.Decode("value");
         try
@@ -866,6 +872,7 @@ public sealed class Zhit : System.IDisposable
             throw new System.ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
         }
 
+        _mustAskForExit = false;
         try
         {
             var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
@@ -911,6 +918,11 @@ public sealed class Zhit : System.IDisposable
         if (reply.IsSet("exit"))
         {
             _hasExit = true;
+        }
+
+        if (request.AsksForExit && (_hasExit || reply.HasValue)) // After an error, the instance may not exist yet.
+        {
+            _mustAskForExit = false;
         }
 
         reply.Finish();
@@ -2165,6 +2177,14 @@ public sealed class Zhit : System.IDisposable
         // Null unless the call comes from an interface.
         public Binding Binding { get; set; }
 
+        public bool AsksForExit { get; private set; }
+
+        public void AskForExit()
+        {
+            AsksForExit = true;
+            _json.Raw(",\"ask_exit\":true");
+        }
+
         public void AddArguments(object[] arguments)
         {
             if (arguments == null || arguments.GetType() != typeof(object[]))
@@ -3234,6 +3254,11 @@ public sealed class Zhit : System.IDisposable
         public object Json(string key)
         {
             return Member(_line, key);
+        }
+
+        public bool HasValue
+        {
+            get { return _line != null && _line.ContainsKey("value"); }
         }
 
         public bool IsSet(string key)

@@ -175,6 +175,7 @@ public final class Zhit implements Closeable {
     private final ReentrantLock turn = new ReentrantLock();
     private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
     private volatile boolean mustCloseInstance;
+    private volatile boolean mustAskForExit = true; // Until the page sends open, or a call gets the answer.
     private volatile boolean hasExit; // A reply has said that the instance has __exit__.
     private volatile boolean hasNativeObjects;
     private volatile Server server = Server.UNKNOWN;
@@ -256,6 +257,7 @@ public final class Zhit implements Closeable {
      * @throws IOException as for a call. Any exception also closes the Hit
      */
     public Zhit open(Object... args) throws IOException {
+        mustAskForExit = false;
         try {
             mustCloseInstance = Boolean.TRUE.equals(new Call("open", null).with("open", args).run().head.get("close"));
             return this;
@@ -1193,6 +1195,7 @@ public final class Zhit implements Closeable {
         private InputStream stream;
         private Into into;
         private Control control;
+        private boolean asksForExit;
 
         Call(String action, Long object) {
             isOpen = action.equals("open");
@@ -1205,6 +1208,10 @@ public final class Zhit implements Closeable {
         <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
             Objects.requireNonNull(type, "type");
             encoder.key("method").quote(Objects.requireNonNull(method, "method"));
+            asksForExit = mustAskForExit;
+            if (asksForExit) {
+                encoder.key("ask_exit").value(true, 0);
+            }
             return with(method, args).run(type).value(type, method);
         }
 
@@ -1265,6 +1272,9 @@ public final class Zhit implements Closeable {
             }
             if (reply.isSet("exit")) {
                 hasExit = true;
+            }
+            if (asksForExit && (hasExit || reply.hasValue())) { // After an error, the instance may not exist yet.
+                mustAskForExit = false;
             }
             return reply;
         }
@@ -1726,6 +1736,10 @@ public final class Zhit implements Closeable {
 
         boolean isDone() {
             return isSet("done");
+        }
+
+        boolean hasValue() {
+            return head != null && head.containsKey("value");
         }
 
         boolean isSet(String key) {

@@ -15,8 +15,9 @@ from .wire import Mismatch, Silence
 
 WITH_BUFFER = ("bytes", "bytearray", "str", "ndarray", "npscalar")
 NUMBERED = ("handle", "generator")
-DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False, "pieces": None, "stream": b""}
-DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "close", "done")  # Other keys may be added freely.
+DEFAULTS = {"do": "call", "args": [], "kwargs": {}, "close": False, "done": False, "exit": False, "ask_exit": False}
+# Other keys may be added freely.
+DECISIVE = ("do", "method", "object", "args", "kwargs", "value", "error", "raised", "close", "done", "exit", "ask_exit")
 SHOWN_BYTES = 400
 ABILITIES = {"ndarray", "stream", "pieces"}  # A server has no command that lists them, so it must have all.
 

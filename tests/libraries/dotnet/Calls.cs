@@ -263,6 +263,8 @@ internal static partial class Calls
         CommitsWithoutOpen(address, hit => Call<bool>(hit, "is_list", 1));
         CommitsWithoutOpen(address, hit => Call<string>(hit, "digest", new Letters(9)));
         CommitsWithoutOpen(address, hit => Fails<Raised>("no b", () => hit.Call("fail", "b", new Named("size", 3))));
+        CommitsWithoutOpen(address, hit => { Fails<Raised>("AttributeError", () => hit.Call("missing")); Call<bool>(hit, "is_list", 1); });
+        CommitsWithoutOpen(address, hit => Task.WaitAll(hit.CallAsync<bool>("is_list", 1), hit.CallAsync<bool>("is_list", 2)));
         SessionCommitsAtItsEnd(address);
         On(address, hit => { Fails<Raised>("TypeError", () => hit.Open(1, 2, 3)); Fails<Lost>("opened", () => hit.Call("point")); });
     }

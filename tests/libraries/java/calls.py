@@ -1,8 +1,11 @@
 """Pages in Java call a real Python class (Calls.java) and a real C server (Methods.java), in a German locale."""
 # needs: javac cc
 
+import contextlib
+import json
+
 import fixtures
-from common import C_METHODS, class_worker
+from common import C_METHODS, Page, class_worker
 from support import Site, equal
 
 STORE = """
@@ -75,7 +78,24 @@ class Orders:
 
     def earlier(self):
         return self.outcomes
+
+    def size(self, stream):
+        return len(stream.read())
 """
+
+# The requests of one page, and whether each reply has the key exit.
+ASKING = [
+    ('{"method":"missing","ask_exit":true}\n', False),  # It creates no instance.
+    ('{"method":"earlier"}\n', False),
+    ('{"method":"earlier","ask_exit":true}\n', True),
+    ('{"method":"earlier"}\n', False),
+    ('{"method":"size","ask_exit":true}\n', True),  # An error.
+    ('{"method":"size"}\n', False),
+    ('{"method":"size","args":[{"$":"stream","v":0}],"ask_exit":true}\nabc', True),
+    ('{"method":"size","args":[{"$":"stream","v":0}]}\nabc', False),
+    ("no JSON\n", False),
+    ('{"method":"earlier","last":true,"ask_exit":true}\n', False),
+]
 
 with Site() as site:
     site.write("orders.py", ORDERS)
@@ -83,6 +103,9 @@ with Site() as site:
     orders = site.listener("--pool", "orders", "--wait", "30s", address="orders.sock")
     equal(site.run(*fixtures.java("Rollbacks"), orders), "[commit, rollback, rollback]\n")
     equal(site.log("run").count("call hit.open()"), 1)
+    with contextlib.closing(Page(orders)) as hit:
+        for request, has_exit in ASKING:
+            equal((request, "exit" in json.loads(hit.ask(request.encode()))), (request, has_exit))
 
     site.write("store.py", STORE)
     class_worker(site, "store:Store", "--pool", "class", "--processes", "1")

@@ -11,6 +11,7 @@ private readonly Releases _released = new Releases();
 private readonly Tracing _tracing; // Null if nobody traces this page.
 private Queue<Address> _addresses;
 private volatile bool _mustClose;
+private volatile bool _mustAskForExit = true; // Until the page sends open, or a call gets the answer.
 private volatile bool _hasExit; // A reply has said that the instance has __exit__.
 private volatile bool _hasNativeObjects;
 private volatile Connection _connection;

@@ -78,6 +78,11 @@ private sealed class ReplyReader : Incoming
         return Member(_line, key);
     }
 
+    public bool HasValue
+    {
+        get { return _line != null && _line.ContainsKey("value"); }
+    }
+
     public bool IsSet(string key)
     {
         return _line != null && true.Equals(Member(_line, key));

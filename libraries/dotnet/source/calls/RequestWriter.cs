@@ -47,6 +47,14 @@ private sealed class RequestWriter
     // Null unless the call comes from an interface.
     public Binding Binding { get; set; }
 
+    public bool AsksForExit { get; private set; }
+
+    public void AskForExit()
+    {
+        AsksForExit = true;
+        _json.Raw(",\"ask_exit\":true");
+    }
+
     public void AddArguments(object[] arguments)
     {
         if (arguments == null || arguments.GetType() != typeof(object[]))

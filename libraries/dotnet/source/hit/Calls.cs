@@ -4,6 +4,11 @@ private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] a
     var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped, Binding = binding };
     request.AddArguments(arguments);
     request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
+    if (_mustAskForExit)
+    {
+        request.AskForExit();
+    }
+
     var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
     var value = reply.Decode("value");
     try
@@ -37,6 +42,7 @@ private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
         throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
     }
 
+    _mustAskForExit = false;
     try
     {
         var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
@@ -82,6 +88,11 @@ private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync
     if (reply.IsSet("exit"))
     {
         _hasExit = true;
+    }
+
+    if (request.AsksForExit && (_hasExit || reply.HasValue)) // After an error, the instance may not exist yet.
+    {
+        _mustAskForExit = false;
     }
 
     reply.Finish();

@@ -6,6 +6,7 @@
  * @throws IOException as for a call. Any exception also closes the Hit
  */
 public Zhit open(Object... args) throws IOException {
+    mustAskForExit = false;
     try {
         mustCloseInstance = Boolean.TRUE.equals(new Call("open", null).with("open", args).run().head.get("close"));
         return this;

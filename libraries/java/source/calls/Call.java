@@ -7,6 +7,7 @@ private final class Call {
     private InputStream stream;
     private Into into;
     private Control control;
+    private boolean asksForExit;
 
     Call(String action, Long object) {
         isOpen = action.equals("open");
@@ -19,6 +20,10 @@ private final class Call {
     <T> T invoke(Class<T> type, String method, Object[] args) throws IOException {
         Objects.requireNonNull(type, "type");
         encoder.key("method").quote(Objects.requireNonNull(method, "method"));
+        asksForExit = mustAskForExit;
+        if (asksForExit) {
+            encoder.key("ask_exit").value(true, 0);
+        }
         return with(method, args).run(type).value(type, method);
     }
 
@@ -79,6 +84,9 @@ private final class Call {
         }
         if (reply.isSet("exit")) {
             hasExit = true;
+        }
+        if (asksForExit && (hasExit || reply.hasValue())) { // After an error, the instance may not exist yet.
+            mustAskForExit = false;
         }
         return reply;
     }

@@ -84,6 +84,10 @@ private static final class Reply extends OutputStream {
         return isSet("done");
     }
 
+    boolean hasValue() {
+        return head != null && head.containsKey("value");
+    }
+
     boolean isSet(String key) {
         return head != null && Boolean.TRUE.equals(head.get(key));
     }

@@ -15,6 +15,7 @@ private final Duration deadline;
 private final ReentrantLock turn = new ReentrantLock();
 private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
 private volatile boolean mustCloseInstance;
+private volatile boolean mustAskForExit = true; // Until the page sends open, or a call gets the answer.
 private volatile boolean hasExit; // A reply has said that the instance has __exit__.
 private volatile boolean hasNativeObjects;
 private volatile Server server = Server.UNKNOWN;
