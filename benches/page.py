@@ -17,6 +17,8 @@ from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, ROW_SECONDS, SMALL_BYTES, 
 from roundtrip import measure as roundtrip
 from rpc import chart
 from rpc import measure as rpc
+from starts import measure as starts
+from starts import program
 
 NAMES = {
     c.THREADS: f"zhit `{c.THREADS}`",
@@ -158,6 +160,27 @@ def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
     yield table(
         (title for ours, theirs in jobs.PAIRS for title in (NAMES[ours], theirs, "ratio")),
         ([str(batch), *(cell for ours, theirs in jobs.PAIRS for cell in rates(one[ours], one[theirs]))] for batch, one in rows.items()),
+    )
+
+
+def starts_section(rows: dict[starts.Row, Figures], in_c: Figures, sizes: Sizes) -> Iterator[str]:
+    def line(row: starts.Row, times: Figures) -> list[str]:
+        cells = (duration(times[peer]) if peer in times else "–" for peer in starts.PEERS)
+        return [row.title, *cells, f"{ratio(times['zhit'], times[row.rival])} of {row.rival}"]
+
+    yield paragraph(
+        f"Each turn is a new program with {program.PROCESSES} processes for empty jobs, on a host without a broker. The *first result* "
+        "counts from the constructor, and a *whole program* from the start of Python until its exit. pebble forks the program."
+    )
+    yield table([NAMES["zhit.Executor"], *starts.PEERS[1:], "ratio"], (line(row, times) for row, times in rows.items()))
+    yield paragraph(
+        "With a new process for each job, the figure is 1 / throughput, and no peer preloads modules. loky cannot replace its processes. "
+        "spawn and forkserver use `multiprocessing.Pool` in these rows, and `ProcessPoolExecutor` in the others."
+    )
+    yield "Pages a second of a server in C that does nothing, with `--max-hits 1`:"
+    yield table(
+        (f"beside {sizes.sleepers:,} sleeping processes", "without them", "ratio"),
+        [[f"zhit `--processes {PROCESSES}`", *rates(in_c[starts.BESIDE], in_c[starts.ALONE])]],
     )
 
 

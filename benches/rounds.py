@@ -56,6 +56,9 @@ class Sizes:
     pdf_lines: int = 60
     pdf_curves: int = 100
     most_pages: int = 64  # At a time, in a full pool.
+    sleepers: int = 1500  # Processes of a busy host.
+    heavy_modules: tuple[str, ...] = ("numpy", "pypdfium2")
+    has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
 
 
 TINY = Sizes(
@@ -72,6 +75,9 @@ TINY = Sizes(
     pdf_lines=1,
     pdf_curves=1,
     most_pages=8,
+    sleepers=10,
+    heavy_modules=("colorsys",),
+    has_all_starts=False,
 )
 
 

@@ -2,9 +2,9 @@
 """Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
 
 Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take 15 to 30 minutes, and need two cores
-without other work. The sections python, full and jobs install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
-keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python and jobs need some of the Debian packages in
-benches/packages.txt. .ci/install installs these packages and the SDK.
+without other work. The sections python, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The
+section rpc keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python and jobs need some of the
+Debian packages in benches/packages.txt. .ci/install installs these packages and the SDK.
 
 --smoke only tests that the sections work. It also accepts a debug build and a busy machine, and writes the page only if you pass --page.
 """

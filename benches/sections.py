@@ -20,6 +20,7 @@ from rounds import TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
 from rpc import build, chart
 from rpc import measure as rpc
+from starts import measure as starts
 
 
 @dataclass(frozen=True)
@@ -132,6 +133,19 @@ def report_jobs(plan: Plan) -> Report:
     return Report(python_peers(python, "Pebble"), page.jobs_section(rows), aims)
 
 
+def report_starts(plan: Plan) -> Report:
+    python = pool.install()
+    rows, in_c = starts.measure(plan, python), starts.measure_c(plan)
+    aims = [
+        aim(f"{row.title}, zhit / {row.rival}", Ratio.of(times["zhit"], times[row.rival]), "at most", row.aim)
+        for row, times in rows.items()
+        if row.aim
+    ]
+    aims.append(aim("C, --max-hits 1, pages a second", in_c[starts.ALONE], "at least", 600))
+    aims.append(aim("the same beside sleeping processes / alone", Ratio.of(in_c[starts.BESIDE], in_c[starts.ALONE]), "at least", 0.8))
+    return Report(python_peers(python, "loky", "Pebble"), page.starts_section(rows, in_c, plan.sizes), aims)
+
+
 def report_roundtrip(plan: Plan) -> Report:
     rows = roundtrip.measure(plan)
     aims = [aim(f"{row}, zhit / libzmq", Ratio.of(times["zhit"], times["libzmq"]), "at most", 1.15) for row, times in rows.items()]
@@ -178,6 +192,7 @@ SECTIONS = {
     "python": Section("A class in Python", "Python", (), (), report_python),
     "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
     "jobs": Section("Jobs", "Jobs", (), (), report_jobs),
+    "starts": Section("New processes", "Starts", ("cat", "cc"), (), report_starts),
     "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
     "forwarded": Section(
         "Forwarded bytes",

@@ -1,0 +1,1 @@
+"""The cost of new processes: for the first result, for a short program, and for each job."""
