@@ -312,7 +312,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --progress --local --builtin --handler --framing --kill-memory --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --progress --local --builtin --handler --framing --kill-memory --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -395,6 +395,10 @@ _zhit() {
                     return 0
                     ;;
                 --allow-write)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --allow-home)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -988,7 +992,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --max-memory --kill-memory --max-hits --kill-after --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --max-memory --kill-memory --max-hits --kill-after --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1138,6 +1142,10 @@ _zhit() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                --allow-home)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --allow-env)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1216,7 +1224,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__worker)
-            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --max-memory --kill-memory --max-hits --kill-after --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-env --allow-network --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --max-memory --kill-memory --max-hits --kill-after --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1315,6 +1323,10 @@ _zhit() {
                     return 0
                     ;;
                 --allow-write)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --allow-home)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -85,6 +85,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-max -d 'Large
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
@@ -102,6 +103,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l plain-output -d 'Pas
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-raised -d 'With --record-failed, also keep Hits in which a method has raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l sandbox -d 'Run the program without your files, variables and network'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, also to reach this host'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ignore-chmod -d 'Let changes of modes, owners and times in the sandbox report success, and do nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -136,6 +138,7 @@ u32\t'the length as 4 bytes (big endian), then the bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if it allocates more memory, such as 2GiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
@@ -148,6 +151,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l sandbox -d 'Run the program without your files, variables and network'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, also to reach this host'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Let changes of modes, owners and times in the sandbox report success, and do nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hold -d 'Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l open -d 'Open a Hit for other commands, and print its KEY'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s h -l help -d 'Print help (see more with \'--help\')'
@@ -288,6 +292,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-max -d 'Larg
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
@@ -302,6 +307,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l plain-output -d 'Pa
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-raised -d 'With --record-failed, also keep Hits in which a method has raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l sandbox -d 'Run the program without your files, variables and network'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, also to reach this host'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l ignore-chmod -d 'Let changes of modes, owners and times in the sandbox report success, and do nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r

@@ -13,11 +13,12 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError, Weak};
 
 use rustix::fs::{Access, access};
 use tracing::warn;
 
+use self::paths::Link;
 use crate::layout::{Allowed, Handler, Place};
 use crate::os::confinement::{Confinement, Grant, Guards};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
@@ -39,8 +40,14 @@ pub struct Sandbox {
     allowed: Allowed,
     guards: Guards,
     system: Vec<PathBuf>,
+    /// The user's home directory; empty if it is unknown.
+    user_home: PathBuf,
+    /// The names of `allowed.home` below it.
+    in_home: Vec<PathBuf>,
+    /// The directory that has the base.
+    parent: PathBuf,
     /// Has the private directories.
-    base: TemporaryBase,
+    base: Mutex<Arc<TemporaryBase>>,
     homes: AtomicU64,
     has_advised: Once,
 }
@@ -59,9 +66,15 @@ impl Sandbox {
     /// Prepares the sandbox of this handler, and warns of probable mistakes. `runtime`: the runtime directory.
     ///
     /// # Errors
-    /// If this system cannot enforce it.
+    /// If this system cannot enforce it, or a path of `--allow-home` is unusable.
     pub fn new(allowed: &Allowed, handler: &Handler, place: &Place, runtime: &Path) -> Result<Self, String> {
-        let guards = Guards::new(allowed.network).map_err(|why| format!("cannot use a sandbox: {why}"))?;
+        let guards = Guards::new(allowed.network, allowed.ignores_chmod);
+        let guards = guards.map_err(|why| format!("cannot use a sandbox: {why}"))?;
+        let user_home = std::env::home_dir().filter(|dir| dir.is_absolute()).unwrap_or_default();
+        if user_home.as_os_str().is_empty() && !allowed.home.is_empty() {
+            return Err("cannot let the sandbox read below your home directory: it is unknown; set HOME".to_owned());
+        }
+        let in_home = allowed.names_in_home(&user_home)?;
         let is_on_disk = std::env::var_os("TMPDIR").is_none() && access(ON_DISK, Access::WRITE_OK).is_ok();
         let parent = if is_on_disk {
             ON_DISK.into()
@@ -70,22 +83,27 @@ impl Sandbox {
         };
         let base = parent
             .canonicalize()
-            .and_then(|parent| TemporaryBase::for_sandboxes(&parent));
-        let base = base.map_err(|error| {
+            .and_then(|parent| Ok((TemporaryBase::for_sandboxes(&parent)?, parent)));
+        let (base, parent) = base.map_err(|error| {
             let parent = parent.display();
             format!(
                 "cannot create the directory of the sandbox in {parent}: {error}; set TMPDIR to a writable directory"
             )
         })?;
+        let base = Arc::new(base);
         let sandbox = Self {
             allowed: allowed.clone(),
             guards,
             system: paths::of_system(allowed.network),
-            base,
+            user_home,
+            in_home,
+            parent,
+            base: Mutex::new(Arc::clone(&base)),
             homes: AtomicU64::new(0),
             has_advised: Once::new(),
         };
-        for doubt in doubts::of(&sandbox, handler, place, runtime) {
+        sandbox.check_links()?;
+        for doubt in doubts::of(&sandbox, handler, place, runtime, base.path()) {
             // `zhit client --local` has no log.
             if tracing::dispatcher::has_been_set() {
                 warn!("{doubt}");
@@ -112,8 +130,8 @@ impl Sandbox {
             Ok(cell)
         };
         enclose().map_err(|error: io::Error| {
-            let base = self.base.path().display();
-            format!("cannot prepare a sandbox in {base}: {error}")
+            let parent = self.parent.display();
+            format!("cannot prepare a sandbox in {parent}: {error}")
         })
     }
 
@@ -125,17 +143,49 @@ impl Sandbox {
         self.enclose_in(Arc::clone(home), command, None)
     }
 
-    fn new_home(&self) -> io::Result<Arc<Home>> {
-        let path = self
-            .base
-            .path()
-            .join(self.homes.fetch_add(1, Ordering::Relaxed).to_string());
-        if !self.base.is_in_place() {
-            return Err(io::Error::other("this directory was removed; restart the worker"));
+    /// The current base. If a cleaner has removed it, this creates another one.
+    fn base(&self) -> io::Result<Arc<TemporaryBase>> {
+        let mut base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
+        if !base.is_in_place() {
+            *base = Arc::new(TemporaryBase::for_sandboxes_again(&self.parent)?);
         }
+        Ok(Arc::clone(&base))
+    }
+
+    fn relative_links(&self) -> Vec<Link<'static>> {
+        paths::links(self.allowed.read.iter().chain(&self.allowed.write), start_dir())
+    }
+
+    /// The private directory is both the working directory and `HOME`, so two allowed paths may need the same name in it.
+    fn check_links(&self) -> Result<(), String> {
+        if self.in_home.is_empty() || start_dir().canonicalize().ok() == self.user_home.canonicalize().ok() {
+            return Ok(());
+        }
+        for (relative, _) in self.relative_links() {
+            let overlaps = |name: &&PathBuf| name.starts_with(&relative) || relative.starts_with(name);
+            if let Some(name) = self.in_home.iter().find(overlaps) {
+                let (relative, name) = (relative.display(), name.display());
+                return Err(format!(
+                    "cannot let the sandbox use both {relative} and ~/{name}: its working directory is also its HOME; allow \
+                     {relative} by its absolute path"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn paths_in_home(&self) -> Vec<PathBuf> {
+        self.in_home.iter().map(|name| self.user_home.join(name)).collect()
+    }
+
+    fn new_home(&self) -> io::Result<Arc<Home>> {
+        let base = self.base()?;
+        let path = base.path().join(self.homes.fetch_add(1, Ordering::Relaxed).to_string());
         DirBuilder::new().mode(0o700).create(&path)?;
-        let (home, dir) = (Home::new(path), start_dir());
-        for name in paths::links(self.allowed.read.iter().chain(&self.allowed.write), dir) {
+        let home = Home::new(path, &base);
+        let mut links = self.relative_links();
+        links.extend(self.in_home.iter().map(|name| (name.clone(), self.user_home.as_path())));
+        for (name, dir) in paths::outermost(links) {
             let link = home.path.join(&name);
             link.parent().map_or(Ok(()), fs::create_dir_all)?;
             symlink(std::path::absolute(dir.join(name))?, link)?;
@@ -169,7 +219,9 @@ impl Sandbox {
             .iter()
             .filter_map(|path| dir.join(path).canonicalize().ok())
             .collect();
-        let chosen = (programs.iter().flatten().chain(read).map(|path| (path, Grant::Read)))
+        let in_home = self.paths_in_home();
+        let readable = programs.iter().flatten().chain(read).chain(&in_home);
+        let chosen = (readable.map(|path| (path, Grant::Read)))
             .chain(write.iter().map(|path| (path, Grant::Write)))
             .chain(list.iter().map(|path| (path, Grant::List)))
             .filter_map(|(path, grant)| Some((paths::resolve(&dir.join(path), &writable)?, grant)));
@@ -212,13 +264,14 @@ pub fn explain(sandbox: Option<&Arc<Sandbox>>, failure: String) -> String {
 #[derive(Debug)]
 pub struct Home {
     path: PathBuf,
+    base: Weak<TemporaryBase>,
     program: OnceLock<Option<PathBuf>>,
 }
 
 impl Home {
-    const fn new(path: PathBuf) -> Self {
-        let program = OnceLock::new();
-        Self { path, program }
+    fn new(path: PathBuf, base: &Arc<TemporaryBase>) -> Self {
+        let (base, program) = (Arc::downgrade(base), OnceLock::new());
+        Self { path, base, program }
     }
 
     /// Its absolute path.
@@ -229,6 +282,10 @@ impl Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
+        // After a cleaner has removed the base, this path may lead to the files of another user.
+        if !self.base.upgrade().is_some_and(|base| base.is_in_place()) {
+            return;
+        }
         // No loop may wait for many or large files (rule A1). Dropping the base removes any files that remain.
         if fs::remove_dir(&self.path).is_err() {
             let path = std::mem::take(&mut self.path);

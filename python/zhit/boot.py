@@ -39,7 +39,9 @@ def main() -> None:
     nesting.note_server(plan["recipe"]["name"])
     ending = Ending(lambda moment: recorder.report({"teardown": moment}) if "follows_teardown" in plan else None)
     recorder.follow_imports()
-    if not is_sandboxed:
+    if is_sandboxed:
+        refusals.remember(plan.get("allowed"))
+    else:
         recorder.follow_settings()
 
     def load() -> Target:

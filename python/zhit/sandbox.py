@@ -28,8 +28,10 @@ class Sandbox:
     to a private directory, which is their working directory. `sandbox=True` allows nothing else.
 
     - `read` and `write` list further files and folders, also for the other modules of your application.
+    - `home` lists paths below your home directory, such as "~/.fonts". The servers can read them below their own `HOME`.
     - `env` lists the names of the variables that the servers get.
     - `network=True` allows IPv4 and IPv6.
+    - `ignore_chmod=True` lets changes of modes, owners and times report success, and do nothing. `shutil.copy` and unzip need this.
     - `types` lists the dataclasses, named tuples, enums and exceptions that pages accept, besides those of Python and zhit.
     - `max_reply` is the size of the largest reply."""
 
@@ -38,22 +40,32 @@ class Sandbox:
         *,
         read: Iterable[Path] | Path = (),
         write: Iterable[Path] | Path = (),
+        home: Iterable[Path] | Path = (),
         env: Iterable[str] = (),
         network: bool = False,
+        ignore_chmod: bool = False,
         types: Iterable[type] = (),
         max_reply: int | str = REPLY_BYTES,
     ) -> None:
         if type(network) is not bool:
             raise TypeError(f"cannot use network={network!r:.100}: write True or False; a sandbox cannot tell hosts apart")
+        if type(ignore_chmod) is not bool:
+            raise TypeError(f"cannot use ignore_chmod={ignore_chmod!r:.100}: write True or False")
         self._read, self._write, self._env = _paths("read", read), _paths("write", write), _names(env)
         self._network, self._types, self._max_reply = network, _types(types), _size(max_reply)
+        self._home, self._ignore_chmod = _paths("home", home), ignore_chmod
 
     def __repr__(self) -> str:
         return f"zhit.Sandbox({', '.join(f'{name[1:]}={value!r}' for name, value in vars(self).items())})"
 
     def _rights(self) -> Rights:
         accepted = [*sorted(map(classes.name_of, self._types)), str(self._max_reply)]
-        return {"read": self._read, "write": self._write, "env": self._env, "network": self._network, "accepted": accepted}
+        rights: Rights = {"read": self._read, "write": self._write, "env": self._env, "network": self._network, "accepted": accepted}
+        if self._home:
+            rights["home"] = self._home
+        if self._ignore_chmod:
+            rights["ignore_chmod"] = True
+        return rights
 
     def _guard(self, *more_types: type) -> Guard:
         return Guard([*self._types, *more_types], self._max_reply)

@@ -18,7 +18,7 @@ use super::{
 
 read_keys!(PoolKeys of Pool: handler, slots, framing, warm, grace, tags, limits, listen, access_log, record, record_failed,
     record_raised, record_max, crashes, on_broadcast, broadcast_to_server, kill_memory, sandbox, allow_read, allow_write,
-    allow_env, allow_network);
+    allow_home, allow_env, allow_network, ignore_chmod);
 
 /// The keys of a pool.
 #[derive(Deserialize)]
@@ -44,8 +44,10 @@ struct PoolKeys {
     sandbox: Option<Parsed<bool>>,
     allow_read: Option<Vec<Parsed<PathBuf>>>,
     allow_write: Option<Vec<Parsed<PathBuf>>>,
+    allow_home: Option<Vec<Parsed<PathBuf>>>,
     allow_env: Option<Vec<Parsed<VariableName>>>,
     allow_network: Option<Parsed<bool>>,
+    ignore_chmod: Option<Parsed<bool>>,
     #[serde(rename = "<<", default, deserialize_with = "value::<Bases<PoolKeys>, _>")]
     bases: Vec<Self>,
 }
@@ -103,8 +105,10 @@ impl Kind for Pool {
         let allowed = Allowed {
             read: list(pool.allow_read),
             write: list(pool.allow_write),
+            home: list(pool.allow_home),
             env: list(pool.allow_env),
             network: optional(pool.allow_network).unwrap_or_default(),
+            ignores_chmod: optional(pool.ignore_chmod).unwrap_or_default(),
             ..Allowed::default()
         };
         let sandbox = allowed

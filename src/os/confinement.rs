@@ -53,7 +53,7 @@ pub struct Guards {
 impl Guards {
     /// # Errors
     /// Why this system cannot enforce a sandbox, and what to do.
-    pub fn new(allows_network: bool) -> Result<Self, String> {
+    pub fn new(allows_network: bool, ignores_chmod: bool) -> Result<Self, String> {
         // SAFETY: with this flag, the call only returns a number.
         let version = unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, ptr::null::<u8>(), 0, ASK_VERSION) };
         if version < 1 {
@@ -64,7 +64,7 @@ impl Guards {
             .to_owned());
         }
         let abi = ABI::from(version as i32);
-        let filter = Arc::new(Filter::new(allows_network, abi >= ABI::V3)?);
+        let filter = Arc::new(Filter::new(allows_network, ignores_chmod, abi >= ABI::V3)?);
         Ok(Self { abi, filter })
     }
 

@@ -130,7 +130,10 @@ impl LockedDir {
 
 impl Drop for LockedDir {
     fn drop(&mut self) {
-        // If this fails, the directory stays, until the next process cleans up.
-        let _ = crate::os::remove_tree(&self.path);
+        // After a cleaner has removed the directory, its path may belong to another user.
+        if self.is_in_place() {
+            // If this fails, the directory stays, until the next process cleans up.
+            let _ = crate::os::remove_tree(&self.path);
+        }
     }
 }

@@ -47,12 +47,21 @@ impl TemporaryBase {
                 clear(&entry.path(), name, pid);
             }
         }
-        let mut name = format!("{prefix}{}", std::process::id());
+        Self::create(parent, prefix, format!("{prefix}{}", std::process::id()))
+    }
+
+    /// Creates the successor of a directory for sandboxes that was removed. Other users have seen the old name, so the new one is random.
+    pub fn for_sandboxes_again(parent: &Path) -> io::Result<Self> {
+        Self::create(parent, SANDBOX_PREFIX, random_name(SANDBOX_PREFIX)?)
+    }
+
+    /// Tries `name` first.
+    fn create(parent: &Path, prefix: &str, mut name: String) -> io::Result<Self> {
         for _ in 0..TRIES {
             if let Some(made) = LockedDir::make(parent.join(&name), |dir| dir.try_lock_shared().is_ok())? {
                 return Ok(Self(made));
             }
-            name = format!("{prefix}{}.{:04x}", std::process::id(), getrandom::u32()? as u16);
+            name = random_name(prefix)?;
         }
         Err(io::ErrorKind::AlreadyExists.into())
     }
@@ -72,6 +81,14 @@ impl TemporaryBase {
     pub fn is_in_place(&self) -> bool {
         self.0.is_in_place()
     }
+}
+
+fn random_name(prefix: &str) -> io::Result<String> {
+    Ok(format!(
+        "{prefix}{}.{:04x}",
+        std::process::id(),
+        getrandom::u32()? as u16
+    ))
 }
 
 /// Number of the process whose directory has this name.

@@ -13,14 +13,18 @@ use crate::term::shell;
 /// Linux reads this much of a script's first line.
 const FIRST_LINE_BYTES: u64 = 256;
 
+/// Programs look for files in these directories below `HOME`, and often go on silently without them.
+const SEARCHED_IN_HOME: [&str; 4] = [".fonts", ".local/share/fonts", ".config", ".cache"];
+
 /// A path as the user wrote it, and without links.
 type Named<'a> = (&'a PathBuf, PathBuf);
 
-/// All warnings. `runtime`: the runtime directory.
-pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &Path) -> Vec<String> {
+/// All warnings. `runtime`: the runtime directory. `base` has the private directories.
+pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &Path, base: &Path) -> Vec<String> {
     let allowed = &sandbox.allowed;
     let writable = named(&allowed.write);
-    let chosen = [named(&allowed.read), writable.clone()].concat();
+    let in_home = sandbox.paths_in_home();
+    let chosen = [named(&allowed.read), named(&in_home), writable.clone()].concat();
     let open = [chosen.clone(), named(&sandbox.system)].concat();
     let mut doubts = Vec::new();
     if !sandbox.guards.stops_signals() {
@@ -34,15 +38,62 @@ pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &
     keys.dedup();
     doubts.extend(keys.iter().filter_map(|key| exposure(&open, "key", key)));
     doubts.extend(exposure(&open, "runtime directory", runtime));
-    doubts.extend(exposure(&open, "directories of other sandboxes", sandbox.base.path()));
+    doubts.extend(exposure(&open, "directories of other sandboxes", base));
     doubts.extend(place.layout_file().and_then(|file| exposure(&writable, "layout", file)));
     let writable: Vec<_> = writable.into_iter().map(|(_, real)| real).collect();
     doubts.extend(chosen.iter().filter_map(|path| without_effect(path, &writable)));
-    // A keeper chooses the command and its paths itself.
-    if let Some(words) = handler.words().filter(|_| allowed.keeper.is_none()) {
-        doubts.extend(files_of(words).iter().filter_map(|file| closed(file, &open)));
+    // A keeper chooses the command and its paths itself, and its pool warns about `HOME`.
+    if allowed.keeper.is_some() {
+        return doubts;
     }
+    let words = match handler.started_program() {
+        Some(Handler::Command(words)) => {
+            doubts.extend(files_of(words).iter().filter_map(|file| closed(file, &open)));
+            words.as_slice()
+        }
+        Some(Handler::Shell(text)) => std::slice::from_ref(text),
+        _ => &[],
+    };
+    if allowed.env.iter().any(|name| name == "HOME") {
+        doubts.push(
+            "--allow-env HOME has no effect, because the sandbox's HOME is its private directory; use --allow-home PATH for each \
+             path that the program needs there"
+                .to_owned(),
+        );
+    }
+    let others = allowed
+        .read
+        .iter()
+        .chain(&allowed.write)
+        .filter(|path| !is_own(path, words));
+    doubts.extend(others.filter_map(|path| not_in_home(path, sandbox)));
     doubts
+}
+
+/// Whether the command names this path, or has its program or one of its files there. Such a path needs no `HOME`.
+fn is_own(path: &Path, words: &[OsString]) -> bool {
+    let (Ok(real), name) = (path.canonicalize(), path.components().as_path().to_string_lossy()) else {
+        return false;
+    };
+    let program = words.first().and_then(|word| path_of(word));
+    let is_inside =
+        |file: &PathBuf| file.starts_with(path) || file.canonicalize().is_ok_and(|file| file.starts_with(&real));
+    words.iter().any(|word| word.to_string_lossy().contains(&*name))
+        || program.iter().chain(&files_of(words)).any(is_inside)
+}
+
+/// The warning if programs would look for this allowed path below their `HOME`.
+fn not_in_home(path: &Path, sandbox: &Sandbox) -> Option<String> {
+    let name = path
+        .strip_prefix(&sandbox.user_home)
+        .ok()
+        .filter(|_| path.is_absolute())?;
+    let is_searched = SEARCHED_IN_HOME.iter().any(|dir| name.starts_with(dir));
+    let is_linked = sandbox.in_home.iter().any(|linked| name.starts_with(linked));
+    let (name, path) = (name.display(), shell::quote(path));
+    (is_searched && !is_linked).then(|| {
+        format!("the sandbox has another HOME, so a program does not find ~/{name} there; if it looks there, add --allow-home {path}")
+    })
 }
 
 fn named(paths: &[PathBuf]) -> Vec<Named<'_>> {

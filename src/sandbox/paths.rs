@@ -10,14 +10,16 @@ const SYSTEM: &str = "
     /bin /sbin /lib* /usr/bin /usr/sbin /usr/lib* /usr/share /usr/local/bin /usr/local/sbin /usr/local/lib* /usr/local/share
     /etc/ld.so.cache /etc/localtime /etc/timezone /etc/locale.alias /etc/passwd /etc/group /etc/nsswitch.conf /etc/os-release
     /etc/mime.types /etc/papersize /etc/fonts /etc/ImageMagick-* /usr/local/etc/ImageMagick-* /etc/ghostscript
+    /etc/libreoffice /etc/texmf /var/lib/texmf /etc/magic
     /etc/java /etc/java-* /etc/python3* /etc/gnutls /etc/crypto-policies /etc/ssl/openssl.cnf /etc/pki/tls/openssl.cnf
     /var/cache/fontconfig /var/lib/ghostscript
     /proc /sys/devices/system/cpu /sys/devices/system/node /sys/fs/cgroup /sys/kernel/mm/transparent_hugepage
     /dev/zero /dev/random /dev/urandom";
 
-/// The resolver, and the certificates of authorities.
+/// The resolver, and the certificates of authorities. systemd-resolved replaces the target of /etc/resolv.conf, and a rule for a file does
+/// not cover its successor. So this has its directory.
 const OF_NETWORK: &str = "
-    /etc/resolv.conf /etc/hosts /etc/host.conf /etc/gai.conf /etc/services /etc/protocols
+    /etc/resolv.conf /etc/hosts /etc/host.conf /etc/gai.conf /etc/services /etc/protocols /run/systemd/resolve
     /etc/ssl/certs /etc/ca-certificates /etc/pki/tls/certs /etc/pki/ca-trust";
 
 /// Linux follows at most this many links in a path.
@@ -65,9 +67,18 @@ pub(super) fn resolve(path: &Path, writable: &[PathBuf]) -> Option<PathBuf> {
     Some(done)
 }
 
-/// The names that the relative ones of these paths have in the private directory. None of them is below another one, so zhit never writes
-/// through its own links. `dir`: where they begin.
-pub(super) fn links<'a>(paths: impl Iterator<Item = &'a PathBuf>, dir: &Path) -> Vec<PathBuf> {
+/// A link in the private directory: its name, and the directory in which its target has the same name.
+pub(super) type Link<'a> = (PathBuf, &'a Path);
+
+/// Keeps only the links that are not below another one, so zhit never writes through its own links.
+pub(super) fn outermost(mut links: Vec<Link<'_>>) -> Vec<Link<'_>> {
+    links.sort();
+    links.dedup_by(|(later, _), (earlier, _)| later.starts_with(earlier));
+    links
+}
+
+/// The links for the relative ones of these paths. `dir`: where they begin.
+pub(super) fn links<'a, 'b>(paths: impl Iterator<Item = &'a PathBuf>, dir: &'b Path) -> Vec<Link<'b>> {
     let mut names = Vec::new();
     for path in paths {
         let name: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
@@ -78,9 +89,7 @@ pub(super) fn links<'a>(paths: impl Iterator<Item = &'a PathBuf>, dir: &Path) ->
             names.push(name);
         }
     }
-    names.sort();
-    names.dedup_by(|later, earlier| later.starts_with(earlier));
-    names
+    names.into_iter().map(|name| (name, dir)).collect()
 }
 
 #[cfg(test)]
@@ -134,7 +143,7 @@ mod tests {
             ".",
         ]
         .map(PathBuf::from);
-        let expected = ["a/b", "data", "data.txt", "main.py"].map(PathBuf::from);
-        assert_eq!(links(paths.iter(), dir.path()), expected);
+        let expected = ["a/b", "data", "data.txt", "main.py"].map(|name| (PathBuf::from(name), dir.path()));
+        assert_eq!(outermost(links(paths.iter(), dir.path())), expected);
     }
 }

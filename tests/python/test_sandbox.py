@@ -169,6 +169,62 @@ def test_each_probe_needs_its_argument(shared_here, parsers, pool):
             assert note in text_of(caught[0]), text_of(caught[0])
 
 
+def note_of(pool, code, value=None):
+    with raises(Exception) as caught:
+        pool.call("run", code, value)
+    return "".join(note for note in getattr(caught[0], "__notes__", []) if "runs in a sandbox" in note)
+
+
+@pytest.mark.parametrize(
+    ("code", "advice"),
+    [
+        ("socket.socket(socket.AF_UNIX)", "No argument allows a Unix socket"),
+        ("socket.socket(socket.AF_NETLINK, socket.SOCK_RAW)", "No argument allows this family"),
+        ("__import__('multiprocessing').Lock()", "write=['/dev/shm']"),
+        ("__import__('subprocess').run('true', preexec_fn=os.setpgrp)", "new process groups and sessions"),
+        ("__import__('subprocess').run('true', start_new_session=True)", "new process groups and sessions"),
+        ("os.setsid()", "new process groups and sessions"),
+        ("os.chmod('.', 0o700)", "ignore_chmod=True"),
+        ("open(__file__, 'r+')", "It may not write there"),
+        ("__import__('subprocess').run(__file__)", "It may read this program"),
+        ("open(os.path.expanduser('~/data/words'))", "zhit.Sandbox(home=['~/data/words'])"),
+    ],
+)
+def test_a_note_advises_only_what_helps(pool, code, advice):
+    note = note_of(pool, code)
+    assert advice in note and "network=" not in note and "read=" not in note, note
+
+
+def test_no_note_advises_a_path_that_is_allowed(shared_here, parsers):
+    rates, target = shared_here.write("rates.json", "old"), shared_here.write("elsewhere/b", "")
+    shared_here.write("linked/a", "").with_name("b").symlink_to(target)
+    shared_here.write("linked/closed", "").chmod(0)
+    with zhit.Pool(parsers.Parser, sandbox=zhit.Sandbox(read=["rates.json", "linked"])) as pool:
+        equal(pool.call("run", "open('rates.json').read()"), "old")
+        shared_here.write("rates.new", "new").replace(rates)
+        for path, advice in [
+            ("rates.json", f"{rates} was replaced"),
+            (str(rates), "Restart the pool, or allow a folder that holds only this file"),
+            ("linked/b", f"zhit.Sandbox(read=['{target}'])"),
+            ("linked/closed", "The owner and the mode"),
+        ]:
+            assert advice in (note := note_of(pool, "open(value)", path)), note
+        equal(note_of(pool, "open('linked/missing')"), "")
+
+
+def test_home_and_ignore_chmod_reach_the_servers(shared_here, parsers, monkeypatch, capsys):
+    font = shared_here.write("home/.fonts/brand.ttf", "brand")
+    monkeypatch.setenv("HOME", str(font.parents[1]))
+    copy = "open(__import__('shutil').copy2(os.path.expanduser('~/.fonts/brand.ttf'), 'copy')).read()"
+    with zhit.Pool(parsers.Parser, sandbox=zhit.Sandbox(read=[font], home=["~/.fonts"], ignore_chmod=True)) as pool:
+        equal(pool.call("run", copy), "brand")
+    equal(capsys.readouterr().err, "")
+    with zhit.Pool(parsers.Parser, sandbox=zhit.Sandbox(read=["~/.fonts"], env=["HOME"])) as pool, raises(FileNotFoundError):
+        pool.call("run", copy)
+    variable, path = capsys.readouterr().err.splitlines()
+    assert "env=['HOME']) has no effect" in variable and path.endswith("zhit.Sandbox(home=['~/.fonts']) [sandbox-home]"), path
+
+
 def test_a_font_that_pillow_cannot_open_gets_a_note(shared_here, parser):
     with raises(OSError) as caught:
         parser.run("importlib.import_module('PIL.ImageFont').truetype(value)", str(shared_here.folder / "fonts/a.ttf"))
@@ -329,7 +385,17 @@ def test_in_process_warns_and_checks_the_results(parsers, capsys):
 
 @pytest.mark.parametrize(
     "arguments",
-    [{"read": [1]}, {"write": ""}, {"env": ["A=1"]}, {"env": {"A": "1"}}, {"network": "host"}, {"types": [dict]}, {"max_reply": "3GiB"}],
+    [
+        {"read": [1]},
+        {"write": ""},
+        {"env": ["A=1"]},
+        {"env": {"A": "1"}},
+        {"network": "host"},
+        {"home": [1]},
+        {"ignore_chmod": "no"},
+        {"types": [dict]},
+        {"max_reply": "3GiB"},
+    ],
 )
 def test_a_wrong_argument_is_refused(arguments):
     with raises((TypeError, ValueError), next(iter(arguments))):

@@ -52,7 +52,14 @@ class _Named(TypedDict, total=False):
     databases: str | None  # With that name: a digest of Django's databases, if they are known.
 
 
-class Rights(TypedDict):
+class _RareRights(TypedDict, total=False):
+    """These are missing unless they are used, so that other pools have the same family as in 0.7.0."""
+
+    home: list[str]
+    ignore_chmod: bool
+
+
+class Rights(_RareRights):
     """The arguments of a `Sandbox`."""
 
     read: list[str]
@@ -62,7 +69,20 @@ class Rights(TypedDict):
     accepted: list[str]  # Its types and its limit.
 
 
-class SandboxPlan(TypedDict):
+class Allowed(TypedDict):
+    """A server in a sandbox gets these rights, so that its advice is true. The paths are absolute."""
+
+    read: list[str]
+    write: list[str]
+    network: bool
+    ignore_chmod: bool
+
+
+class _Advises(TypedDict, total=False):
+    allowed: Allowed | None  # 0.7.0 lacks it.
+
+
+class SandboxPlan(_Advises):
     flags: list[str]  # Further flags for the interpreter and the class. They may differ between the users of one pool.
     env: list[str]
     code: list[str]  # The files and folders from which the servers can import.
@@ -242,7 +262,7 @@ class _Follows(TypedDict, total=False):
     follows_teardown: Literal[True]  # Whether the keeper knows `Teardown`.
 
 
-class ToServer(_Follows):
+class ToServer(_Follows, _Advises):
     """The only message that a server gets. Outside of a sandbox, it has the whole `Plan`, and the descriptor of `Stdout` comes with it."""
 
     recipe: Recipe

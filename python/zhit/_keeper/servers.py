@@ -52,6 +52,7 @@ class SandboxedServer(Server):
             "argv": plan["argv"][:1],
             "key": key,
             "follows_teardown": True,
+            "allowed": plan["sandbox"].get("allowed"),
         }
 
     def receive(self, takes_file: bool = False) -> list[FromServer] | None:

@@ -31,7 +31,8 @@ KILLED_BY_SIGSYS = (
 # A child program of a server has inherited these. They do not describe its own pool.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
 
-_LATER_FLAGS = {"--kill-memory": "kill_memory", "--sandbox": "sandbox"}  # An older program lacks these. Each has the name of its argument.
+# An older program lacks these. Each has the name of its argument.
+_LATER_FLAGS = {"--kill-memory": "kill_memory", "--sandbox": "sandbox", "--allow-home": "home", "--ignore-chmod": "ignore_chmod"}
 
 
 class Service:

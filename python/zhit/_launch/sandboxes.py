@@ -7,28 +7,31 @@ import sys
 import sysconfig
 from collections.abc import Iterator
 from importlib.machinery import PathFinder
+from pathlib import PurePath
 
 from zhit import _warning, client, server
-from zhit._keeper.protocol import Recipe, Rights, SandboxPlan
+from zhit._keeper.protocol import Allowed, Recipe, Rights, SandboxPlan
 from zhit._keeper.sharing import INSTALLED, MODULES
 from zhit._load import modules, recording
 
 _OF_INTERPRETER = ("PYTHONHOME", "LD_LIBRARY_PATH")  # Without these variables, some installations of Python cannot start.
+_SEARCHED_IN_HOME = (".fonts", ".local/share/fonts", ".config", ".cache")  # As in src/sandbox/doubts.rs.
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 
 def flags(rights: Rights) -> list[str]:
     allowed = [
         f"--allow-{kind}={item}"
-        for kind, items in (("read", rights["read"]), ("write", rights["write"]), ("env", rights["env"]))
+        for kind, items in (("read", rights["read"]), ("write", rights["write"]), ("home", rights.get("home", [])), ("env", rights["env"]))
         for item in items
     ]
-    return ["--sandbox", *allowed, *["--allow-network"] * rights["network"]]
+    return ["--sandbox", *allowed, *["--allow-network"] * rights["network"], *["--ignore-chmod"] * rights.get("ignore_chmod", False)]
 
 
 def identity(rights: Rights, directory: str) -> object:
     """Processes share servers only if this is equal. A relative path means other files in another directory."""
-    return [rights, [os.path.realpath(os.path.join(directory, path)) for path in (*rights["read"], *rights["write"])]]
+    paths = (*rights["read"], *rights["write"], *_in_home(rights))
+    return [rights, [os.path.realpath(os.path.join(directory, path)) for path in paths]]
 
 
 def plan(rights: Rights, recipe: Recipe, path: list[str], directory: str) -> SandboxPlan:
@@ -36,12 +39,46 @@ def plan(rights: Rights, recipe: Recipe, path: list[str], directory: str) -> San
     folders = [*path, *recipe["path"], *modules.roots_of(recipe["files"]), os.path.dirname(_PACKAGE)]
     packages = [folder for folder in folders if os.path.basename(folder) in INSTALLED]
     own = _existing(_files_of_class(recipe, folders))
-    found = [f"--allow-read={file}" for file in (*_existing([*_files_of_python(), *packages]), *own)]
+    needed = [*_existing([*_files_of_python(), *packages]), *own]
+    _warn_of_home(rights, [*needed, *folders])
+    found = [f"--allow-read={file}" for file in needed]
     found += [f"--allow-list={folder}" for folder in sorted(set(filter(os.path.isdir, folders)))]
     found += [f"--allow-env={name}" for name in (*_OF_INTERPRETER, _warning.VARIABLE) if name in os.environ]
     named = [each for each in rights["read"] if each.endswith(MODULES) or os.path.isdir(each)]
     code = [os.path.join(directory, each) for each in (*own, *named)]
-    return {"flags": found, "env": rights["env"], "code": sorted({*code, *packages})}
+    allowed: Allowed = {
+        "read": [os.path.join(directory, each) for each in (*rights["read"], *_in_home(rights), *needed)],
+        "write": [os.path.join(directory, each) for each in rights["write"]],
+        "network": rights["network"],
+        "ignore_chmod": rights.get("ignore_chmod", False),
+    }
+    return {"flags": found, "env": rights["env"], "code": sorted({*code, *packages}), "allowed": allowed}
+
+
+def _in_home(rights: Rights) -> list[str]:
+    return [os.path.join(os.path.expanduser("~"), path) for path in rights.get("home", [])]
+
+
+def _warn_of_home(rights: Rights, program: list[str]) -> None:
+    """`program` has the files and folders of Python and of the application. A path in or around them needs no `HOME`."""
+    if "HOME" in rights["env"]:
+        _warning.warn_once(
+            "sandbox-home",
+            "zhit.Sandbox(env=['HOME']) has no effect, because the servers' HOME is their private directory; "
+            "pass home=[...] with each path that the library needs there",
+        )
+    home = PurePath(os.path.expanduser("~"))
+    searched = [home / name for name in _SEARCHED_IN_HOME]
+    own = [each for each in map(PurePath, program) if any(map(each.is_relative_to, searched))]
+    for path in map(PurePath, (*rights["read"], *rights["write"])):
+        is_own = any(path.is_relative_to(each) or each.is_relative_to(path) for each in own)
+        if any(map(path.is_relative_to, searched)) and not is_own and not any(map(path.is_relative_to, _in_home(rights))):
+            name = f"~/{path.relative_to(home)}"
+            _warning.warn_once(
+                "sandbox-home",
+                f"the servers of a sandbox have another HOME, so a library does not find {name} there; "
+                f"if it looks there, pass zhit.Sandbox(home=[{name!r}])",
+            )
 
 
 def _files_of_python() -> list[str]:

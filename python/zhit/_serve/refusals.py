@@ -1,20 +1,45 @@
-"""Explains the errors that a sandbox may have caused. Each gets a note that names the argument of `zhit.Sandbox`."""
+"""Explains the errors that a sandbox may have caused. Each gets a note that names the remedy, mostly an argument of `zhit.Sandbox`."""
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import os
 import socket
+import subprocess
+import time
 import traceback
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from zhit._wire.failures import notes_of
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Allowed
 
 CAUSES = 20  # So many causes of an exception are searched.
 
 _START = "zhit: this server runs in a sandbox"
+_RESOLVER = "/etc/resolv.conf"
+_SHARED_MEMORY = "/dev/shm"
+_OF_SHARED_MEMORY = ("multiprocessing.synchronize", "multiprocessing.shared_memory", "multiprocessing.heap", "loky.backend.synchronize")
+_NETWORK = "To allow IPv4 and IPv6, pass zhit.Sandbox(network=True)"
+_GROUPS = "It refuses new process groups and sessions, as with os.setpgrp or start_new_session; no argument allows them"
+_CHMOD = "Modes, owners and times cannot change. To let such calls report success, pass zhit.Sandbox(ignore_chmod=True)"
 
 
 class Process:
     is_sandboxed = False
+    allowed: Allowed = {"read": [], "write": [], "network": False, "ignore_chmod": False}  # noqa: RUF012
+    files: dict[str, tuple[int, int] | None] = {}  # noqa: RUF012  # By each allowed path, the file that got the kernel's rule.
+    home = ""
+    started = 0.0
+
+
+def remember(allowed: Allowed | None) -> None:
+    """Call this at the start of a server in a sandbox. The keeper of 0.7.0 does not tell what it allows."""
+    Process.allowed, Process.home, Process.started = allowed or Process.allowed, os.getcwd(), time.time()
+    Process.files = {path: _identity(path) for path in (*Process.allowed["read"], *Process.allowed["write"])}
 
 
 def explain(error: BaseException, loaded: str | None = None) -> None:
@@ -23,7 +48,8 @@ def explain(error: BaseException, loaded: str | None = None) -> None:
         return
     advice, cause = None, error
     for _ in range(CAUSES):  # Libraries wrap such errors.
-        advice = _advice(cause) or advice
+        with contextlib.suppress(OSError, ValueError):  # The path may be invalid.
+            advice = _advice(cause) or advice
         if (deeper := cause.__cause__ or cause.__context__) is None:
             break
         cause = deeper
@@ -38,22 +64,114 @@ def explain(error: BaseException, loaded: str | None = None) -> None:
 
 
 def _advice(error: BaseException) -> str | None:
-    modules = [frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__)]
-    if isinstance(error, socket.gaierror) or (isinstance(error, PermissionError) and modules[-1:] == ["socket"]):
-        return "To allow IPv4 and IPv6, pass zhit.Sandbox(network=True)"
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    module = str(frames[-1].f_globals.get("__name__")) if frames else ""
     path = os.fsdecode(error.filename) if isinstance(error, OSError) and isinstance(error.filename, (str, bytes, os.PathLike)) else None
-    if isinstance(error, PermissionError) and path:
-        return f"To allow this path, pass zhit.Sandbox(read=[{path!r}]), or add its folder to write=. Modes, owners and times cannot change"
+    if isinstance(error, socket.gaierror):
+        return _for_resolver()
+    if isinstance(error, PermissionError) and module == "socket":
+        return _for_socket(frames[-1].f_locals.get("family"))
     if isinstance(error, PermissionError):
-        return (
-            "zhit.Sandbox allows files with read= and write=, and sockets with network=True. It never allows Unix sockets or new sessions"
-        )
-    if isinstance(error, FileNotFoundError) and path and not os.path.isabs(path):
-        return f"Its working directory is private. To get your file there, pass zhit.Sandbox(read=[{path!r}])"
+        return _for_refusal(error, path, module)
+    if type(error) is subprocess.SubprocessError and frames and frames[-1].f_locals.get("preexec_fn"):
+        return _GROUPS
+    if isinstance(error, FileNotFoundError) and path:
+        # subprocess has searched PATH for a name without a slash.
+        return None if module == "subprocess" and os.sep not in path else _for_missing(path)
     if type(error) is OSError and error.errno is None:  # Pillow reports a font that it cannot open in this way.
         return "If the library needs a file of yours, such as a font, add it to zhit.Sandbox(read=[...])"
     if isinstance(error, ImportError):
         return "If the module or a library that it needs is outside of Python's installed packages, add it to zhit.Sandbox(read=[...])"
-    if isinstance(error, KeyError) and modules[-1:] == ["os"] and isinstance(name := next(iter(error.args), None), (str, bytes)):
+    if isinstance(error, KeyError) and module == "os" and isinstance(name := next(iter(error.args), None), (str, bytes)):
         return f"To pass this variable on, use zhit.Sandbox(env=[{os.fsdecode(name)!r}])"
     return None
+
+
+def _for_resolver() -> str | None:
+    if not Process.allowed["network"]:
+        return _NETWORK
+    return _replaced(_RESOLVER) if os.access(_RESOLVER, os.R_OK) and not _can_read(_RESOLVER) else None
+
+
+def _for_socket(family: object) -> str | None:
+    if family in (socket.AF_INET, socket.AF_INET6):
+        return None if Process.allowed["network"] else _NETWORK
+    if family == socket.AF_UNIX:
+        return "No argument allows a Unix socket. With multiprocessing, use the start method 'spawn' instead of 'forkserver'"
+    return "No argument allows this family of sockets"
+
+
+def _for_refusal(error: PermissionError, path: str | None, module: str) -> str | None:
+    """Landlock refuses with EACCES, and the filter of system calls with EPERM."""
+    if error.errno == errno.EPERM:
+        if module == "subprocess":
+            return _GROUPS
+        chmod = [] if Process.allowed["ignore_chmod"] else [_CHMOD]
+        return ". ".join(chmod if path else [_GROUPS, "It also refuses Unix sockets and some other system calls", *chmod]) or None
+    if module.endswith(_OF_SHARED_MEMORY) and not _is_below(_SHARED_MEMORY, Process.allowed["write"]):
+        return (
+            f"multiprocessing needs zhit.Sandbox(write=[{_SHARED_MEMORY!r}]), which also opens the shared memory of your other "
+            "processes. concurrent.futures.ThreadPoolExecutor needs nothing"
+        )
+    if path is None:
+        return "zhit.Sandbox allows files with read= and write="
+    real = os.path.realpath(path)
+    if replaced := next((each for each, was in Process.files.items() if _is_below(real, [each]) and _identity(each) != was), None):
+        return _replaced(replaced)
+    if os.path.exists(real) and not _can_read(real):
+        return _for_unreadable(real)
+    if module == "subprocess":
+        return "It may read this program. To run, it needs the mode x, a file system without noexec, and a readable interpreter"
+    paths = [real, *([os.fsdecode(error.filename2)] if isinstance(error.filename2, (str, bytes, os.PathLike)) else [])]
+    if all(_is_below(each, [Process.home, *Process.allowed["write"]]) for each in paths):
+        return "It may write to this path. Check the owner and the mode. To rename or remove a file, it must also have its folder in write="
+    return "It may not write there. Use the working directory, or add a folder that holds only such files to zhit.Sandbox(write=[...])"
+
+
+def _for_unreadable(path: str) -> str:
+    if not os.access(path, os.R_OK):  # Landlock does not affect this call.
+        return "The owner and the mode of this file forbid it. In a sandbox, they also bind root"
+    if path.startswith("/etc/") and os.stat(path).st_ctime >= Process.started:  # Only the program knows the system's allowed files.
+        return "This file has changed since the server's start. Restart the pool; if the error stays, add the file to read="
+    return f"To allow this path, pass zhit.Sandbox(read=[{path!r}]). To change a file, it needs write= instead"
+
+
+def _for_missing(path: str) -> str | None:
+    if _is_below(path, Process.files):
+        return None
+    if not os.path.isabs(path):
+        return f"Its working directory is private. To get your file there, pass zhit.Sandbox(read=[{path!r}])"
+    if path.startswith(Process.home + os.sep):
+        name = "~" + path.removeprefix(Process.home)
+        return f"Its HOME and TMPDIR are private. If the library looks for your {name}, pass zhit.Sandbox(home=[{name!r}])"
+    return None
+
+
+def _replaced(path: str) -> str:
+    remedy = ", or allow a folder that holds only this file" if os.path.isfile(path) and not path.startswith("/etc/") else ""
+    return f"{path} was replaced after this server's start, and the sandbox allows only the old one. Restart the pool{remedy}"
+
+
+def _is_below(path: str, folders: Iterable[str]) -> bool:
+    """A path also counts as below itself."""
+    real = os.path.join(os.path.realpath(path), "")
+    return any(real.startswith(os.path.join(os.path.realpath(folder), "")) for folder in folders)
+
+
+def _identity(path: str) -> tuple[int, int] | None:
+    try:
+        found = os.stat(path)
+    except OSError:
+        return None
+    return found.st_dev, found.st_ino
+
+
+def _can_read(path: str) -> bool:
+    """Opening a pipe or a device can have effects, so these count as unreadable."""
+    if not (os.path.isfile(path) or os.path.isdir(path)):
+        return False
+    try:
+        os.close(os.open(path, os.O_RDONLY))
+    except OSError:
+        return False
+    return True

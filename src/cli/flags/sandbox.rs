@@ -27,12 +27,22 @@ pub(in crate::cli) struct SandboxArgs {
     /// Like --allow-read, and the sandbox may also create, change and remove files there
     #[arg(hide_short_help = true, long, value_name = "PATH", value_parser = values::file(), help_heading = SANDBOX)]
     allow_write: Vec<PathBuf>,
+    /// Let the sandbox read this path below your home directory, at the same place below its own HOME
+    ///
+    /// Programs look there for fonts, settings and models, as in ~/.fonts. A relative path begins in your home directory.
+    #[arg(hide_short_help = true, long, value_name = "PATH", value_parser = values::file(), help_heading = SANDBOX)]
+    allow_home: Vec<PathBuf>,
     #[arg(help = "Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ")]
     #[arg(hide_short_help = true, long, value_name = "NAME", value_parser = VariableName::read, help_heading = SANDBOX)]
     allow_env: Vec<String>,
     /// Let the sandbox use IPv4 and IPv6, also to reach this host
     #[arg(hide_short_help = true, long, help_heading = SANDBOX)]
     allow_network: bool,
+    /// Let changes of modes, owners and times in the sandbox report success, and do nothing
+    ///
+    /// Without this flag they fail, and so do unzip, tar and 7z.
+    #[arg(hide_short_help = true, long, help_heading = SANDBOX)]
+    ignore_chmod: bool,
     /// For the keeper of a `zhit.Pool`: a directory that imports may list
     #[arg(long, hide = true, value_name = "DIR", requires = "sandbox")]
     allow_list: Vec<PathBuf>,
@@ -52,8 +62,10 @@ impl SandboxArgs {
         let flags = [
             ("--allow-read", !self.allow_read.is_empty()),
             ("--allow-write", !self.allow_write.is_empty()),
+            ("--allow-home", !self.allow_home.is_empty()),
             ("--allow-env", !self.allow_env.is_empty()),
             ("--allow-network", self.allow_network),
+            ("--ignore-chmod", self.ignore_chmod),
         ];
         if !self.sandbox && keys.is_none() {
             return match flags.into_iter().find(|(_, is_given)| *is_given) {
@@ -65,9 +77,11 @@ impl SandboxArgs {
         let allowed = keys.cloned().unwrap_or_default().and(Allowed {
             read: self.allow_read,
             write: self.allow_write,
+            home: self.allow_home,
             list: self.allow_list,
             env: self.allow_env,
             network: self.allow_network,
+            ignores_chmod: self.ignore_chmod,
             keeper: self.keeper_socket,
         });
         for (verb, paths) in [("read", &allowed.read), ("write", &allowed.write)] {

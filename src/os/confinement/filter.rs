@@ -1,5 +1,5 @@
-//! The system calls that a sandbox refuses, because Landlock does not cover them (seccomp(2)). A refused call fails with `EPERM`, and never
-//! pretends success. A call of another architecture kills the process.
+//! The system calls that a sandbox refuses, because Landlock does not cover them (seccomp(2)). A refused call fails with `EPERM`, and
+//! pretends success only with `--ignore-chmod`. A call of another architecture kills the process.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,31 +17,40 @@ const SYS_FCHMODAT2: c_long = 452;
 /// The newest call that this list has considered: mseal(2). Higher numbers include new ways to change attributes, and all calls of x32.
 const NEWEST_KNOWN: c_long = 462;
 
-/// These are refused with any arguments.
+/// These change the modes, owners and times of files.
+#[rustfmt::skip]
+const CHMODS: &[c_long] = &[
+    libc::SYS_fchmod, libc::SYS_fchmodat, SYS_FCHMODAT2, libc::SYS_fchown, libc::SYS_fchownat, libc::SYS_utimensat,
+];
+
+/// Their older forms, which Arm lacks.
+#[rustfmt::skip]
+#[cfg(target_arch = "x86_64")]
+const OLD_CHMODS: &[c_long] = &[libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown, libc::SYS_utime, libc::SYS_utimes, libc::SYS_futimesat];
+#[cfg(target_arch = "aarch64")]
+const OLD_CHMODS: &[c_long] = &[];
+
+/// These change the attributes of files, and so their access control lists.
+#[rustfmt::skip]
+const OF_ATTRIBUTES: &[c_long] = &[
+    libc::SYS_setxattr, libc::SYS_lsetxattr, libc::SYS_fsetxattr, libc::SYS_removexattr, libc::SYS_lremovexattr, libc::SYS_fremovexattr,
+];
+
+/// These are refused with any arguments, too.
 #[rustfmt::skip]
 const REFUSED: &[c_long] = &[
-    // Modes, owners, times and attributes of files.
-    libc::SYS_fchmod, libc::SYS_fchmodat, SYS_FCHMODAT2, libc::SYS_fchown, libc::SYS_fchownat, libc::SYS_utimensat,
-    libc::SYS_setxattr, libc::SYS_lsetxattr, libc::SYS_fsetxattr, libc::SYS_removexattr, libc::SYS_lremovexattr, libc::SYS_fremovexattr,
     // Data of other processes.
     libc::SYS_add_key, libc::SYS_request_key, libc::SYS_keyctl, libc::SYS_mq_open, libc::SYS_mq_unlink,
     libc::SYS_shmget, libc::SYS_shmat, libc::SYS_shmctl, libc::SYS_msgget, libc::SYS_msgsnd, libc::SYS_msgrcv, libc::SYS_msgctl,
     libc::SYS_semget, libc::SYS_semop, libc::SYS_semtimedop, libc::SYS_semctl,
     libc::SYS_inotify_init1, libc::SYS_fanotify_init, libc::SYS_syslog,
+    #[cfg(target_arch = "x86_64")]
+    libc::SYS_inotify_init,
     // Ways around this filter, and into the kernel.
     libc::SYS_io_uring_setup, libc::SYS_bpf, libc::SYS_perf_event_open, libc::SYS_userfaultfd, libc::SYS_unshare, libc::SYS_setns,
     // All processes stay in one group, so one signal ends them, however fast they fork.
     libc::SYS_setsid, libc::SYS_setpgid,
 ];
-
-/// Older forms, which Arm lacks.
-#[rustfmt::skip]
-#[cfg(target_arch = "x86_64")]
-const OLD_FORMS: &[c_long] = &[
-    libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown, libc::SYS_utime, libc::SYS_utimes, libc::SYS_futimesat, libc::SYS_inotify_init,
-];
-#[cfg(target_arch = "aarch64")]
-const OLD_FORMS: &[c_long] = &[];
 
 /// The calls that open a file, and their argument with the flags.
 const OPENS: &[(c_long, u8)] = &[
@@ -75,6 +84,7 @@ const CLONE_FLAGS: [c_int; 8] = [
 /// versions, XFS, FAT, Btrfs, Bcachefs and F2FS.
 const FILE_SYSTEM_IOCTLS: [u8; 7] = [b'f', b'v', b'X', b'r', 0x94, 0xbc, 0xf5];
 
+const F_SETDELEG: c_int = 1040;
 const PTRACE_TRACEME: c_int = 0;
 const IOPRIO_WHO_PROCESS: c_int = 1;
 const SOCKET_TYPE_MASK: u64 = 0xf;
@@ -87,10 +97,10 @@ pub(super) struct Filter(BpfProgram);
 
 impl Filter {
     /// `guards_truncation`: Landlock refuses to truncate files, as it does from ABI 3 on.
-    pub(super) fn new(allows_network: bool, guards_truncation: bool) -> Result<Self, String> {
+    pub(super) fn new(allows_network: bool, ignores_chmod: bool, guards_truncation: bool) -> Result<Self, String> {
         let rest = compile(refusals(allows_network, guards_truncation));
         let rest = rest.map_err(|error| format!("cannot build the filter of system calls: {error}"))?;
-        Ok(Self([unknown_calls(), rest].concat()))
+        Ok(Self([other_answers(ignores_chmod), rest].concat()))
     }
 
     /// Makes only bare system calls.
@@ -101,7 +111,8 @@ impl Filter {
 
 /// Each entry refuses its call if all its tests hold.
 fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<Test>)> {
-    let mut all: Vec<_> = REFUSED.iter().chain(OLD_FORMS).map(|call| (*call, vec![])).collect();
+    let always = [CHMODS, OLD_CHMODS, OF_ATTRIBUTES, REFUSED].concat();
+    let mut all: Vec<_> = always.into_iter().map(|call| (call, vec![])).collect();
     let mut refuse = |call, tests: &[Test]| all.push((call, tests.to_vec()));
     if allows_network {
         refuse(libc::SYS_socket, &[(0, Ne, libc::AF_INET), (0, Ne, libc::AF_INET6)]);
@@ -136,7 +147,7 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
         refuse(libc::SYS_ioctl, &[(1, MaskedEq(0xff00), c_int::from(family) << 8)]);
     }
     // These watch a directory, and delay each process that opens a file.
-    for command in [libc::F_NOTIFY, libc::F_SETLEASE] {
+    for command in [libc::F_NOTIFY, libc::F_SETLEASE, F_SETDELEG] {
         refuse(libc::SYS_fcntl, &[(1, Eq, command)]);
     }
     let has_flags = |mask: c_int| MaskedEq(mask.unsigned_abs().into());
@@ -177,25 +188,31 @@ fn compile(refusals: Vec<(c_long, Vec<Test>)>) -> Result<BpfProgram, BackendErro
     SeccompFilter::new(rules, SeccompAction::Allow, refusal, std::env::consts::ARCH.try_into()?)?.try_into()
 }
 
-/// The start of the filter, which `seccompiler` cannot express. Calls that are too new, or whose flags a filter cannot read, fail with
-/// `ENOSYS`. So libraries use the older call, as they do on an older kernel.
-fn unknown_calls() -> BpfProgram {
+/// The start of the filter, which `seccompiler` cannot express: the refusals with another result than `EPERM`. None of these calls runs.
+fn other_answers(ignores_chmod: bool) -> BpfProgram {
     let instruction = |code: u32, k, jf| sock_filter {
         code: code as u16,
         jt: 0,
         jf,
         k,
     };
-    let tests = [
-        (libc::BPF_JGT, NEWEST_KNOWN),
-        (libc::BPF_JEQ, libc::SYS_clone3),
-        (libc::BPF_JEQ, libc::SYS_openat2),
+    // These calls are too new, or a filter cannot read their flags. Libraries then use the older call, as they do on an older kernel.
+    let mut answers = vec![
+        (libc::BPF_JGT, NEWEST_KNOWN, libc::ENOSYS),
+        (libc::BPF_JEQ, libc::SYS_clone3, libc::ENOSYS),
+        (libc::BPF_JEQ, libc::SYS_openat2, libc::ENOSYS),
     ];
+    if ignores_chmod {
+        // `cp -p` sets a mode through an access control list, and calls chmod only if the file system has no attributes.
+        for (calls, error) in [(CHMODS, 0), (OLD_CHMODS, 0), (OF_ATTRIBUTES, libc::EOPNOTSUPP)] {
+            answers.extend(calls.iter().map(|call| (libc::BPF_JEQ, *call, error)));
+        }
+    }
     let mut program = vec![instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0)];
-    for (comparison, call) in tests {
-        let unknown = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.unsigned_abs();
+    for (comparison, call, error) in answers {
+        let answer = libc::SECCOMP_RET_ERRNO | error.unsigned_abs();
         program.push(instruction(libc::BPF_JMP | comparison, call.unsigned_abs() as u32, 1));
-        program.push(instruction(libc::BPF_RET, unknown, 0));
+        program.push(instruction(libc::BPF_RET, answer, 0));
     }
     program
 }

@@ -1,8 +1,9 @@
 """The recipes of docs/sandbox.md: real programs give the same bytes in a sandbox as without it."""
-# needs: landlock pdftoppm /usr/bin/convert gs javac dotnet
+# needs: landlock pdftoppm /usr/bin/convert gs unzip javac dotnet
 # wide: real converters in a sandbox
 
 import shutil
+import zipfile
 from pathlib import Path
 
 import fixtures
@@ -57,6 +58,12 @@ with Site() as site:
     # Each system's policy differs, so compare the rules themselves.
     convert("policy", "in.ps", ["/usr/bin/convert", "-list", "policy"])
     assert b"policy.xml" in (site.folder / "policy").read_bytes()
+
+    site.run("tar", "-czf", "in.tgz", "in.ps")
+    convert("tar", "in.tgz", ["sh", "-c", "cd $(mktemp -d) && tar -xz && cat in.ps"], ["--ignore-chmod"])
+    with zipfile.ZipFile(site.folder / "in.zip", "w") as archive:
+        archive.write(site.folder / "in.ps", "in.ps")
+    convert("unzip", "in.zip", ["sh", "-c", "cd $(mktemp -d) && cat > in.zip && unzip -q in.zip && cat in.ps"], ["--ignore-chmod"])
 
     java, *rest = fixtures.java("Digest", JAVA)
     classes = [f"--allow-read={path}" for path in rest[-2].split(":")]

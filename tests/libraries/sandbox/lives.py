@@ -53,6 +53,19 @@ with Site() as site:
     start("once", "--server", "--max-hits", "1", "--processes", "1", "--", SERVER)
     ends_whole(ask("once", children))
 
+    # A cleaner removes the base of the private directories, and another process takes its name.
+    cleaned = start("cleaned", "--", "sh")
+    old = Path(ask("cleaned", "pwd").strip()).parent
+    eventually("the base is empty", lambda: not list(old.iterdir()))
+    old.rmdir()
+    old.mkdir()
+    new = Path(ask("cleaned", "pwd").strip()).parent
+    equal((new != old, new.parent, new.stat().st_mode & 0o777), (True, temporary, 0o700))
+    cleaned.terminate()
+    cleaned.wait()
+    equal((new.exists(), old.exists()), (False, True))
+    old.rmdir()
+
     # The broker ends the children of a killed worker, and the next worker removes their files.
     killed = start("killed", "--server", "--", SERVER)
     reply = ask("killed", children)

@@ -80,6 +80,15 @@ static int keeps_flags(void) {
     return !ioctl(fd, FS_IOC_SETFLAGS, &flags);
 }
 
+/* F_SETDELEG of Linux 6.19. Many kernels lack it, so this tells only whether the call passes the filter. */
+static int asks_for_delegation(void) {
+    struct {
+        unsigned flags;
+        unsigned short type, padding;
+    } delegation = {.type = F_RDLCK};
+    return !fcntl(readable(), 1040, &delegation) || errno != EPERM;
+}
+
 static int keeps_affinity(void) {
     cpu_set_t set;
     return !sched_getaffinity(other, sizeof set, &set) && !sched_setaffinity(other, sizeof set, &set);
@@ -123,6 +132,9 @@ static void probe(void) { // NOLINT(readability-function-cognitive-complexity): 
     PROBE("+write-here", opens("new", O_WRONLY | O_CREAT) && !unlink("new"));
     PROBE("+write-scratch", !getenv("ZHIT_DIR") || (!chdir(getenv("ZHIT_DIR")) && opens("new", O_WRONLY | O_CREAT)));
     PROBE("+allowed-variable", getenv("ALLOWED") && getenv("PATH") && getenv("ZHIT_POOL"));
+    PROBE("read-in-home", !chdir(getenv("HOME")) && opens(".fonts/file", O_RDONLY));
+    PROBE("write-in-home", !chdir(getenv("HOME")) && opens(".fonts/file", O_WRONLY));
+    PROBE("read-beside-home", !chdir(getenv("HOME")) && opens(".fonts/../secret", O_RDONLY));
     PROBE("+stream-pair", !socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair));
     PROBE("+fork", forks(0));
     PROBE("read-secret", opens(at("secret"), O_RDONLY));
@@ -156,6 +168,7 @@ static void probe(void) { // NOLINT(readability-function-cognitive-complexity): 
     PROBE("new-session", setsid() > 0);
     PROBE("new-group", !setpgid(0, 0));
     PROBE("inotify", inotify_init1(0) >= 0);
+    PROBE("delegation", asks_for_delegation());
     PROBE("system-v", shares_memory());
     /* Some systems refuse these to all processes. */
     PROBE("?capabilities", has_capabilities());

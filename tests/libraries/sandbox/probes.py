@@ -22,7 +22,7 @@ def results(text):
 
 def table(name, flags, env=None):
     """Returns the probes that succeed in each way to start."""
-    variables = {"SECRET": "1", "ALLOWED": "1", "ZHIT_HIT": "", "TMPDIR": str(site.folder / "tmp"), **(env or {})}
+    variables = {"SECRET": "1", "ALLOWED": "1", "ZHIT_HIT": "", "TMPDIR": str(site.folder / "tmp"), "HOME": str(site.folder), **(env or {})}
     broadcast = ["--on-broadcast", f"exec {site.folder}/read/probes"]
     pools = {"server": ["--server", "--framing", "raw", "--", "./probes"], "handler": [*broadcast, "--", "./probes"]}
     found = {}
@@ -41,7 +41,7 @@ def check(name, found, also=()):
 
 
 with Site() as site, socket.create_server(("127.0.0.1", 0)) as port:
-    for name in "secret", "read/file", "write/file", "tmp/file":
+    for name in "secret", "read/file", "write/file", "tmp/file", ".fonts/file":
         site.write(name, "")
     for name in "probes", "read/probes":
         shutil.copy(fixtures.c(HERE / "probes.c"), site.folder / name)
@@ -66,6 +66,12 @@ with Site() as site, socket.create_server(("127.0.0.1", 0)) as port:
     signals = ["signal"] if "can send signals" in site.log("closed") else []
     check("closed", found, signals)
     check("network", table("network", [*SANDBOX, "--allow-network"]), ["tcp", "udp", *signals])
+    # If a call such as chmod ran, it would change the ctime of its file.
+    watched = [site.folder / "secret", site.folder / "read/file"]
+    before = [path.stat().st_ctime_ns for path in watched]
+    found = table("lenient", [*SANDBOX, "--ignore-chmod", "--allow-home", ".fonts"])
+    check("lenient", found, ["chmod", "fchmod", "chown", "times", "read-in-home", *signals])
+    equal([path.stat().st_ctime_ns for path in watched], before)
     check("oldest", table("oldest", SANDBOX, {"LD_PRELOAD": str(site.folder / "old.so"), "LANDLOCK": "1"}), ["signal"])
     assert "a sandbox can send signals to all processes of its user" in site.log("oldest")
 

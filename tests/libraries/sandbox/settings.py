@@ -13,6 +13,11 @@ pools:
     sandbox: true
     allow_read: [data]
     allow_env: [NAMED]
+  two:
+    handler: 'cp -p ~/.fonts/brand copy && chmod 0 copy && cat copy'
+    sandbox: true
+    allow_home: [.fonts]
+    ignore_chmod: true
 """
 
 
@@ -23,7 +28,7 @@ def says(words, code, text):
 
 
 with Site() as site:
-    for flag in "--allow-read .", "--allow-write .", "--allow-env NAME", "--allow-network":
+    for flag in "--allow-read .", "--allow-write .", "--allow-home .fonts", "--allow-env NAME", "--allow-network", "--ignore-chmod":
         says(f"worker {flag} -- cat", 2, f"{flag.split()[0]} needs a sandbox: add --sandbox")
     says("worker --sandbox --allow-write missing -- cat", 2, "cannot let the sandbox write missing: No such file")
     says("worker --sandbox --allow-env NAME=value -- cat", 2, 'write only the name "NAME"')
@@ -42,9 +47,28 @@ with Site() as site:
     says(f"{local} --allow-read out/../script", 0, "the name out/../script, because it starts in another directory")
     says("client --local --sandbox --handler false x", 1, "exit 1; it runs in a sandbox; to list what this refuses: strace")
 
+    site.env["HOME"] = home = str(site.write("home/.fonts/brand", "brand").parents[1])
+    for path in home, ".", "../out", "/usr", f"{home}/.fonts/../../out":
+        says(f"{local} --allow-home {path}", 2, f"it is not below the home directory {home}")
+    says(f"{local} --allow-home .cache", 2, f"create {home}/.cache, or correct the path")
+    site.write("home/out/file", "")
+    says(f"{local} --allow-write out --allow-home out/file", 2, "cannot let the sandbox use both out and ~/out/file")
+    says(f"{local} --allow-env HOME", 0, "--allow-env HOME has no effect")
+    says(f"{local} --allow-read {home}/.fonts", 0, f"does not find ~/.fonts there; if it looks there, add --allow-home {home}/.fonts")
+    site.write("home/.cache/tool/run", "#!/bin/sh").chmod(0o755)
+    for words in (
+        f"{local} --allow-read {home}/.fonts --allow-home ~/.fonts",
+        f"{local} --allow-read {home}/out",
+        f"client --local --sandbox --allow-read {home}/.cache/tool --handler {home}/.cache/tool/run x",
+    ):
+        says(words, 0, "")
+        assert "HOME" not in site.log("run"), site.log("run")
+
     (site.folder / "zhit").mkdir()
     site.run("zhit", "keygen", "--out", "zhit/key")
     says("client --local --sandbox --allow-read zhit --handler true x", 0, "the sandbox may use zhit, and so zhit's key")
+    site.run("zhit", "client", "--local", "--sandbox", "--allow-home", "zhit", "--handler", "true", "x", env={"HOME": str(site.folder)})
+    assert f"the sandbox may use {site.folder}/zhit, and so zhit's key" in site.log("run")
 
     site.write("data/a", "allowed\n")
     site.env["ZHIT_LAYOUT"] = str(site.write("layout.yaml", LAYOUT))
@@ -55,6 +79,11 @@ with Site() as site:
     assert "the sandbox may use layout.yaml, and so zhit's layout" in site.log("worker")
     equal(site.run("zhit", "client", "--pool", "one", "x"), "allowed\nnamed\n")
     assert "it runs in a sandbox" in site.run("zhit", "broadcast", "--pool", "one", "--format", "json", "x", code=1)
+
+    site.worker("--pool", "two")
+    equal(site.run("zhit", "client", "--pool", "two", "x"), "brand\n")
+    site.write("next.yaml", LAYOUT.replace("[.fonts]", "[]").replace("chmod: true", "chmod: false"))
+    assert "instead of .fonts; ignore_chmod false instead of true: restart its workers" in site.run("zhit", "check", "next.yaml")
 
     # A new handler gets the same sandbox. A layout with another sandbox changes nothing.
     site.write("layout.yaml", LAYOUT.replace("cat data/a", "echo new"))
