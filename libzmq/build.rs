@@ -8,7 +8,9 @@ use zeromq_src::{Build, LibLocation};
 
 /// The definitions of libzmq's own build on Linux. `HAVE_FORK` is left out: it costs a `getpid` in each check of a socket, to
 /// notice child processes that use the sockets of their parent. zhit has no such processes.
-const FEATURES: [&str; 26] = [
+///
+/// `ZMQ_HAVE_IFADDRS` is left out, too: libzmq would take each address for the name of an interface, and abort if it cannot ask netlink.
+const FEATURES: [&str; 25] = [
     "HAVE_ACCEPT4",
     "HAVE_CLOCK_GETTIME",
     "HAVE_IF_NAMETOINDEX",
@@ -16,7 +18,6 @@ const FEATURES: [&str; 26] = [
     "ZMQ_HAVE_CURVE",
     "ZMQ_HAVE_EVENTFD",
     "ZMQ_HAVE_EVENTFD_CLOEXEC",
-    "ZMQ_HAVE_IFADDRS",
     "ZMQ_HAVE_IPC",
     "ZMQ_HAVE_LINUX",
     "ZMQ_HAVE_O_CLOEXEC",

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -314,7 +314,7 @@ fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Resul
         _ => cannot_make(error),
     })?;
     if let Some((name, id)) = group {
-        chown(new, None, Some(id)).map_err(|error| match error.kind() {
+        crate::os::give_to_group(new, id).map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => ListenError::NotAMember {
                 group: name.to_owned(),
                 user: own_name(),
