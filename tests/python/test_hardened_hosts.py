@@ -1,12 +1,14 @@
 """zhit under filters of system calls, on old kernels, and with unusual folders and users."""
 
+import ipaddress
 import os
 import socket
 import sys
+from pathlib import Path
 
 import pytest
 from pools import User
-from support import PATIENCE, eventually
+from support import PATIENCE, ROOT, eventually, zhit
 
 SIGSYS = "the usual cause is a filter of system calls"
 
@@ -50,6 +52,29 @@ int main(int count, char **words) {
 }
 """
 
+# Runs a command with a /tmp and a /dev/shm of its own, which have these options. The folders of $KEEP stay visible in /tmp.
+POD = """
+set -e
+mkdir -p tmp
+mount -t tmpfs -o "mode=$1" none tmp
+for name in $KEEP; do mkdir tmp/$name; mount --bind /tmp/$name tmp/$name; done
+mount -o "remount,$2" tmp
+mount --rbind tmp /tmp
+mount -t tmpfs -o "mode=$3" none /dev/shm
+shift 3
+exec env -u ZHIT_RUNTIME_DIR "$@"
+"""
+
+PAGE = """
+import glob, sys, zhit
+
+with zhit.Pool("probe:Probe", sandbox=zhit.Sandbox(write=sys.argv[1:]) if sys.argv[1:] else None) as pool:
+    with pool.open() as probe:
+        assert probe.run("6 * 7") == 42
+    assert list(pool.ask_all("ask", "6 * 7").results.values()) == [42]
+    print(*sorted(glob.glob("/tmp/zhit-0*") + glob.glob("/dev/shm/zhit-0*")))
+"""
+
 # As gunicorn with --preload. The other user may be unable to run this Python, so the child's pool need not start.
 MASTER = """
 import contextlib, os, sys, zhit
@@ -78,16 +103,13 @@ def test_kill_memory_warns_on_an_old_kernel(site):
 @pytest.mark.needs("cc")
 def test_a_host_of_a_cluster_serves_in_a_hardened_unit(site):
     site.run("cc", site.write("hardened.c", HARDENED), "-o", "hardened")
-    with socket.socket() as reserved:  # No other process gets the port by chance, but the broker may use it.
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        reserved.bind(("127.0.0.1", 0))
-        address = reserved.getsockname()
-        layout = site.write("hosts.yaml", f"cluster: test\ninsecure: true\nhosts: {{alpha: '127.0.0.1:{address[1]}'}}\n")
-        site.env.update(ZHIT_LAYOUT=str(layout), ZHIT_HOST="alpha")
-        site.start("./hardened", "zhit", "worker", "--", "cat")
-        assert site.run("./hardened", "zhit", "client", "--wait", f"{PATIENCE}s", "x").strip() == "x"
-        with socket.socket() as peer:
-            eventually("the broker listens", lambda: peer.connect_ex(address) == 0)
+    address = str(ipaddress.ip_address("127.128.0.0") + os.getpid()), 7420  # No other run has this address.
+    layout = site.write("hosts.yaml", f"cluster: test\ninsecure: true\nhosts: {{alpha: '{address[0]}:{address[1]}'}}\n")
+    site.env.update(ZHIT_LAYOUT=str(layout), ZHIT_HOST="alpha")
+    site.start("./hardened", "zhit", "worker", "--", "cat")
+    assert site.run("./hardened", "zhit", "client", "--wait", f"{PATIENCE}s", "x").strip() == "x"
+    with socket.socket() as peer:
+        eventually("the broker listens", lambda: peer.connect_ex(address) == 0)
     listener = site.start("./hardened", "zhit", "listen", "./page.sock", "--mode", "660", "--group", str(os.getegid()))
     eventually("the socket or an exit", lambda: (site.folder / "page.sock").exists() or listener.poll() is not None)
     assert listener.poll() is None
@@ -128,3 +150,32 @@ def test_a_long_runtime_directory_gets_a_warning(site):
 def test_a_pool_of_root_warns_the_workers_of_another_user(site, user):
     site.run(sys.executable, site.write("master.py", MASTER), str(user))
     assert ("[pool-of-root]" in site.log("run")) == (user != 0)
+
+
+def run_in_pod(site, options, *words, code=0):
+    paths = [Path(path).resolve() for path in (site.folder, ROOT, zhit(), sys.prefix, sys.executable)]
+    keep = " ".join({path.parts[2] for path in paths if path.is_relative_to("/tmp")})
+    command = "unshare", "--mount", "sh", "-c", POD, "sh", *options.split(), sys.executable, site.write("page.py", PAGE), *words
+    return site.run(*command, env={"KEEP": keep, "TMPDIR": str(site.folder)}, code=code).split()
+
+
+@pytest.mark.needs("root", "bridges")
+@pytest.mark.parametrize(
+    ("options", "folders"),
+    [("1777 rw 1777", ["/tmp/zhit-0", "/tmp/zhit-0-python"]), ("777 rw 1777", ["/dev/shm/zhit-0"]), ("1777 ro 1777", ["/dev/shm/zhit-0"])],
+)
+def test_a_pool_avoids_only_a_tmp_that_it_cannot_use(site, options, folders):
+    assert run_in_pod(site, options) == folders
+
+
+@pytest.mark.needs("root", "bridges")
+def test_without_any_safe_folder_the_error_names_remedies(site):
+    run_in_pod(site, "777 rw 777", code=1)
+    error = site.log("run").splitlines()[-1]
+    assert "other users can write to /dev/shm" in error and "1777" in error and "ZHIT_RUNTIME_DIR" in error
+
+
+@pytest.mark.needs("root", "bridges")
+def test_a_sandbox_that_may_write_to_the_spare_folder_gets_a_warning(site):
+    run_in_pod(site, "777 rw 1777", "/dev/shm")
+    assert "the sandbox may use /dev/shm, and so zhit's runtime directory" in site.log("run")

@@ -6,6 +6,7 @@ Its name begins with the *family* of its pool: a hash of the interpreter, the di
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import os
 import shutil
@@ -17,6 +18,7 @@ from zhit._keeper.peers import DOOR
 
 BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
 _IN_RUNTIME_DIR = ".python"  # The name of the base in a runtime directory.
+_GOOD_PLACE = "a short path of your own, whose parents no other user can change"
 
 
 def of_family(base: str, family: str) -> list[str]:
@@ -64,14 +66,49 @@ def private_base() -> str:
     user = os.geteuid()
     if runtime := os.environ.get("ZHIT_RUNTIME_DIR"):
         runtime = os.path.realpath(os.path.expanduser(runtime))
-        with contextlib.suppress(OSError):  # zhit serve reports this.
+        with contextlib.suppress(OSError):  # The warning below reports this.
             os.makedirs(runtime, 0o700, exist_ok=True)
-        _check_parents(runtime, user)
+        if problem := _why_replaceable(runtime, user):
+            raise PermissionError(f"cannot keep a pool in {runtime}: {problem}; unset ZHIT_RUNTIME_DIR, or set it to {_GOOD_PLACE}")
         if not (problem := _why_unusable(runtime, user)):
             return _claim(os.path.join(runtime, _IN_RUNTIME_DIR), user)
         _warning.warn_once("runtime-dir-unusable", f"the sockets of pools are not in ZHIT_RUNTIME_DIR: {runtime} {problem}")
-    _check_parents(base := os.path.join(os.path.realpath("/tmp"), f"zhit-{user}-python"), user)
-    return _claim(base, user)
+    base = os.path.join(os.path.realpath("/tmp"), f"zhit-{user}-python")
+    if not (of_tmp := _why_no_place(base, user)):
+        return _claim(base, user)
+    runtime = _spare_runtime_dir()
+    if not (of_spare := _why_no_place(runtime, user)):
+        return _claim(os.path.join(_claim(runtime, user), _IN_RUNTIME_DIR), user)
+    raise PermissionError(
+        f"cannot keep a pool in /tmp or /dev/shm: {of_tmp}, and {of_spare}; give one of them a writable volume with the mode 1777 "
+        f"(for an emptyDir, run chmod as root in an init container), or set ZHIT_RUNTIME_DIR to {_GOOD_PLACE}"
+    )
+
+
+def variables_for(path: str) -> dict[str, str]:
+    """Returns the variables that the program needs for the pool with this folder or socket. If the pool avoids /tmp, so must the program."""
+    runtime = _spare_runtime_dir()
+    return {"ZHIT_RUNTIME_DIR": runtime} if path.startswith(os.path.join(runtime, _IN_RUNTIME_DIR, "")) else {}
+
+
+def _spare_runtime_dir() -> str:
+    """A pod with a read-only root has no /tmp that it can write to and trust, but it has /dev/shm."""
+    return os.path.join(os.path.realpath("/dev/shm"), f"zhit-{os.geteuid()}")
+
+
+def _why_no_place(folder: str, user: int) -> str | None:
+    """Creates the folder if it is safe there."""
+    if problem := _why_replaceable(folder, user):
+        return problem
+    try:
+        os.mkdir(folder, 0o700)
+    except FileExistsError:
+        return f"{folder} is read-only" if os.path.isdir(folder) and os.statvfs(folder).f_flag & os.ST_RDONLY else None
+    except OSError as error:
+        if error.errno not in (errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOENT):
+            raise  # After a passing error, the processes of a user would choose different places.
+        return f"{folder} cannot be created ({error.strerror})"
+    return None
 
 
 def _why_unusable(runtime: str, user: int) -> str | None:
@@ -86,7 +123,7 @@ def _why_unusable(runtime: str, user: int) -> str | None:
     return "is writable for other users; change its mode" if status.st_mode & 0o022 else None
 
 
-def _check_parents(folder: str, user: int) -> None:
+def _why_replaceable(folder: str, user: int) -> str | None:
     """In a user namespace, the folders of root have another owner."""
     trusted, parent = (0, user, os.stat("/").st_uid), folder
     while parent != (parent := os.path.dirname(parent)):
@@ -94,9 +131,10 @@ def _check_parents(folder: str, user: int) -> None:
             status = os.lstat(parent)
             writers = stat.S_IWOTH if status.st_gid in (0, os.getegid()) else stat.S_IWOTH | stat.S_IWGRP
             if status.st_mode & writers and not status.st_mode & stat.S_ISVTX:
-                raise _refusal(folder, f"other users can write to {parent}; change its mode")
+                return f"other users can write to {parent}"
             if status.st_uid not in trusted:
-                raise _refusal(folder, f"{parent} belongs to user {status.st_uid}, who could replace it; change its owner")
+                return f"{parent} belongs to user {status.st_uid}, who could replace its files"
+    return None
 
 
 def _claim(folder: str, user: int) -> str:

@@ -14,6 +14,7 @@ import threading
 from collections import deque
 from typing import IO
 
+from zhit._keeper import folders
 from zhit._keeper.output import Output, read_lines
 from zhit._keeper.peers import DOOR_OF_SERVERS
 from zhit._keeper.protocol import INHERITED, Plan
@@ -45,6 +46,7 @@ class Service:
             for name, value in plan["environment"].items()
             if not OF_SYSTEMD.fullmatch(name) and not _OF_OUTER_SERVER.fullmatch(name)
         }
+        self._environment.update(folders.variables_for(folder))
         self._check_flags(plan["flags"])
         self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
         self.address = os.path.join(folder, plan["socket"])

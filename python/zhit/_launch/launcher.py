@@ -12,6 +12,7 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from zhit import _warning
+from zhit._keeper import folders
 from zhit._keeper.peers import is_listening
 from zhit._keeper.protocol import Serves
 from zhit._launch import exits
@@ -82,7 +83,8 @@ class Launcher(PerProcess):
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         serves = self._start() or self._wait()
-        return broadcasts.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"], bool(self._planner.origin.guard))
+        may_lie, variables = bool(self._planner.origin.guard), folders.variables_for(serves["address"])
+        return broadcasts.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"], may_lie, variables)
 
     def running(self) -> Serves | None:
         """Returns what a page must know about the pool, or None if it must wait for that."""

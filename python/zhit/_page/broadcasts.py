@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import json
+import os
 import re
 import subprocess
 from collections.abc import Callable
@@ -39,7 +40,14 @@ class _Worker(TypedDict, total=False):
     failed_servers: list[_FailedServer]
 
 
-def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluster: str | None = None, may_lie: bool = False) -> Answers[T]:
+def ask_all(
+    pool_name: str,
+    request: bytes,
+    decode: Callable[[bytes], T],
+    cluster: str | None = None,
+    may_lie: bool = False,
+    variables: dict[str, str] | None = None,
+) -> Answers[T]:
     """Sends the request to all servers. Each replies with a line: its process ID, a space, and the argument of `decode`."""
     if len(request) > REQUEST_BYTES:
         raise ValueError(
@@ -51,7 +59,8 @@ def ask_all(pool_name: str, request: bytes, decode: Callable[[bytes], T], cluste
         command = [program(), "broadcast", f"--pool={pool_name}", "--format=json", "--progress=never", f"--timeout={seconds}s"]
     except FileNotFoundError as error:
         raise Busy(f"cannot ask all servers: this works only on a machine that runs zhit; {error}") from None
-    done = subprocess.run([*command, f"--cluster={cluster}"] if cluster else command, input=request, capture_output=True, check=False)
+    command += [f"--cluster={cluster}"] if cluster else []
+    done = subprocess.run(command, input=request, env={**os.environ, **variables} if variables else None, capture_output=True, check=False)
     problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast has exited with {done.returncode}"
     try:
         workers = json.loads(done.stdout)["members"]
