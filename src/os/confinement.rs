@@ -25,7 +25,7 @@ use landlock::{
 use nix::libc;
 use rustix::fs::{FileType, Mode, OFlags};
 use rustix::process::{Resource, Rlimit, setrlimit};
-use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_no_new_privs};
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_no_new_privs};
 
 use self::filter::Filter;
 
@@ -131,14 +131,15 @@ impl Confinement {
         // This also keeps root from getting its capabilities back at exec.
         set_no_new_privs(true)?;
         let none = CapabilitySet::empty();
-        set_capabilities(
-            None,
-            CapabilitySets {
-                effective: none,
-                permitted: none,
-                inheritable: none,
-            },
-        )?;
+        let wanted = CapabilitySets {
+            effective: none,
+            permitted: none,
+            inheritable: none,
+        };
+        // systemd's `~@privileged` forbids this call, and a process without capabilities does not need it.
+        if capabilities(None) != Ok(wanted) {
+            set_capabilities(None, wanted)?;
+        }
         // SAFETY: the call takes two numbers, and touches no memory.
         if unsafe { libc::syscall(libc::SYS_landlock_restrict_self, self.ruleset.as_raw_fd(), 0) } != 0 {
             return Err(io::Error::last_os_error());

@@ -52,7 +52,7 @@ int main(int count, char **words) {
 }
 """
 
-# Runs a command with a /tmp and a /dev/shm of its own, which have these options. The folders of $KEEP stay visible in /tmp.
+# Runs a command with a private /tmp and /dev/shm, which have these options. The folders of $KEEP stay visible in /tmp.
 POD = """
 set -e
 mkdir -p tmp
@@ -113,6 +113,13 @@ def test_a_host_of_a_cluster_serves_in_a_hardened_unit(site):
     listener = site.start("./hardened", "zhit", "listen", "./page.sock", "--mode", "660", "--group", str(os.getegid()))
     eventually("the socket or an exit", lambda: (site.folder / "page.sock").exists() or listener.poll() is not None)
     assert listener.poll() is None
+
+
+@pytest.mark.needs("cc", "root", "setpriv")
+def test_a_sandbox_without_capabilities_starts_in_a_hardened_unit(site):
+    site.run("cc", site.write("hardened.c", HARDENED), "-o", "hardened")
+    unit = "setpriv", "--bounding-set", "-all", "--inh-caps", "-all", "./hardened"
+    assert site.run(*unit, "zhit", "client", "--local", "--sandbox", "--handler", "cat", "x").strip() == "x"
 
 
 def test_sigsys_of_a_handler_is_explained(site):
