@@ -61,6 +61,7 @@ for name in $KEEP; do mkdir tmp/$name; mount --bind /tmp/$name tmp/$name; done
 mount -o "remount,$2" tmp
 mount --rbind tmp /tmp
 mount -t tmpfs -o "mode=$3" none /dev/shm
+[ -n "$TMPDIR" ] || { unset TMPDIR; mount -t tmpfs -o ro none /var/tmp; }
 shift 3
 exec env -u ZHIT_RUNTIME_DIR "$@"
 """
@@ -72,7 +73,7 @@ with zhit.Pool("probe:Probe", sandbox=zhit.Sandbox(write=sys.argv[1:]) if sys.ar
     with pool.open() as probe:
         assert probe.run("6 * 7") == 42
     assert list(pool.ask_all("ask", "6 * 7").results.values()) == [42]
-    print(*sorted(glob.glob("/tmp/zhit-0*") + glob.glob("/dev/shm/zhit-0*")))
+    print(*sorted(glob.glob("/tmp/zhit-0*") + glob.glob("/dev/shm/zhit-0*") + glob.glob("/dev/shm/zhit-sandbox-*")))
 """
 
 # As gunicorn with --preload. The other user may be unable to run this Python, so the child's pool need not start.
@@ -159,11 +160,11 @@ def test_a_pool_of_root_warns_the_workers_of_another_user(site, user):
     assert ("[pool-of-root]" in site.log("run")) == (user != 0)
 
 
-def run_in_pod(site, options, *words, code=0):
+def run_in_pod(site, options, *words, code=0, has_tmpdir=True):
     paths = [Path(path).resolve() for path in (site.folder, ROOT, zhit(), sys.prefix, sys.executable)]
     keep = " ".join({path.parts[2] for path in paths if path.is_relative_to("/tmp")})
     command = "unshare", "--mount", "sh", "-c", POD, "sh", *options.split(), sys.executable, site.write("page.py", PAGE), *words
-    return site.run(*command, env={"KEEP": keep, "TMPDIR": str(site.folder)}, code=code).split()
+    return site.run(*command, env={"KEEP": keep, "TMPDIR": str(site.folder) if has_tmpdir else ""}, code=code).split()
 
 
 @pytest.mark.needs("root", "bridges")
@@ -186,3 +187,9 @@ def test_without_any_safe_folder_the_error_names_remedies(site):
 def test_a_sandbox_that_may_write_to_the_spare_folder_gets_a_warning(site):
     run_in_pod(site, "777 rw 1777", "/dev/shm")
     assert "the sandbox may use /dev/shm, and so zhit's runtime directory" in site.log("run")
+
+
+@pytest.mark.needs("root", "bridges")
+@pytest.mark.parametrize("options", ["777 rw 1777", "1777 ro 1777"])
+def test_a_sandbox_avoids_the_tmp_that_its_pool_avoids(site, options):
+    assert run_in_pod(site, options, "/dev/null", has_tmpdir=False)[-1].startswith("/dev/shm/zhit-sandbox-")

@@ -91,6 +91,12 @@ def variables_for(path: str) -> dict[str, str]:
     return {"ZHIT_RUNTIME_DIR": runtime} if path.startswith(os.path.join(runtime, _IN_RUNTIME_DIR, "")) else {}
 
 
+def variables_for_sandbox(path: str) -> dict[str, str]:
+    """Without TMPDIR, the program keeps the private directories in /var/tmp, or else in /tmp. A pool that avoids /tmp needs another place."""
+    is_safe = os.access("/var/tmp", os.W_OK) and not _why_replaceable(os.path.join(os.path.realpath("/var/tmp"), "any"), os.geteuid())
+    return {"TMPDIR": os.path.dirname(_spare_runtime_dir())} if variables_for(path) and not is_safe else {}
+
+
 def _spare_runtime_dir() -> str:
     """A pod with a read-only root has no /tmp that it can write to and trust, but it has /dev/shm."""
     return os.path.join(os.path.realpath("/dev/shm"), f"zhit-{os.geteuid()}")

@@ -47,6 +47,8 @@ class Service:
             if not OF_SYSTEMD.fullmatch(name) and not _OF_OUTER_SERVER.fullmatch(name)
         }
         self._environment.update(folders.variables_for(folder))
+        if plan.get("sandbox"):
+            self._environment = {**folders.variables_for_sandbox(folder), **self._environment}
         self._check_flags(plan["flags"])
         self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
         self.address = os.path.join(folder, plan["socket"])
