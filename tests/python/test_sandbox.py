@@ -187,12 +187,21 @@ def note_of(pool, code, value=None):
         ("os.chmod('.', 0o700)", "ignore_chmod=True"),
         ("open(__file__, 'r+')", "It may not write there"),
         ("__import__('subprocess').run(__file__)", "It may read this program"),
-        ("open(os.path.expanduser('~/data/words'))", "zhit.Sandbox(home=['~/data/words'])"),
     ],
 )
 def test_a_note_advises_only_what_helps(pool, code, advice):
     note = note_of(pool, code)
     assert advice in note and "network=" not in note and "read=" not in note, note
+
+
+def test_a_note_advises_only_a_path_that_the_home_directory_has(shared_here, parsers, monkeypatch):
+    monkeypatch.setenv("HOME", str(shared_here.write("home/data/words", "").parents[1]))
+    code = "open(os.path.expanduser(value))"
+    with zhit.Pool(parsers.Parser, sandbox=True) as pool:
+        assert "zhit.Sandbox(home=['~/data/words'])" in note_of(pool, code, "~/data/words")
+        equal(note_of(pool, code, "~/output.pdf"), "")
+        os.rmdir(pool.call("run", "os.getcwd()"))
+        assert "Its private directory was removed" in note_of(pool, code, "~/output.pdf")
 
 
 def test_no_note_advises_a_path_that_is_allowed(shared_here, parsers):

@@ -76,6 +76,7 @@ class Allowed(TypedDict):
     write: list[str]
     network: bool
     ignore_chmod: bool
+    user_home: str
 
 
 class _Advises(TypedDict, total=False):

@@ -51,6 +51,7 @@ def plan(rights: Rights, recipe: Recipe, path: list[str], directory: str) -> San
         "write": [os.path.join(directory, each) for each in rights["write"]],
         "network": rights["network"],
         "ignore_chmod": rights.get("ignore_chmod", False),
+        "user_home": os.path.expanduser("~"),
     }
     return {"flags": found, "env": rights["env"], "code": sorted({*code, *packages}), "allowed": allowed}
 

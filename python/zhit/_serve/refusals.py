@@ -9,13 +9,10 @@ import socket
 import subprocess
 import time
 import traceback
-from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from zhit._wire.failures import notes_of
-
-if TYPE_CHECKING:
-    from zhit._keeper.protocol import Allowed
 
 CAUSES = 20  # So many causes of an exception are searched.
 
@@ -30,13 +27,13 @@ _CHMOD = "Modes, owners and times cannot change. To let such calls report succes
 
 class Process:
     is_sandboxed = False
-    allowed: Allowed = {"read": [], "write": [], "network": False, "ignore_chmod": False}  # noqa: RUF012
+    allowed: Mapping[str, Any] = {"read": [], "write": [], "network": False, "ignore_chmod": False, "user_home": ""}  # noqa: RUF012
     files: dict[str, tuple[int, int] | None] = {}  # noqa: RUF012  # By each allowed path, the file that got the kernel's rule.
     home = ""
     started = 0.0
 
 
-def remember(allowed: Allowed | None) -> None:
+def remember(allowed: Mapping[str, Any] | None) -> None:
     """Call this at the start of a server in a sandbox. The keeper of 0.7.0 does not tell what it allows."""
     Process.allowed, Process.home, Process.started = allowed or Process.allowed, os.getcwd(), time.time()
     Process.files = {path: _identity(path) for path in (*Process.allowed["read"], *Process.allowed["write"])}
@@ -137,11 +134,13 @@ def _for_unreadable(path: str) -> str:
 
 
 def _for_missing(path: str) -> str | None:
+    if not os.path.isdir(Process.home) and os.path.join(Process.home, path).startswith(Process.home + os.sep):
+        return "Its private directory was removed, perhaps by a cleaner. Restart the pool, and let the cleaner skip zhit-sandbox-*"
     if _is_below(path, Process.files):
         return None
     if not os.path.isabs(path):
         return f"Its working directory is private. To get your file there, pass zhit.Sandbox(read=[{path!r}])"
-    if path.startswith(Process.home + os.sep):
+    if path.startswith(Process.home + os.sep) and os.path.exists(Process.allowed["user_home"] + path.removeprefix(Process.home)):
         name = "~" + path.removeprefix(Process.home)
         return f"Its HOME and TMPDIR are private. If the library looks for your {name}, pass zhit.Sandbox(home=[{name!r}])"
     return None
