@@ -5,30 +5,68 @@ doctest runs the blocks `pycon` of a page in their order. A block `python` that 
 import re
 import sys
 
+import fixtures
 import pytest
-from support import ROOT
-
-PAGES = [
-    pytest.param("docs/python-reference.md", id="reference"),
-]
+import zhit
+from support import ROOT, eventually
 
 
 def blocks(page):
-    """Returns the language and the text of each fenced block."""
-    return re.findall(r"^```(\w+)[^\n]*\n(.*?)^```$", (ROOT / page).read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
+    """Returns each fenced block: the words behind its fence, and its text."""
+    return re.findall(r"^```([^\n]+)\n(.*?)^```$", (ROOT / page).read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
+
+
+def write_modules(site, page):
+    for kind, text in blocks(page):
+        if kind == "python" and (name := re.match(r"# (\w+\.py)\n", text)):
+            site.write(name[1], text)
 
 
 def run_examples(site, page):
-    for language, text in blocks(page):
-        if language == "python" and (name := re.match(r"# (\w+\.py)\n", text)):
-            site.write(name[1], text)
-    examples = [text for language, text in blocks(page) if language == "pycon"]
+    write_modules(site, page)
+    examples = [text for kind, text in blocks(page) if kind == "pycon"]
     assert examples, f"{page} has no examples"
     site.write("examples.txt", "\n".join(examples))
     # doctest prints its failures to stdout, and the logs of a site have stderr.
     site.run("sh", "-c", '"$0" -m doctest -o ELLIPSIS examples.txt >&2', sys.executable)
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_each_example_gives_its_result(site, page):
+def serve(site, *command):
+    socket = site.folder / "example.sock"
+    site.start("zhit", "serve", "--listen", socket, "--", *command, log="serve")
+    eventually("the socket exists", socket.exists)
+    return str(socket)
+
+
+def test_the_python_reference(site):
+    run_examples(site, "docs/python-reference.md")
+
+
+def test_the_page_on_uploads(site):
+    run_examples(site, "docs/python-uploads.md")
+
+
+@pytest.mark.needs("c++")
+def test_the_bindings(site):
+    """The server consists of the blocks `cpp` that a block `pycon` follows, except for the first one, which needs Xapian."""
+    page = "libraries/c/bindings.md"
+    found = blocks(page)
+    parts = [text for (kind, text), (following, _) in zip(found[1:], found[2:]) if (kind, following) == ("cpp", "pycon")]
+    source = '#include "zhit.hpp"\nint main() {\nzhit::server server;\n' + "".join(parts) + "return server.serve();\n}\n"
+    serve(site, fixtures.c(source, name="example.cpp"))
     run_examples(site, page)
+
+
+def test_the_format_of_calls(site):
+    """Each block `text notes` is one page of the class `Notes`."""
+    page = "docs/calls.md"
+    write_modules(site, page)
+    address = serve(site, sys.executable, "-m", "zhit.host", "notes:Notes")
+    dialogs = [text for kind, text in blocks(page) if kind == "text notes"]
+    assert dialogs, f"{page} has no examples"
+    for dialog in dialogs:
+        messages = [line.split(maxsplit=1)[1].replace("⏎", "\n") for line in dialog.splitlines()]
+        with zhit.Hit(address) as hit:
+            for request, shown in zip(messages[::2], messages[1::2]):
+                reply = hit.ask(request.encode()).decode()
+                assert re.fullmatch(".*".join(map(re.escape, shown.split("…"))), reply), reply
