@@ -6,6 +6,7 @@ this file, and call `zhit.serve`."""
 from __future__ import annotations
 
 import _socket
+import atexit
 import contextlib
 import faulthandler
 import functools
@@ -51,6 +52,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
 
 BAD_REQUEST, BAD_SERVER = 65, 70  # Codes of failed requests, as in sysexits.h.
@@ -181,14 +183,23 @@ def serve(
     With `finish_hits=True`, SIGTERM lets open Hits go on to their end, and not only to the end of their running requests.
 
     If you start the server by hand, it listens on 127.0.0.1:7000, and serves only your own user and root. With an `address` such as
-    "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect."""
-    global _memory
+    "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect.
+
+    With `zhit serve --preload`, all that the program has done before this call is preloaded: each server is a copy of this process, and
+    runs `setup` and `teardown` itself. A copy exits inside this function."""
     require_real_threads()
+    library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
+    control = os.environ.pop("ZHIT_TEMPLATE", None)
+    with forked(int(control)) if control else contextlib.nullcontext():
+        _serve(library, address)
+
+
+def _serve(library: _Library, address: str | None) -> NoReturn:
+    global _memory
     inherited = find_listener()
     if (_memory := _find_memory()) is not None:
         os.set_inheritable(_memory, False)  # Children of the library must not get it.
-    library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
-    kind = _LastingServer if setup or teardown else _Server
+    kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     _enlarge_stacks()
     _keep_freed_memory()
@@ -890,6 +901,178 @@ def _after_fork_in_child() -> None:
     if _Sigterm.is_installed():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
     _after_fork()
+
+
+@contextlib.contextmanager
+def forked(control: int) -> Iterator[None]:
+    """Makes this process a template, which reads the worker's orders from the socket `control`. docs/sockets.md has the protocol.
+
+    The `with` block runs in each copy, and the copy then exits. So only the template reaches the `finally` blocks of the callers."""
+    template = _Template(control)
+    template.fork_copies()
+    copy = _Copy(template)
+    try:
+        if numpy_random := sys.modules.get("numpy.random"):  # Python's `random` reseeds itself.
+            numpy_random.seed()
+        _find_memory()
+        yield
+        copy.code = 0
+    except SystemExit as error:
+        if error.code is None or isinstance(error.code, int):
+            copy.code = error.code or 0
+        else:
+            print(error.code, file=sys.stderr)
+    except BaseException as error:  # noqa: BLE001 - it ends the process
+        sys.excepthook(type(error), error, error.__traceback__)
+    finally:
+        copy.exit()
+
+
+class _Template:
+    """Forks a copy for each order of the worker."""
+
+    _LANDLOCK_RESTRICT_SELF, _PR_SET_PDEATHSIG, _PR_SET_PTRACER = 446, 1, 0x5961_6D61
+
+    def __init__(self, control: int) -> None:
+        import ctypes
+
+        try:
+            self._control = socket.socket(fileno=control)
+        except OSError:
+            sys.exit("cannot preload: the descriptor of $ZHIT_TEMPLATE is no socket; make the wrapper pass it on")
+        self._control.setblocking(True)
+        self._control.set_inheritable(False)
+        libc, self._errno = ctypes.CDLL(None, use_errno=True), ctypes.get_errno
+        self._syscall, self._prctl, self._fflush = libc.syscall, libc.prctl, libc.fflush
+        self._syscall.argtypes, self._prctl.argtypes = [ctypes.c_long] * 3, [ctypes.c_ulong] * 5
+        gc.collect()  # Otherwise garbage could keep a descriptor open for ever.
+        self._files = _writable_files()
+
+    def flush(self) -> None:
+        handlers = [handler() for handler in getattr(sys.modules.get("logging"), "_handlerList", ())]
+        for file in (*handlers, sys.stdout, sys.stderr, *self._files):
+            with contextlib.suppress(Exception):
+                file.flush()
+        self._fflush(None)
+
+    def fork_copies(self) -> None:
+        """Returns only in a copy."""
+        self.flush()
+        gc.freeze()  # The collector of a copy would write to all shared pages.
+        self._control.send(b"template", NO_SIGPIPE)
+        room = socket.CMSG_SPACE(ORDER_FILES * struct.calcsize("i"))
+        while True:
+            try:
+                order, rights, _, _ = self._control.recvmsg(ORDER_BYTES, room, socket.MSG_CMSG_CLOEXEC)
+            except ConnectionError:
+                sys.exit()
+            if not order:
+                sys.exit()
+            files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
+            self.flush()  # A thread may have written since.
+            with contextlib.suppress(OSError):
+                if not (child := os.fork()):
+                    self._become_copy(order, files)
+                    return
+                os.waitpid(child, 0)
+            if files:
+                with contextlib.suppress(OSError), socket.socket(fileno=files.pop(0)) as link:
+                    link.send(b"t", NO_SIGPIPE)
+            for file in files:
+                os.close(file)
+
+    def _become_copy(self, order: bytes, files: list[int]) -> None:
+        """Forks again, so that the worker adopts the copy. No exception may lead back into the template's loop."""
+        try:
+            if os.fork():
+                os._exit(0)
+            self._control.close()
+            os.write(link := files.pop(0), b"c")
+            if not os.read(link, 1):
+                os._exit(1)
+            os.close(link)
+            for entry in os.fsdecode(order).split("\0")[:-1]:
+                self._apply(entry, files)
+            self._check(self._prctl(self._PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
+            if os.getppid() != int(os.environ["ZHIT_PARENT"]):
+                os._exit(1)
+            self._prctl(self._PR_SET_PTRACER, os.getppid(), 0, 0, 0)
+            os.environ["LISTEN_PID"] = str(os.getpid())
+        except BaseException as error:  # noqa: BLE001 - it ends the process
+            try:
+                os.write(2, f"cannot start a copy of the template: {error!r}\n".encode(errors="replace"))
+            finally:
+                os._exit(1)
+
+    def _apply(self, entry: str, files: list[int]) -> None:
+        name, is_variable, value = entry.partition("=")
+        if is_variable:
+            if name == "TMPDIR" and (tempfile := sys.modules.get("tempfile")) and tempfile.tempdir == os.environ.get(name):
+                vars(tempfile)["tempdir"] = None  # It has cached the template's directory.
+            os.environ[name] = value
+        elif name.isdecimal():
+            os.dup2(files[0], int(name), os.get_inheritable(int(name)))
+            os.close(files.pop(0))
+        elif name == "sandbox":
+            self._check(self._syscall(self._LANDLOCK_RESTRICT_SELF, files[0], 0))
+            os.close(files.pop(0))
+            os.chdir(os.environ["HOME"])
+        else:
+            os.environ[name] = str(files.pop(0))
+
+    def _check(self, result: int) -> None:
+        if result:
+            raise OSError(self._errno(), os.strerror(self._errno()))
+
+
+class _Copy:
+    """Ends a copy after its own exit handlers. These run in reverse order, so the template's handlers and destructors never do."""
+
+    def __init__(self, template: _Template) -> None:
+        self.code, self._template = 1, template
+        if weakref := sys.modules.get("weakref"):  # One handler runs all finalizers, such as that of a `TemporaryDirectory`.
+            self._finalizers = weakref.finalize._registry
+            weakref.finalize._registry, weakref.finalize._registered_with_atexit = {}, False
+        atexit.register(self._end)
+        if util := sys.modules.get("multiprocessing.util"):  # This handler skips what other processes have made.
+            atexit.register(util._exit_function)
+
+    def exit(self) -> NoReturn:
+        """Takes the first steps of Python's own exit."""
+        try:
+            vars(threading)["_shutdown"]()
+            atexit._run_exitfuncs()
+        finally:
+            self._end()
+
+    def _end(self) -> NoReturn:
+        try:
+            if logging := sys.modules.get("logging"):
+                logging.shutdown()
+            for file in sorted(_writable_files(), key=_depth):
+                with contextlib.suppress(Exception):
+                    file.close()  # An archive writes its end only now.
+            self._template.flush()
+        finally:
+            os._exit(self.code & 0xFF)
+
+
+def _writable_files() -> list[io.IOBase]:
+    """In a copy, this finds none of the template's files, because these are frozen."""
+    objects, found = gc.get_objects(), []
+    kinds = {kind for kind in set(map(type, objects)) if io.IOBase.__base__ in kind.__mro__ and kind not in (io.BytesIO, io.StringIO)}
+    for file in (each for each in objects if type(each) in kinds):
+        with contextlib.suppress(Exception):  # It is closed.
+            if file.writable():
+                found.append(file)
+    return found
+
+
+def _depth(file: io.IOBase) -> int:
+    """Text is above an archive, and an archive above a plain file."""
+    if isinstance(file, (io.BufferedWriter, io.BufferedRandom)):
+        return 3 if isinstance(file.raw, io.FileIO) else 1
+    return 0 if isinstance(file, io.TextIOBase) else 4 if isinstance(file, io.FileIO) else 2
 
 
 def _enlarge_stacks() -> None:
