@@ -36,12 +36,14 @@ pub(crate) fn sources_of_0_2_0() -> Result<PathBuf, String> {
     sources("0ccccbfa1d776d9bdedeefe96e2fe5cf8d3176af")
 }
 
-/// Returns the commit in `tests/previous-release`.
+/// Returns the commit in `tests/commit-of-previous-release`.
 fn commit() -> String {
-    let text =
-        fs::read_to_string(Path::new(TOP).join("tests/previous-release")).expect("cannot read tests/previous-release");
+    let text = fs::read_to_string(Path::new(TOP).join("tests/commit-of-previous-release"))
+        .expect("cannot read tests/commit-of-previous-release");
     let line = text.lines().find(|line| !line.starts_with('#'));
-    line.expect("tests/previous-release has no commit").trim().to_owned()
+    line.expect("tests/commit-of-previous-release has no commit")
+        .trim()
+        .to_owned()
 }
 
 /// Unpacks the sources of the previous release into Cargo's directory for test files, if they are not there yet.

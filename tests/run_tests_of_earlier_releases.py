@@ -22,10 +22,10 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
-RELEASES = {"0.6.0": "3307851f", "0.5.0": "884339da", "0.4.0": "f3f2e052", "0.3.0": "94a00897"}
+RELEASES = {"0.7.0": "c59304d7", "0.6.0": "3307851f", "0.5.0": "884339da", "0.4.0": "f3f2e052", "0.3.0": "94a00897"}
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md")
 # In tests/libraries. The first three run the examples.
-TESTS = ("example/*.py", "old/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
+TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
 # Since 0.6.0, the tests of Python are in tests/python. Today's wide run repeats them with other interpreters.
 PYTEST = ("-m", "pytest", "-q", "--tb=short", "--show-capture=no", "-m", "not (gevent or eventlet or python39 or python314)")
 NO_CASES = 5  # pytest's exit code if these modes are all that a file has.

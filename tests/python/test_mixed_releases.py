@@ -6,7 +6,7 @@ import sys
 import pytest
 from support import ROOT, equal
 
-COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "previous": (ROOT / "tests/previous-release").read_text().split()[-1]}
+COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "previous": (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]}
 WIDE = [pytest.mark.wide("the previous release"), pytest.mark.needs("git")]
 CURRENT = ROOT / "python"
 LIB = """

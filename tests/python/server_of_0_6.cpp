@@ -1,4 +1,4 @@
-/* A server for 0.6.0, which test_previous_release.py calls. It compiles with the headers of that release, too. */
+/* A server for 0.6.0, which test_programs_of_0_6.py calls. It compiles with the headers of that release, too. */
 #include "zhit.hpp"
 
 #include <istream>

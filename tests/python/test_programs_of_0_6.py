@@ -154,7 +154,7 @@ class Visitor : System.IO.MemoryStream
 
 @pytest.fixture(scope="module")
 def address(shared_site):
-    server = fixtures.c(Path(__file__).with_name("previous_release.cpp"))
+    server = fixtures.c(Path(__file__).with_name("server_of_0_6.cpp"))
     shared_site.worker("--slots", "2", "--server", "--", server)
     return shared_site.listener("--wait", "30s")
 
