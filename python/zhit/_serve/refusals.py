@@ -27,7 +27,7 @@ _CHMOD = "Modes, owners and times cannot change. To let such calls report succes
 
 class Process:
     is_sandboxed = False
-    allowed: Mapping[str, Any] = {"read": [], "write": [], "network": False, "ignore_chmod": False, "user_home": ""}  # noqa: RUF012
+    allowed: Mapping[str, Any] = {"read": [], "write": [], "network": False, "ignore_chmod": False, "user_home": ""}
     files: dict[str, tuple[int, int] | None] = {}  # noqa: RUF012  # By each allowed path, the file that got the kernel's rule.
     home = ""
     started = 0.0

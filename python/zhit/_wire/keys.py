@@ -40,6 +40,7 @@ class Request(TypedDict, total=False):
     markers: bool
     accept: Sequence[str]
     annotations: bool
+    ask_exit: bool
     batch: int
     truth: bool
     handles: list[str]

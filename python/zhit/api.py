@@ -1,0 +1,42 @@
+"""All public names of the package, for type hints, editors and tools such as `pdoc zhit.api`.
+
+`from zhit import *` leaves out `Stream`, `Into` and `Sandbox`, and tools follow the same list. Two classes have their public name only
+here: `Page` is the type of `pool.open()`, and `ServerTraceback` is the `__cause__` of an exception from a server."""
+
+from zhit._page.pages import Page
+from zhit._page.proxies import AsyncProxy
+from zhit._page.transfers import Into, Stream
+from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
+from zhit.errors import Raised, ServerTraceback
+from zhit.everywhere import Answers
+from zhit.executor import Executor
+from zhit.pool import Pool
+from zhit.sandbox import Sandbox
+from zhit.server import ask_all_servers, cancelled, label, program, progress, retire, serve
+
+__all__ = [
+    "Answers",
+    "AsyncHit",
+    "AsyncProxy",
+    "Busy",
+    "Error",
+    "Executor",
+    "Failed",
+    "Hit",
+    "Into",
+    "Lost",
+    "Page",
+    "Pool",
+    "Raised",
+    "Sandbox",
+    "ServerTraceback",
+    "Stream",
+    "Timeout",
+    "ask_all_servers",
+    "cancelled",
+    "label",
+    "program",
+    "progress",
+    "retire",
+    "serve",
+]
