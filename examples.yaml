@@ -2,7 +2,7 @@
 #
 #   zhit --layout examples.yaml --cluster desk worker --pool render
 #
-# man zhit-layout(5) explains all keys. Without --layout, zhit reads the file in $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or
+# zhit help layout explains all keys. Without --layout, zhit reads the file in $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or
 # /etc/zhit/layout.yaml. On a single host you need no layout, because the flags suffice.
 
 # One host, with a pool for each kind of handler.

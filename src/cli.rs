@@ -34,7 +34,7 @@ mod values;
 mod worker;
 
 use std::ffi::OsString;
-use std::io::IsTerminal as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
@@ -83,6 +83,11 @@ pub enum Command {
 /// (code 2).
 pub fn parse() -> Command {
     let words: Vec<OsString> = std::env::args_os().collect();
+    if matches!(&words[..], [_, help, topic] if help == "help" && topic == "layout") {
+        // As with clap's help, a closed pipe is no error.
+        let _ = std::io::stdout().write_all(texts::layout_reference().as_bytes());
+        std::process::exit(0);
+    }
     crate::term::shell::remember_place(&words);
     convert::parse(words, std::io::stdin().is_terminal(), false).unwrap_or_else(|error| error.exit())
 }

@@ -1,4 +1,4 @@
-# The layout of this machine's services. "man zhit-layout" describes all keys.
+# The layout of this machine's services. "zhit help layout" describes all keys.
 # To check a change: zhit check /etc/zhit/layout.yaml
 cluster: default
 

@@ -172,6 +172,12 @@ pub fn pairs(text: &'static str) -> impl Iterator<Item = Entry> {
     text.lines().zip(text.lines().skip(1)).step_by(2)
 }
 
+/// What `zhit help layout` prints. The first line of the file names its generator.
+pub(super) fn layout_reference() -> &'static str {
+    let file = include_str!("../../man/zhit-layout.txt");
+    file.split_once('\n').map_or(file, |(_, reference)| reference)
+}
+
 /// The first examples, below the flags in `-h`.
 pub(super) fn after_help(command: &str) -> String {
     listed(examples(command).take(SHORT_EXAMPLES))
@@ -212,6 +218,7 @@ pub(super) fn with_groups(zhit: clap::Command) -> clap::Command {
             text.push('\n');
         }
     }
-    let _ = write!(text, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    let _ = write!(text, "\n{header}Options:{header:#}\n{{options}}\n\n");
+    text.push_str("zhit help COMMAND describes all flags, and zhit help layout all keys.{after-help}");
     zhit.help_template(text)
 }

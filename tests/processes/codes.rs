@@ -94,6 +94,13 @@ fn help_and_version_go_to_stdout() {
 }
 
 #[test]
+fn help_prints_the_keys_of_the_layout() {
+    let text = Host::new().zhit(&["help", "layout"]).run().code(0).quiet().text();
+    assert!(text.starts_with("NAME\n"), "{text}");
+    assert!(text.contains("\n  cluster: NAME\n      Name of the cluster."), "{text}");
+}
+
+#[test]
 fn a_second_broker_exits_and_names_the_first() {
     let mut host = Host::serving(1, &[]);
     let pid = host.broker().pid();

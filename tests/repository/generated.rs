@@ -1,5 +1,5 @@
 //! Tests that completions, man pages and docs/troubleshoot.md fit the program, and that generated files say so.
-//! `ZHIT_GENERATE=1 cargo test --test repository` writes completions and man pages.
+//! `ZHIT_GENERATE=1 cargo test --test repository` writes completions, man pages and docs/reference/.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -56,7 +56,7 @@ fn completions_and_man_pages_are_current() {
 fn every_generated_file_belongs_to_a_command() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let generated: BTreeSet<String> = texts::files().into_iter().map(|(path, _)| path).collect();
-    for folder in ["completions", "man"] {
+    for folder in ["completions", "man", "docs/reference"] {
         for entry in fs::read_dir(root.join(folder)).expect(folder) {
             let path = format!("{folder}/{}", entry.expect(folder).file_name().to_string_lossy());
             // Section 5 (file formats) and the sources are written by hand.
@@ -109,6 +109,13 @@ fn gitattributes_marks_exactly_the_generated_files() {
         .collect();
     let wrong: Vec<_> = marked.symmetric_difference(&generated).collect();
     assert!(wrong.is_empty(), ".gitattributes is wrong about {wrong:?}");
+}
+
+#[test]
+fn searches_skip_exactly_the_joined_libraries() {
+    let lines = include_str!("../../.ignore").lines();
+    let skipped: BTreeSet<&str> = lines.filter_map(|line| line.strip_prefix('/')).collect();
+    assert_eq!(skipped, joined().collect());
 }
 
 #[test]

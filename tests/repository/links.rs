@@ -107,6 +107,25 @@ fn each_link_has_its_target() {
     assert!(broken.is_empty(), "these links have no target: {broken:#?}");
 }
 
+#[test]
+fn each_index_links_to_all_that_its_folder_has() {
+    // The examples' index only names their old paths.
+    let is_old = |name: &str| ["clients", "server.py"].contains(&name);
+    for folder in ["docs", "examples"] {
+        let index = fs::read_to_string(root().join(folder).join("README.md")).expect("an index");
+        let links = links(&index);
+        for entry in fs::read_dir(root().join(folder)).expect(folder) {
+            let path = entry.expect(folder).path();
+            let name = path.file_name().expect("a name").to_string_lossy();
+            let is_wanted = path.is_dir() || is_markdown(&path);
+            if is_wanted && name != "README.md" && !is_old(&name) && !GENERATED.contains(&&*name) {
+                let is_linked = links.iter().any(|link| link.split('/').next() == Some(&name));
+                assert!(is_linked, "{folder}/README.md has no link to {name}");
+            }
+        }
+    }
+}
+
 /// Relative links fail in a package, so their text must tell the reader which file of the repository to open.
 #[test]
 fn links_of_packed_readmes_show_their_path() {

@@ -2,7 +2,9 @@
 
 mod generated;
 mod links;
+mod man_page;
 #[path = "../support/manual.rs"]
 mod manual;
 mod modules;
+mod reference;
 mod texts;

@@ -24,7 +24,13 @@ const TERM_WIDTH_MAX: usize = 20;
 
 /// All generated files.
 pub(crate) fn files() -> Vec<Generated> {
-    let mut files = completions();
+    let pages = command_pages();
+    let all_pages = [pages.clone(), vec![layout_page()]].concat();
+    [completions(), pages, crate::reference::files(&all_pages)].concat()
+}
+
+fn command_pages() -> Vec<Generated> {
+    let mut files = Vec::new();
     // There is no page for `zhit help`.
     let mut zhit = cli::command().disable_help_subcommand(true);
     zhit.build();
@@ -273,7 +279,7 @@ fn end(mut page: Roff, name: &str, zhit: &Command) -> Vec<u8> {
     }
     page.control("SH", ["SEE ALSO"]).text(line);
     page.control("PP", [])
-        .text([roman("The manual begins at docs/start.md in the source code.")]);
+        .text([roman("The manual begins at docs/README.md in the source code.")]);
     page.render().into_bytes()
 }
 
