@@ -16,17 +16,16 @@ On the command line: python3 zhit.py ADDRESSES REQUEST..., for tls:// with the p
 
 from __future__ import annotations
 
+import _thread
 import contextlib
 import errno
 import io
 import math
 import os
-import random
 import re
 import select
 import signal
 import socket
-import ssl
 import struct
 import sys
 import threading
@@ -41,6 +40,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar, U
 
 if TYPE_CHECKING:
     import asyncio  # AsyncHit imports it when it is used, because that takes longer than all other imports together.
+    import ssl  # Only an address with tls:// imports it.
 
     from typing_extensions import Buffer, Self
 
@@ -55,7 +55,6 @@ LONG_PIECE = 1 << 18  # So many bytes are read at a time in the middle of a fram
 SHORT = 1 << 12  # The kernel always has room for the first bytes of a request.
 # A dead host is noticed within a minute. KEEPALIVE is the name of KEEPIDLE on macOS.
 TCP_OPTIONS = {"NODELAY": 1, "KEEPIDLE": 15, "KEEPALIVE": 15, "KEEPINTVL": 15, "KEEPCNT": 3, "USER_TIMEOUT": 60000}
-WOULD_WAIT = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 # A request: text, a buffer such as bytes or an array, or the pieces of a large one. A binary file is read in pieces, too.
 Request = Union[str, "Buffer", "Iterable[Buffer]"]
@@ -79,6 +78,9 @@ _STREAM = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)  # The flag s
 _WAKE_SECONDS = 1  # A thread that waits notices after this time at the latest that another thread has closed the Hit.
 _WAKE_TIME = struct.pack("ll", _WAKE_SECONDS, 0)
 _BACKLOG_SECONDS = 0.01  # The pause before another attempt, if too many clients wait at a Unix socket.
+
+# Hold this around an import in a function. A fork waits for it, because the child could never finish the import of another thread.
+_importing = _thread.RLock()
 
 
 class Error(Exception):
@@ -223,6 +225,9 @@ class _Connection:
     _poller: _Poller | None = None  # Most pages never need it.
     _on_silence: Callable[[], None] | None = None  # A subclass gets this call at least once a second while a request waits. It may raise.
 
+    _would_wait: tuple[type[OSError], ...] = (BlockingIOError,)
+    _leaves_input: tuple[type[OSError], ...] = (ConnectionError,)  # After such a failed write, the connection may still hold the reason.
+
     def __init__(
         self,
         addresses: str | bytes | os.PathLike[str],
@@ -248,7 +253,11 @@ class _Connection:
         self.over: Error | None = None  # Why this Hit takes no more requests.
         for address in self.addresses:
             if address.startswith("tls://"):
+                with _importing:
+                    import ssl
                 self.tls = _tls_context(certificate, ca)
+                self._would_wait = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+                self._leaves_input = (ConnectionError, ssl.SSLError)
                 break
         self._unsent: list[_Bytes] = []
         self._is_open = self._is_asking = False
@@ -340,6 +349,8 @@ class _Connection:
             raise OSError(code, os.strerror(code))
 
     def _shake_hands(self) -> Iterator[_Wait]:
+        import ssl
+
         assert isinstance(self.socket, ssl.SSLSocket)
         while True:
             try:
@@ -573,7 +584,7 @@ class _Connection:
                         unsent[0] = memoryview(unsent[0])[sent:]
                         return
                     del unsent[:1]
-            except WOULD_WAIT as error:
+            except self._would_wait as error:
                 _raise_if_from_handler(error)
                 return
             except OSError as error:
@@ -588,7 +599,7 @@ class _Connection:
     def _on_write_error(self, error: OSError) -> None:
         self._raise_unless_lost(error)
         self._can_write = False
-        self._can_read &= isinstance(error, (ConnectionError, ssl.SSLError))  # The connection may still hold the reason.
+        self._can_read &= isinstance(error, self._leaves_input)
 
     def _read(self, flags: int = _NO_WAIT, size: int = PIECE) -> None:
         """Passes the bytes that have arrived to the parser."""
@@ -608,7 +619,7 @@ class _Connection:
             self._can_read = self._can_write = False
 
     def _on_read_error(self, error: OSError) -> None:
-        if isinstance(error, WOULD_WAIT):
+        if isinstance(error, self._would_wait):
             _raise_if_from_handler(error)
             self._blocks = False  # The caller may have made the socket non-blocking.
         else:
@@ -1107,6 +1118,12 @@ def _after_fork() -> None:
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(before=_before_fork, after_in_child=_after_fork)
+    # eventlet replaces the lock, so each fork looks it up.
+    os.register_at_fork(
+        before=lambda: _importing.acquire(),
+        after_in_parent=lambda: _importing.release(),
+        after_in_child=lambda: _importing._at_fork_reinit(),  # type: ignore[attr-defined]
+    )
 
 
 # Signals
@@ -1165,7 +1182,7 @@ def _addresses(text: str | bytes | os.PathLike[str]) -> list[str]:
         if "://" in address:
             _host_and_port(address)
     if len(addresses) > 1:
-        random.shuffle(addresses)
+        addresses.sort(key=lambda _: os.urandom(8))
     return addresses
 
 
@@ -1221,6 +1238,8 @@ def _keep_alive(connection: socket.socket) -> None:
 
 
 def _tls_context(certificate: str | os.PathLike[str] | None, ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
+    import ssl
+
     for path in filter(None, (certificate, ca)):
         os.stat(path)  # The errors of OpenSSL do not name a missing file.
     context = ssl.create_default_context(cafile=ca)

@@ -8,16 +8,18 @@ import functools
 import os
 import socket
 import sys
+from typing import TYPE_CHECKING
 
-from zhit._keeper.peers import Peer
-from zhit._keeper.protocol import INHERITED, REPORT_BYTES, FromServer, ToServer
-from zhit._load import nesting, origins, recording, setup_arguments
+from zhit._keeper.peers import INHERITED, REPORT_BYTES, Peer
+from zhit._load import loading, nesting, recording, setup_arguments
 from zhit._serve import hosting, refusals
 from zhit._serve.ending import Ending
-from zhit._serve.session import to_base64
 from zhit._wire import failures
 from zhit._wire.factories import Target
-from zhit._wire.messages import pack
+from zhit._wire.messages import pack, to_base64
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import FromServer, ToServer
 
 _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No lock of an older pool causes these.
 
@@ -47,10 +49,12 @@ def main() -> None:
     def load() -> Target:
         recipe = plan["recipe"]
         try:
-            return origins.load(recipe, plan["django"], recorder.add)
+            return loading.load(recipe, plan["django"], recorder.add)
         except BaseException as error:
             refusals.explain(error, recipe["script"]["path"] if "script" in recipe else recipe["name"].rpartition(":")[0])
             raise
+        finally:
+            recorder.end_loading()
 
     def report(error: BaseException) -> None:
         refusals.explain(error)

@@ -11,6 +11,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sized
 from concurrent.futures import Future
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zhit import _servers
@@ -23,7 +24,7 @@ from zhit._page.callers import NO_KEYWORDS, Served
 from zhit._page.places import Options
 from zhit._serve import functions
 from zhit._warning import raise_pending, warn_once
-from zhit._wire import pickles
+from zhit._wire import copies, pickles
 from zhit.client import Duration
 from zhit.sandbox import Sandbox, checked
 
@@ -113,12 +114,13 @@ class Executor(concurrent.futures.Executor):
             grace=grace,
         )
         self.__place.lends_stdout = not (pool or sandbox)
-        served = Served(origin.name, uses_pickle=True, handles=[], guard=origin.guard, sender=origin.sender)
+        served = Served(origin.name, uses_pickle=True, handles=[])
+        served.guard, served.sender = origin.guard, origin.sender
         served.load = None if sandbox else pickles.load  # A result may import its module.
         self.__jobs, self.__options = jobs.Jobs(served, self.__place, slots, START_SECONDS, may_share), Options()
         self.__jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
         self.__showing = Showing()
-        self._is_shut_down = False
+        self.__has_begun = self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self.__jobs)
         self._finalizer.atexit = False
         _all_jobs.add(self.__jobs)
@@ -128,7 +130,10 @@ class Executor(concurrent.futures.Executor):
         if (future := self.__showing.future_for(fn, args, kwargs)) is not None:
             return future
         self._check_open()
-        return self.__jobs.submit(self.__options, "run", (fn, args, kwargs), NO_KEYWORDS)
+        job = self.__jobs.submit(self.__options, "run", (fn, args, kwargs), NO_KEYWORDS)
+        if not self.__has_begun:
+            self.__prepare(fn)
+        return job
 
     def map(
         self,
@@ -165,6 +170,8 @@ class Executor(concurrent.futures.Executor):
             timeout=timeout,
             on_job=Watcher(self.submit, self.__showing) if is_wrapped else None,
         )
+        if not self.__has_begun:
+            self.__prepare(fn)
         return _keeping(self, results) if buffersize else results
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -188,12 +195,18 @@ class Executor(concurrent.futures.Executor):
 
     kill_workers = terminate_workers
 
+    def __prepare(self, function: object) -> None:
+        """While the servers start, this imports what the first job needs."""
+        self.__has_begun = True
+        if type(function) is FunctionType and not self.__jobs.served.sender.has_name(function):
+            copies.prepare()
+
     def _stop_accepting(self) -> None:
         self._is_shut_down = True
         self._finalizer.detach()
 
     def _check_open(self) -> None:
-        script.stop_loading()  # A script without a guard begins its work here.
+        nesting.stop_loading()  # A script without a guard begins its work here.
         if self._is_shut_down:
             raise _after_shutdown()
         if failure := self.__place.refusal:

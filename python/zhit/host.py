@@ -10,10 +10,11 @@ import sys
 from collections.abc import Sequence
 from typing import NoReturn
 
-from zhit._serve.hosting import import_class, serve_class
-from zhit._serve.session import ANY_KEY
+from zhit._load.loading import import_class
+from zhit._serve.hosting import serve_class
 from zhit._wire import classes
 from zhit._wire.failures import write_failure
+from zhit._wire.messages import ANY_KEY
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:

@@ -12,18 +12,23 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, ove
 from zhit import _servers
 from zhit._keeper.life import START_SECONDS
 from zhit._load import origins, setup_arguments
-from zhit._page import advice, jobs, maps, serve_flags
+from zhit._page import (
+    advice,
+    broadcasts,  # noqa: F401 - `ask_all` must not import it after an upgrade
+    jobs,
+    maps,
+    serve_flags,
+)
 from zhit._page.callers import Served, connect, connect_async, observe
 from zhit._page.methods import job_method_name
 from zhit._page.pages import Page
 from zhit._page.places import Elsewhere, Here, Options, Place
-from zhit._serve.session import to_base64
 from zhit._warning import check_variable, raise_pending, warn_once
 from zhit._wire import classes, pickles
 from zhit._wire.keys import Request
-from zhit._wire.messages import NATIVE_FORMS, unpack
+from zhit._wire.messages import NATIVE_FORMS, to_base64, unpack
 from zhit._wire.values import Encoder
-from zhit.client import Busy, Duration, Progress
+from zhit.client import Busy, Duration, Progress, _importing
 from zhit.sandbox import Sandbox, checked
 
 if TYPE_CHECKING:
@@ -152,6 +157,9 @@ class Pool(Generic[P, T]):
         if type(logging) is not bool:
             raise TypeError(f"cannot use logging={logging!r:.100}: write True or False; the levels of the page's loggers apply")
         self._served.wants_records = logging and not in_process
+        if logging:
+            with _importing:
+                from zhit._page import logs  # noqa: F401 - the first call may come after an upgrade
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         _warn_of_copies(

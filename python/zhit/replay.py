@@ -14,12 +14,13 @@ import traceback
 from collections.abc import Sequence
 from typing import Any
 
-from zhit._load import nesting, script
+from zhit._load import loading, nesting, script
 from zhit._page.links import LocalLink
-from zhit._serve import functions, hosting, naming
-from zhit._serve.session import ANY_KEY, Session
+from zhit._serve import functions, naming
+from zhit._serve.session import Session
 from zhit._wire import classes, recorded, senders
 from zhit._wire.factories import Target
+from zhit._wire.messages import ANY_KEY
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
 
@@ -103,7 +104,7 @@ def _load(options: argparse.Namespace, parser: argparse.ArgumentParser) -> tuple
     if not (name := options.target or options.initializer):
         return functions.Executor, (None, None, ())
     try:
-        found = hosting.import_class(name)
+        found = loading.import_class(name)
     except ModuleNotFoundError as error:
         parser.error(f"cannot import {name}: {error}; run this in the directory of your application, or set PYTHONPATH")
     names = vars(sys.modules[classes.split_target(classes.add_to_path(name))[0]])
@@ -134,7 +135,7 @@ def _replay(cls: Target, setup_args: Sequence[Any], record: recorded.Record, nar
     classes.set_up(cls, setup_args)
     if has_script:
         senders.prefer_script()
-    link = LocalLink(cls, record.label, Session(cls, ANY_KEY, next_job=lambda: True, namer=narrator))
+    link = LocalLink(record.label, Session(cls, ANY_KEY, next_job=lambda: True, namer=narrator))
     try:
         for pieces in record.requests:
             narrator.request += 1

@@ -6,11 +6,14 @@ import enum
 import os
 import re
 from collections.abc import Iterable
-from typing import Any, Union
+from typing import TYPE_CHECKING, Any, Union
 
-from zhit._keeper.protocol import Rights
 from zhit._wire import classes, values
-from zhit._wire.guards import Guard
+from zhit.client import _importing
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Rights
+    from zhit._wire.guards import Guard
 
 REPLY_BYTES = 256 << 20  # The default of `max_reply`.
 
@@ -68,6 +71,8 @@ class Sandbox:
         return rights
 
     def _guard(self, *more_types: type) -> Guard:
+        with _importing:
+            from zhit._wire.guards import Guard
         return Guard([*self._types, *more_types], self._max_reply)
 
 

@@ -13,8 +13,7 @@ from typing import TypeVar
 
 from zhit._children.flows import Flow
 from zhit._page.links import AnyParts
-from zhit._serve.session import ANY_KEY
-from zhit._wire.messages import Packed, Reader
+from zhit._wire.messages import ANY_KEY, Packed, Reader
 from zhit._wire.notes import Notes
 from zhit.client import Error, Lost, Progress, _take_frames
 

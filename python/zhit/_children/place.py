@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import sys
@@ -22,34 +21,21 @@ from zhit._page.forks import PerProcess
 from zhit._page.links import AsyncLink, Link
 from zhit._page.places import Decode, Options, Request
 from zhit._page.serve_flags import seconds
-from zhit._serve.session import ANY_KEY
 from zhit._warning import warn_once
+from zhit._wire.messages import ANY_KEY
 from zhit.client import Busy, Lost
 from zhit.everywhere import Answers
-from zhit.server import program
-
-VARIABLE = "ZHIT_CHILD_SERVERS"
 
 _groups: set[Group] = set()
-
-
-def is_chosen() -> bool:
-    if (choice := os.environ.get(VARIABLE, "")) not in ("", "0", "1"):
-        raise ValueError(f"cannot use {VARIABLE}={choice!r:.100}: write 1 for servers without the program zhit, or 0 to require it")
-    if sys.platform != "linux" or choice == "1":
-        return True
-    with contextlib.suppress(FileNotFoundError):
-        return not (choice or program())
-    return True
 
 
 class Children(PerProcess):
     """`ignored` names the arguments of the `Pool` that need the program."""
 
-    def __init__(self, origin: origins.Origin, setup_args: tuple[Any, ...], limits: Limits, ignored: list[str]) -> None:
+    def __init__(self, origin: origins.Origin, setup_args: tuple[Any, ...], limits: Limits, ignored: list[str], is_fallback: bool) -> None:
         self.origin, self._limits, self._ignored = origin, limits, ignored
         self._setup_args = setup_arguments.pack(setup_args, self.origin.sender)
-        self._is_fallback = sys.platform == "linux" and not os.environ.get(VARIABLE)
+        self._is_fallback = is_fallback
         self._django: object = None
         self.lends_stdout = False  # Whether the servers write to the stdout of this process, and not to its stderr.
         self.refusal: Failure | None = None  # Why the pool never starts again.
@@ -87,7 +73,7 @@ class Children(PerProcess):
             warn_once(
                 "program-missing",
                 "cannot find the program zhit, so each process starts its own servers, without reports and monitoring; "
-                f"install the wheel for Linux, or set {VARIABLE}=1",
+                "install the wheel for Linux, or set ZHIT_CHILD_SERVERS=1",
             )
         if self._ignored:
             warn_once(

@@ -18,11 +18,11 @@ from typing import Any, NoReturn
 
 from zhit import server
 from zhit._children.frames import BEGIN, CUT, END, QUIT, READY, RETIRED
-from zhit._load import nesting, origins, setup_arguments
+from zhit._load import loading, nesting, setup_arguments
 from zhit._serve import hosting
 from zhit._serve.ending import Sigint
-from zhit._serve.session import ANY_KEY
 from zhit._wire import failures, messages
+from zhit._wire.messages import ANY_KEY
 from zhit.client import _READ, _Poller
 
 Frames = Iterator[tuple[bytes, bytes]]
@@ -68,7 +68,7 @@ def main() -> None:
         sys.exit(1)
 
     hosting.serve_class(
-        lambda: origins.load(plan["recipe"], plan["django"], lambda *_: None),
+        lambda: loading.load(plan["recipe"], plan["django"], lambda *_: None),
         lambda: setup_arguments.load(plan["setup_args"]),
         ANY_KEY,
         report,

@@ -9,7 +9,6 @@ import contextlib
 import errno
 import fcntl
 import os
-import shutil
 import stat
 import time
 
@@ -54,11 +53,20 @@ def create(base: str, family: str) -> str:
     """Returns a new folder with its lock, and removes the folders of killed keepers. The caller must have the lock of `base`."""
     for name in os.listdir(base):
         if name.count("-") == 2 and not is_kept(other := os.path.join(base, name)):
-            shutil.rmtree(other, ignore_errors=True)
+            remove(other)
     folder = os.path.join(base, f"{family}-{int(time.time()):x}-{os.urandom(2).hex()}")
     os.mkdir(folder, 0o700)
     fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_EX)
     return folder
+
+
+def remove(folder: str) -> None:
+    """Removes as much as it can."""
+    with contextlib.suppress(OSError):
+        for name in os.listdir(folder):
+            with contextlib.suppress(OSError):
+                os.unlink(os.path.join(folder, name))
+        os.rmdir(folder)
 
 
 def private_base() -> str:

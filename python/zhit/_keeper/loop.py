@@ -9,30 +9,31 @@ import contextlib
 import fcntl
 import os
 import selectors
-import shutil
 import signal
 import socket
 import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zhit._keeper import failed_starts, folders
 from zhit._keeper.life import END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, Action, Event, Life, State
 from zhit._keeper.output import Output
 from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, SEND_SECONDS, Peer, is_listening, pid_of
-from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToUser
 from zhit._keeper.servers import SandboxedServer, Server
 from zhit._keeper.service import Service
 from zhit._keeper.sharing import Basis
 from zhit._warning import Rules
 
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToUser
+
 CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
 SECRET_BYTES = 16  # Of the key that a page needs for pickle.
 
 
-class User(Peer[FromUser, ToUser]):
+class User(Peer["FromUser", "ToUser"]):
     """A process that uses the pool, or wants to."""
 
     def __init__(self, connection: socket.socket) -> None:
@@ -176,15 +177,15 @@ class Keeper:
                     if self._home:
                         failed_starts.sweep(self._home, self._family)
                     cluster, pool, wait, timeout = value.split()
-                    self._serves = Serves(
-                        address=service.address,
-                        key=self._key,
-                        pid=service.process.pid,
-                        cluster=cluster,
-                        pool=pool,
-                        wait=float(wait),
-                        timeout=float(timeout),
-                    )
+                    self._serves = {
+                        "address": service.address,
+                        "key": self._key,
+                        "pid": service.process.pid,
+                        "cluster": cluster,
+                        "pool": pool,
+                        "wait": float(wait),
+                        "timeout": float(timeout),
+                    }
                     self._on(Event.SERVES)
                 elif name == "READY":
                     self._on(Event.ALL_SERVE)
@@ -439,4 +440,5 @@ def main() -> None:
     try:
         Keeper(folder, family, door).run()
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        folders.remove(folder)
+    os._exit(0)  # The last user waits for this exit, and Python has nothing to clean up.

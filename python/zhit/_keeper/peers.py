@@ -13,6 +13,8 @@ LINE_BYTES = 1 << 28  # A plan may have a copy of a class.
 PIECE_BYTES = 1 << 16
 SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
 DOOR, DOOR_OF_SERVERS = "door", "servers"  # The names of the sockets in the folder of a pool.
+REPORT_BYTES = 4 << 20  # So much may a server in a sandbox send to the keeper in its whole life.
+INHERITED = "inherited"  # Such a server gets this word instead of the path of the door.
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -33,6 +35,9 @@ class Peer(Generic[In, Out]):
             rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [file]))]
             data = data[self.socket.sendmsg([data[:1]], rights, socket.MSG_NOSIGNAL) :]
         self.socket.sendall(data, socket.MSG_NOSIGNAL)
+
+    def send_all(self, lines: list[Out]) -> None:
+        self.socket.sendall("".join(json.dumps(line) + "\n" for line in lines).encode(), socket.MSG_NOSIGNAL)
 
     def receive(self, takes_file: bool = False) -> list[In] | None:
         """Reads once. Returns the lines that are complete, or None at the end of the connection."""

@@ -1,13 +1,11 @@
 """The messages between a keeper, its users and its servers. Each is a line of JSON, and its first key tells its kind.
 
-A keeper or a user may outlive an upgrade of the package. So never rename or remove a key, and let the reader do without a new one."""
+A keeper or a user may outlive an upgrade of the package. So never rename or remove a key, and let the reader do without a new one.
+Only type checkers import this module."""
 
 from __future__ import annotations
 
 from typing import Literal, Optional, TypedDict, Union, final
-
-REPORT_BYTES = 4 << 20  # So much may a server in a sandbox send to the keeper in its whole life.
-INHERITED = "inherited"  # Such a server gets this word instead of the path of the door.
 
 Stamp = Optional[list[int]]  # It changes with each edit of a file. None: the file is missing.
 

@@ -6,16 +6,18 @@ import contextlib
 import os
 import socket
 import struct
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from zhit._keeper.failed_starts import REASON_CHARS
-from zhit._keeper.peers import SEND_SECONDS, Peer, pid_of
-from zhit._keeper.protocol import REPORT_BYTES, FromServer, Plan, ToServer
+from zhit._keeper.peers import REPORT_BYTES, SEND_SECONDS, Peer, pid_of
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import FromServer, Plan, ToServer
 
 _CREDENTIALS = struct.Struct("3i")
 
 
-class Server(Peer[FromServer, ToServer]):
+class Server(Peer["FromServer", "ToServer"]):
     """A process that serves the class."""
 
     def __init__(self, connection: socket.socket) -> None:
@@ -24,7 +26,7 @@ class Server(Peer[FromServer, ToServer]):
         self.teardowns = 0  # On so many threads it runs now.
 
     def greet(self, plan: Plan, key: str, stdout: int | None) -> None:
-        self.send(cast(ToServer, {**plan, "key": key, "follows_teardown": True}), stdout)
+        self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True}), stdout)
 
     def send_signal(self, number: int) -> None:
         """As a terminal does, this also reaches its child programs."""

@@ -12,13 +12,15 @@ import socket
 import subprocess
 import threading
 from collections import deque
-from typing import IO
+from typing import IO, TYPE_CHECKING
 
 from zhit._keeper import folders
 from zhit._keeper.output import Output, read_lines
-from zhit._keeper.peers import DOOR_OF_SERVERS
-from zhit._keeper.protocol import INHERITED, Plan
+from zhit._keeper.peers import DOOR_OF_SERVERS, INHERITED
 from zhit._keeper.sharing import OF_SYSTEMD
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Plan
 
 OUTPUT_SECONDS = 5  # After the exit of `zhit serve`, the keeper has read the rest of its output within this time.
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
@@ -44,7 +46,7 @@ class Service:
         self._environment = {
             name: value
             for name, value in plan["environment"].items()
-            if not OF_SYSTEMD.fullmatch(name) and not _OF_OUTER_SERVER.fullmatch(name)
+            if not re.fullmatch(OF_SYSTEMD, name) and not _OF_OUTER_SERVER.fullmatch(name)
         }
         self._environment.update(folders.variables_for(folder))
         if plan.get("sandbox"):

@@ -8,10 +8,12 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from zhit import _warning
-from zhit._keeper.protocol import Plan, Settings, Stamp
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Plan, Settings, Stamp
 
 WATCHED_FILES = 10_000  # So many files of a directory in `watch` count.
 NAMES_SHOWN = 20  # A message names so many variables.
@@ -20,16 +22,17 @@ INSTALLED, MODULES = ("site-packages", "dist-packages"), (".py", ".so")  # Names
 
 ALL_VARIABLES, ARGUMENTS, WORD = "=*", "=argv", "=word "  # What a server can read besides a variable, whose name has no "=".
 
+# These patterns take long to compile, and most processes never use them.
 # Native code reads these, and zhit cannot see that.
-_NATIVE = re.compile(
+_NATIVE = (
     r"(LD|CUDA|NVIDIA|NCCL|HIP|ROCR|HSA|OMP|KMP|GOMP|MKL|OPENBLAS|BLIS|NUMEXPR|RAYON|POLARS|TF|XLA|ORT|GDAL|PROJ|TESSDATA|MAGICK|FONTCONFIG"
     r"|MESA|LIBGL|EGL|VK|QT|MALLOC|GLIBC|OPENSSL|SSL_CERT|ODBC|TNS|NLS)_.*|TZ|TZDIR|DISPLAY|JAVA_HOME|JAVA_TOOL_OPTIONS|CLASSPATH|R_HOME"
     r"|PG(HOST|PORT|DATABASE|USER|PASSWORD|SERVICE)|PYTHON(HASHSEED|HOME|MALLOC|PATH|UTF8)"
 )
 # systemd means the caller with these, and not its pool.
-OF_SYSTEMD = re.compile(r"NOTIFY_SOCKET|LISTEN_(FDS|PID|PIDFDID|FDNAMES)|WATCHDOG_(USEC|PID)|JOURNAL_STREAM")
+OF_SYSTEMD = r"NOTIFY_SOCKET|LISTEN_(FDS|PID|PIDFDID|FDNAMES)|WATCHDOG_(USEC|PID)|JOURNAL_STREAM"
 # These never count. List whole names, unless no application would choose the prefix: SSH_HOST and TERMINAL_ID are settings.
-_IGNORED = re.compile(
+_IGNORED = (
     # Shells and logins
     r"_|PWD|OLDPWD|SHLVL|SHELL|PS[1-4]|PROMPT_COMMAND|MAIL|LOGNAME|HIST(FILE|SIZE|FILESIZE|CONTROL|IGNORE|TIMEFORMAT)|PAGER|EDITOR"
     r"|LESS(OPEN|CLOSE)?|LS_?COLORS|GPG_TTY|MOTD_SHOWN|SSH_(AGENT_PID|AGENT_LAUNCHER|ASKPASS|AUTH_SOCK|CLIENT|CONNECTION|TTY)"
@@ -39,7 +42,7 @@ _IGNORED = re.compile(
     r"|(NO|FORCE)_COLOR|CLICOLOR(_FORCE)?|COLOR(TERM|FGBG)|VTE_VERSION|WT_(SESSION|PROFILE_ID)|TERMINATOR_(UUID|DBUS_NAME|DBUS_PATH)"
     r"|KITTY_(INSTALLATION_DIR|LISTEN_ON|PID|PUBLIC_KEY|WINDOW_ID)|(VSCODE|KONSOLE|ITERM|WEZTERM|ALACRITTY|GNOME_TERMINAL)_.*"
     # Process managers
-    f"|{OF_SYSTEMD.pattern}|INVOCATION_ID|MAINPID|MANAGERPID(FDID)?|SYSTEMD_EXEC_PID|MEMORY_PRESSURE_(WATCH|WRITE)|PYTHONUNBUFFERED"
+    f"|{OF_SYSTEMD}|INVOCATION_ID|MAINPID|MANAGERPID(FDID)?|SYSTEMD_EXEC_PID|MEMORY_PRESSURE_(WATCH|WRITE)|PYTHONUNBUFFERED"
     r"|SUPERVISOR_(ENABLED|GROUP_NAME|PROCESS_NAME|SERVER_URL)|CIRCUS_WID|PM2_.*|NODE_APP_INSTANCE"
     r"|pm_(id|cwd|uptime|exec_path|pid_path|(out_|err_)?log_path)"
     # Web servers, task queues, notebooks and test runners
@@ -100,7 +103,7 @@ class Basis:
             return f"it is isolated, and {text}"
         if ours["is_isolated"] and ours.get("warnings", "") != other.get("warnings", ""):
             return f"it is isolated, and the environments differ in {_warning.VARIABLE}"
-        native = {name for name in {*ours["environment"], *other["environment"]} if _NATIVE.fullmatch(name)}
+        native = {name for name, _ in ours["environment"].items() ^ other["environment"].items() if re.fullmatch(_NATIVE, name)}
         text = _difference(ours, other, self._reads | native | ({ARGUMENTS} if ours["recipe"]["is_script"] else set()))
         return text if not text or ours["is_isolated"] else f"{text}; {_TO_SHARE}"
 
@@ -148,7 +151,7 @@ def _difference(ours: Settings, other: Settings, reads: set[str]) -> str | None:
 def _other_variables(ours: Settings, other: Settings, reads: set[str]) -> str:
     here, there = ours["environment"], other["environment"]
     read = {*here, *there} if ALL_VARIABLES in reads else reads
-    names = sorted(name for name in read if _value(here, name) != _value(there, name) and not _IGNORED.fullmatch(name))
+    names = sorted(name for name in read if _value(here, name) != _value(there, name) and not re.fullmatch(_IGNORED, name))
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else "")
 
 

@@ -14,21 +14,21 @@ from typing import TYPE_CHECKING, Any
 from zhit import _warning
 from zhit._keeper import folders
 from zhit._keeper.peers import is_listening
-from zhit._keeper.protocol import Serves
 from zhit._launch import exits
 from zhit._launch.plan import Planner
 from zhit._launch.seat import Failure, Outcome, Seat, close_and_wait
 from zhit._launch.watched import AsyncWatchedLink, OpenPages, WatchedLink
 from zhit._load import nesting, origins
-from zhit._page import broadcasts
 from zhit._page.forks import PerProcess
 from zhit._page.links import AsyncLink, Link
 from zhit._page.places import Decode, Options, Request, busy
 from zhit.client import Busy, Lost
-from zhit.everywhere import Answers
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
+
+    from zhit._keeper.protocol import Serves
+    from zhit.everywhere import Answers
 
 ATTEMPTS = 3  # So many pools may end between the answer of their keeper and the connection of a page.
 
@@ -82,6 +82,8 @@ class Launcher(PerProcess):
         self.on_unreachable(serves)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
+        from zhit._page import broadcasts  # pool.py has imported it. An `Executor` does not need it.
+
         serves = self._start() or self._wait()
         may_lie, variables = bool(self._planner.origin.guard), folders.variables_for(serves["address"])
         return broadcasts.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"], may_lie, variables)

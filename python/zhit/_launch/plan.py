@@ -10,15 +10,17 @@ import shlex
 import subprocess
 import sys
 import sysconfig
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zhit import _warning
 from zhit._keeper.life import GRACE_SECONDS
-from zhit._keeper.protocol import Plan, Recipe, Rights
 from zhit._keeper.sharing import identity_of
 from zhit._launch import sandboxes
 from zhit._load import fingerprints, greenlets, origins, recording, setup_arguments
 from zhit.server import program
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Plan, Recipe, Rights
 
 FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
 NAME_CHARS = 25  # So many characters of the pool's or the class's name are in the name of the socket, which `zhit ping` shows.

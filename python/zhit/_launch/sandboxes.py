@@ -7,12 +7,14 @@ import sys
 import sysconfig
 from collections.abc import Iterator
 from importlib.machinery import PathFinder
-from pathlib import PurePath
+from typing import TYPE_CHECKING
 
 from zhit import _warning, client, server
-from zhit._keeper.protocol import Allowed, Recipe, Rights, SandboxPlan
 from zhit._keeper.sharing import INSTALLED, MODULES
 from zhit._load import modules, recording
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Allowed, Recipe, Rights, SandboxPlan
 
 _OF_INTERPRETER = ("PYTHONHOME", "LD_LIBRARY_PATH")  # Without these variables, some installations of Python cannot start.
 _SEARCHED_IN_HOME = (".fonts", ".local/share/fonts", ".config", ".cache")  # As in src/sandbox/doubts.rs.
@@ -68,6 +70,8 @@ def _warn_of_home(rights: Rights, program: list[str]) -> None:
             "zhit.Sandbox(env=['HOME']) has no effect, because the servers' HOME is their private directory; "
             "pass home=[...] with each path that the library needs there",
         )
+    from pathlib import PurePath  # The guard of the sandbox has imported it.
+
     home = PurePath(os.path.expanduser("~"))
     searched = [home / name for name in _SEARCHED_IN_HOME]
     own = [each for each in map(PurePath, program) if any(map(each.is_relative_to, searched))]

@@ -19,11 +19,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Union
+from typing import TYPE_CHECKING, Union
 
 from zhit._keeper import failed_starts, folders, life
 from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
-from zhit._keeper.protocol import Answer, FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 from zhit._keeper.service import KILLED_BY_SIGSYS
 from zhit._launch import orphans, plan
 from zhit._load import greenlets, script
@@ -33,6 +32,9 @@ from zhit._warning import note_if_error, rules, warn
 from zhit._wire import failures
 from zhit._wire.messages import unpack
 from zhit.client import Busy
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Answer, FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 
 JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
 END_SECONDS = 30  # A pool ends within this time and its `grace`: open pages finish, zhit kills the rest, and the last output arrives.
@@ -44,7 +46,7 @@ LOOK_SECONDS = 0.01  # A greenlet looks this often whether its pool has ended.
 _POLL_MILLISECONDS = 2**31 - 1  # The longest time that `poll` takes.
 
 Failure = Callable[[], BaseException]  # Each page gets an exception of its own.
-Outcome = Union[Serves, Failure]  # The facts about the pool for a page, or why there is none.
+Outcome = Union["Serves", Failure]  # The facts about the pool for a page, or why there is none.
 
 
 class Forks:

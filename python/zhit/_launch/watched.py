@@ -9,15 +9,17 @@ import sys
 import threading
 import time
 import weakref
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from zhit._keeper.protocol import Serves
 from zhit._launch import exits
 from zhit._launch.seat import Seat
 from zhit._page import serve_flags
 from zhit._page.links import AsyncHitLink, HitLink
 from zhit._page.places import Options
 from zhit.client import Lost, _Connection
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Serves
 
 OpenPages = dict[int, tuple[int, "weakref.ref[_Watched]"]]  # By the id of a link: the thread of its page, and the link.
 

@@ -3,15 +3,26 @@
 from __future__ import annotations
 
 import os
+import threading
 
 from zhit import server
-from zhit._load import script
 from zhit._serve import functions
 
 _CLASSES = "ZHIT_SERVED_CLASSES"  # The classes of all servers above this process, one a line.
 
 # zhit sets LISTEN_PID, unless a wrapper is in between. A fork keeps this value, and another program does not.
 _is_server = "ZHIT_PROCESS" in os.environ and os.environ.get("LISTEN_PID") == str(os.getpid())
+loader: int | None = None  # The thread that loads the user's script.
+
+
+class Stop(BaseException):
+    """The script has begun its work."""
+
+
+def stop_loading() -> None:
+    """Interrupts the script if this thread is loading it."""
+    if loader == threading.get_ident():
+        raise Stop
 
 
 def note_server(name: str) -> None:
@@ -32,7 +43,7 @@ def forbids(name: str) -> bool:
 
 def refuse_in_server(target: str) -> None:
     if forbids(target):
-        script.stop_loading()
+        stop_loading()
         if target == functions.NAME:
             raise RuntimeError(
                 "cannot start an executor inside a server: each server would start more servers; use threads in a job, "

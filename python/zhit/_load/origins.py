@@ -11,20 +11,20 @@ import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from zhit._keeper.protocol import Recipe
 from zhit._load import modules, script
-from zhit._serve import databases, functions, hosting
+from zhit._serve import databases, functions
 from zhit._wire import classes, copies, pickles
 from zhit._wire.factories import Target
 from zhit._wire.markers import Load
 from zhit._wire.senders import Sender
 
 if TYPE_CHECKING:
+    from zhit._keeper.protocol import Recipe
     from zhit._wire.guards import Guard
 
 
 class Origin:
-    """The page's side. `Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
+    """`Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
 
     def __init__(self, target: Target | str, main: script.Script | None = None) -> None:
         """The servers run `main` although the class is in a module."""
@@ -45,7 +45,7 @@ class Origin:
             copies.prepare()
 
     def recipe(self) -> Recipe:
-        """Returns the argument of `load`, as JSON can carry it. A page calls this on its thread, before it joins the pool.
+        """Returns the argument of `loading.load`, as JSON can carry it. A page calls this on its thread, before it joins the pool.
 
         Processes share servers only if `identity` is equal. With `is_script`, their command lines must be equal, too."""
         recipe: Recipe = {"name": self.name, "identity": None, "is_script": False, "path": self._path, "files": self._files}
@@ -92,23 +92,3 @@ def django_settings() -> databases.Databases | None:
 def django_databases() -> str | None:
     """Processes share a pool with a name only if this is equal, or unknown."""
     return databases.digest()
-
-
-def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> Target:
-    """The server's side. Call `note_source` before reading a file that the import system does not read.
-
-    Its second argument is the first line of the file that the server has skipped."""
-    modules.make_importable(recipe["files"], recipe["path"])
-    if is_executor := recipe["name"] == functions.NAME:
-        functions.name_process()
-    if django is not None:
-        databases.use_only(django)
-    if "copy" in recipe:
-        databases.set_up_django()
-        return copies.load_class(recipe["name"], recipe["copy"])
-    if "script" in recipe:
-        note_source(path := recipe["script"]["path"])
-        script.load(
-            None if is_executor else recipe["name"].partition(":")[2], **recipe["script"], note_skip=functools.partial(note_source, path)
-        )
-    return hosting.import_class(recipe["name"])

@@ -11,11 +11,13 @@ from collections.abc import Callable
 from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
 from importlib.util import cache_from_source
 from types import CodeType, FrameType, ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zhit._keeper.peers import Peer
-from zhit._keeper.protocol import FromServer, Settings, ToServer
 from zhit._keeper.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import FromServer, Settings, ToServer
 
 CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
 
@@ -33,19 +35,44 @@ class Recorder:
         self._is_sandboxed = is_sandboxed
         self._keeper, self._lock, self._pid = keeper, threading.RLock(), os.getpid()
         self._reads: set[str] = set()
+        self._unsent: list[FromServer] = []
+        self._is_loading = True
         self._standard = sysconfig.get_path("stdlib") + os.sep
 
     def report(self, line: FromServer) -> None:
         if self._pid == os.getpid():
-            with self._lock, contextlib.suppress(OSError):
-                self._keeper.send(line)
+            with self._lock:
+                self._unsent.append(line)
+                self._flush()
+
+    def end_loading(self) -> None:
+        """From now on, no later report is certain to follow, so each one is sent at once."""
+        if self._pid == os.getpid():
+            with self._lock:
+                self._is_loading = False
+                self._flush()
+
+    def _flush(self) -> None:
+        lines, self._unsent = self._unsent, []
+        with contextlib.suppress(OSError):
+            self._keeper.send_all(lines)
 
     def add(self, path: str, skipped: int | None = None) -> None:
         """Call this before you read the file. Then an edit in between counts as a change. Call it again if a line was `skipped`."""
         if not self._is_sandboxed:
-            self.report({"source": os.path.abspath(path), "stamp": stamp(path), "skipped": skipped})
+            self.report(_loaded(path, skipped))
         elif skipped:
             self.report({"skips": skipped})
+
+    def _add_module(self, path: str, is_in_package: bool) -> None:
+        """While the class loads, a module waits for the next report if it cannot change alone: an upgrade also rewrites its package."""
+        if self._is_sandboxed or self._pid != os.getpid():
+            return
+        may_wait = is_in_package if "-packages" in path else path.startswith(self._standard)
+        with self._lock:
+            self._unsent.append(_loaded(path))
+            if not (may_wait and self._is_loading):
+                self._flush()
 
     def add_read(self, name: str) -> None:
         if name not in self._reads:
@@ -57,23 +84,24 @@ class Recorder:
         get_code, create_module = SourceFileLoader.get_code, ExtensionFileLoader.create_module
 
         def get_current_code(loader: SourceFileLoader, fullname: str) -> CodeType | None:
-            self.add(loader.path)
+            self._add_module(loader.path, "." in fullname)
             if self._has_doubtful_cache(loader.path):
                 return loader.source_to_code(loader.get_data(loader.path), loader.path)
             return get_code(loader, fullname)
 
         def create_recorded_module(loader: ExtensionFileLoader, spec: ModuleSpec) -> ModuleType:
-            self.add(loader.path)
+            self._add_module(loader.path, "." in spec.name)
             return create_module(loader, spec)
 
         # A finder in sys.meta_path would miss the modules of other finders, such as those of editable installs.
         SourceFileLoader.get_code = get_current_code  # type: ignore[method-assign, assignment]
         ExtensionFileLoader.create_module = create_recorded_module  # type: ignore[method-assign, assignment]
-        for module in list(sys.modules.values()):
-            if isinstance(path := getattr(module, "__file__", None), str):
-                self.add(path)
-        for archive in filter(None, map(archive_of, sys.path)):
-            self.add(archive)
+        if not self._is_sandboxed:
+            files = [getattr(module, "__file__", None) for module in list(sys.modules.values())]
+            paths = [path for path in (*files, *map(archive_of, sys.path)) if isinstance(path, str)]
+            with self._lock:
+                self._unsent += map(_loaded, paths)
+                self._flush()
 
     def follow_settings(self) -> None:
         """Adds the variables and arguments that Python code reads from now on."""
@@ -110,6 +138,10 @@ class Recorder:
             return False
         is_installed = path.startswith(self._standard) or "-packages" in path  # An installer writes both files at the same time.
         return written < (source.st_mtime if is_installed else source.st_ctime + CACHE_SECONDS)
+
+
+def _loaded(path: str, skipped: int | None = None) -> FromServer:
+    return {"source": os.path.abspath(path), "stamp": stamp(path), "skipped": skipped}
 
 
 _OF_ENVIRON = ("os", "collections.abc", "_collections_abc")  # The modules with the methods of `os.environ`.

@@ -18,26 +18,22 @@ import threading
 import zipimport
 from collections.abc import Callable, Iterator
 from types import FrameType, FunctionType, ModuleType
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from zhit._keeper.protocol import ScriptLine
-from zhit._load import greenlets, statements
-from zhit._load.outputs import Outputs
+from zhit._load import greenlets, nesting, statements
 from zhit._load.statements import GUARD_NAME
 from zhit._warning import warn, warn_once
 from zhit._wire.factories import Target
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import ScriptLine
 
 TREE_FRAMES = 7000  # Python runs a sum of 3,000 terms. To walk or compile its tree takes up to two frames for each.
 
 _MISSING = object()
 _UNREADABLE = (SyntaxError, ValueError, RecursionError, MemoryError)  # The errors of `ast.parse`.
 
-_loader: int | None = None  # The thread that loads the script.
 _warned: dict[str, object] = {}  # By the paths of scripts.
-
-
-class _Stop(BaseException):
-    """The script has begun its work."""
 
 
 class Script:
@@ -180,17 +176,10 @@ def _lines_of(source: bytes) -> list[str]:
     return [line.decode("latin-1") for line in source.splitlines()]
 
 
-def stop_loading() -> None:
-    """Interrupts the script if this thread is loading it."""
-    if _loader == threading.get_ident():
-        raise _Stop
-
-
 def load(name: str | None, path: str, module: str | None, line: int, text: str, is_hosted: bool, note_skip: Callable[[int], None]) -> None:
     """Replaces `__main__` by the script. `module` is its name after `python -m`. The caller was in this `line`, which had this `text`.
 
     `note_skip` gets the line of the first statement that does not run to its end."""
-    global _loader
     main = ModuleType("__main__")
     main.__file__ = path
     sys.modules["__zhit_boot__"], sys.modules["__main__"] = sys.modules["__main__"], main
@@ -207,11 +196,11 @@ def load(name: str | None, path: str, module: str | None, line: int, text: str, 
         run = _Run(tree, vars(main), path)
     same = [number for number, other in enumerate(_lines_of(source), 1) if line and other == text]  # An edit may have moved the line.
     line = min(same, key=lambda number: abs(number - line), default=0)
-    _loader = threading.get_ident()
+    nesting.loader = threading.get_ident()
     try:
         run.until(line, is_hosted)
     finally:
-        _loader = None
+        nesting.loader = None
         if skipped := [statement for statement in run.skipped if statement not in idle]:
             note_skip(skipped[0].lineno)
     if name and not hasattr(main, name.partition(".")[0]):
@@ -234,6 +223,8 @@ class _Run:
     """One run of a script in a server."""
 
     def __init__(self, tree: ast.Module, names: dict[str, Any], path: str) -> None:
+        from zhit._load.outputs import Outputs  # Only the start of a server with a script needs it.
+
         self._body, self._names, self._path = tree.body, names, path
         self._futures: list[ast.stmt] = [node for node in tree.body if isinstance(node, ast.ImportFrom) and node.module == "__future__"]
         self._needed = statements.needed_names(tree)
@@ -276,7 +267,7 @@ class _Run:
         if not self._is_working:
             try:
                 self._execute(statement)
-            except _Stop:
+            except nesting.Stop:
                 self._is_working = True
                 return False
             except Exception:
@@ -291,7 +282,7 @@ class _Run:
             return False
         try:
             self._execute(statement)
-        except (NameError, _Stop):  # It needs a result of the work.
+        except (NameError, nesting.Stop):  # It needs a result of the work.
             for name in bound if is_setting else ():
                 self._names.pop(name, None)  # Its old value would be wrong.
             return False

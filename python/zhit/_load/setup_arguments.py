@@ -5,9 +5,8 @@ from __future__ import annotations
 import base64
 from typing import Any
 
-from zhit._serve.session import to_base64
 from zhit._wire import pickles
-from zhit._wire.messages import unpack
+from zhit._wire.messages import to_base64, unpack
 from zhit._wire.senders import Sender
 
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import functools
 import os
 import threading
-from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from zhit import _warning
@@ -18,11 +18,10 @@ from zhit._page.places import Options, Place
 from zhit._page.remotes import Remote
 from zhit._page.transfers import Argument, Transfer, streams
 from zhit._serve import functions
-from zhit._serve.handles import INSTANCE
 from zhit._wire import failures, pickles
 from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import Load
-from zhit._wire.messages import NATIVE_FORMS, ONE_PICKLE, Packed, Reader, decode, pack, read
+from zhit._wire.messages import INSTANCE, NATIVE_FORMS, ONE_PICKLE, Packed, Reader, decode, pack, read
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
 from zhit._wire.values import Encoder, Marker, Upload, are_plain
@@ -37,20 +36,19 @@ NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
 _UNOBSERVED = contextlib.nullcontext()
 
 
-@dataclass
 class Served:
     """The facts about the class of a pool, for its pages."""
 
-    name: str
-    uses_pickle: bool
-    handles: list[str]  # The names of the classes in the argument `handles`.
-    is_classless: bool = False  # As for a C server. Then calls accept `NATIVE_FORMS`, and get arrays as `array.array`.
-    is_elsewhere: bool = False  # Whether the servers are behind an address.
-    wants_records: bool = False  # The argument `logging`.
-    guard: Guard | None = None  # With a sandbox, it reads all replies.
-    sender: Sender = field(default_factory=Sender)
-    methods: set[tuple[str, str]] = field(default_factory=set)  # Classes and names of which a server has said that they are methods.
-    listed: dict[str, frozenset[str]] = field(default_factory=dict)  # The methods in the first reply to `open`, by the class.
+    def __init__(self, name: str, uses_pickle: bool, handles: list[str], is_classless: bool = False, is_elsewhere: bool = False) -> None:
+        self.name, self.uses_pickle = name, uses_pickle
+        self.handles = handles  # The names of the classes in the argument `handles`.
+        self.is_classless = is_classless  # As for a C server. Then calls accept `NATIVE_FORMS`, and get arrays as `array.array`.
+        self.is_elsewhere = is_elsewhere  # Whether the servers are behind an address.
+        self.wants_records = False  # The argument `logging`.
+        self.guard: Guard | None = None  # With a sandbox, it reads all replies.
+        self.sender = Sender()
+        self.methods: set[tuple[str, str]] = set()  # Classes and names of which a server has said that they are methods.
+        self.listed: dict[str, frozenset[str]] = {}  # The methods in the first reply to `open`, by the class.
 
     @functools.cached_property
     def load(self) -> Load | None:
@@ -79,7 +77,8 @@ class _Caller:
 
     def __init__(self, served: Served, link: object, progress: Progress | None, observer: Observer | None) -> None:
         if served.guard:  # One server's claims about methods must not mislead other pages.
-            served = replace(served, methods=set(), listed={})
+            served = copy.copy(served)
+            served.methods, served.listed = set(), {}
         self.served, self.progress, self.observer, self._guard = served, progress, observer, served.guard
         self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
         self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.

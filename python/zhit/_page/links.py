@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
-from typing import Any, Protocol, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, Union
 
-from zhit._serve.session import ANY_KEY, Session
-from zhit._wire.factories import Target
-from zhit._wire.messages import Packed, Reader, collect
+from zhit._wire.messages import ANY_KEY, Packed, Reader, collect
 from zhit._wire.notes import Notes
-from zhit.client import PIECE, AsyncHit, Failed, Hit, Progress, _closing
+from zhit.client import PIECE, AsyncHit, Failed, Hit, Progress, _closing, _importing
 from zhit.server import CANCELLED, Disconnected, thread
+
+if TYPE_CHECKING:
+    from zhit._serve.session import Session
 
 T = TypeVar("T")
 AnyParts = Union[Iterator[bytes], AsyncIterator[bytes]]
@@ -79,8 +80,8 @@ class LocalLink:
 
     pool_key = ANY_KEY
 
-    def __init__(self, cls: Target, label: str, session: Session | None = None) -> None:
-        self._session, self.label = session or Session(cls, ANY_KEY), label
+    def __init__(self, label: str, session: Session) -> None:
+        self._session, self.label = session, label
         self._progress: Progress | None = None
         self._is_cancelled = self._has_noticed = False
 
@@ -145,15 +146,15 @@ def _or_cut(parts: Iterator[bytes]) -> Iterator[bytes]:
 class AsyncLocalLink:
     pool_key = ANY_KEY
 
-    def __init__(self, cls: Target, label: str) -> None:
-        self._link = LocalLink(cls, label)
+    def __init__(self, label: str, session: Session) -> None:
+        self._link = LocalLink(label, session)
 
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         return self._link.exchange(request, progress)
 
     async def transfer(self, parts: AnyParts, progress: Progress | None) -> AsyncGenerator[bytes, None]:
-        import tempfile
-
+        with _importing:
+            import tempfile
         with contextlib.ExitStack() as stack:
             if isinstance(parts, AsyncIterator):  # The method blocks the event loop, so it cannot wait for them.
                 file = stack.enter_context(tempfile.TemporaryFile())

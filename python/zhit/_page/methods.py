@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import inspect
-from types import FunctionType, ModuleType
+from types import FunctionType, MethodType, ModuleType
 from typing import Any
 
 from zhit._page import instances
 from zhit._warning import warn_once
+from zhit.client import _importing
 
 
 def method_name(method: object, cls: type | None = None) -> str:
@@ -42,7 +42,7 @@ def job_method_name(method: Any, cls: type | None, target: object) -> str:
         )
     if is_bound and instances.has_state(owner):
         _check_instance(owner, label, cls or target)
-        if inspect.ismethod(getattr(kind, "setup", None)):
+        if isinstance(getattr(kind, "setup", None), MethodType):
             warn_once(
                 "bound-method", f"{label} runs on a new instance, which may differ from yours after the server's setup; pass {label} itself"
             )
@@ -65,6 +65,8 @@ def _check_instance(instance: object, label: str, target: object) -> None:
 
 
 def _defines(cls: type, name: str, method: object) -> bool:
+    with _importing:
+        import inspect
     member = getattr(cls, name, None)
     return member is not None and _is_same(inspect.unwrap(member), method) or _is_same(member, method)
 

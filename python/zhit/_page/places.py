@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from zhit._page.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
 from zhit._page.serve_flags import limit
-from zhit._serve.session import ANY_KEY, call_classmethod
 from zhit._wire import classes
 from zhit._wire.factories import Target
-from zhit.client import Busy, Progress, _addresses, _options, _raise_if_foreign, _raise_if_from_handler
+from zhit._wire.messages import ANY_KEY
+from zhit.client import Busy, Progress, _addresses, _importing, _options, _raise_if_foreign, _raise_if_from_handler
 
 if TYPE_CHECKING:
     from zhit.everywhere import Answers
@@ -78,7 +78,7 @@ class Elsewhere:
         return await _connect_async(self._address, options.text, *self._files)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit._page import broadcasts
+        from zhit._page import broadcasts  # pool.py has imported it.
 
         if not self._pool:
             raise ValueError(
@@ -91,6 +91,9 @@ class Here:
     """As in a server, `setup` runs once on each thread that serves pages."""
 
     def __init__(self, target: Target | str, setup_args: tuple[Any, ...]) -> None:
+        with _importing:
+            from zhit._serve import session
+        self._new_session, self._call_classmethod = session.Session, session.call_classmethod
         self._target, self._setup_args, self._thread = target, setup_args, threading.local()
         self._used: Target | None = None  # Since the last `close`.
 
@@ -103,15 +106,15 @@ class Here:
             teardown()
 
     def connect(self, options: Options) -> Link:
-        return LocalLink(self._class(), options.label())
+        return LocalLink(options.label(), self._new_session(self._class(), ANY_KEY))
 
     async def connect_async(self, options: Options) -> AsyncLink:
-        return AsyncLocalLink(self._class(), options.label())
+        return AsyncLocalLink(options.label(), self._new_session(self._class(), ANY_KEY))
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
         from zhit.everywhere import Answers
 
-        reply, name = call_classmethod(self._class(), request(ANY_KEY), ANY_KEY), f"in_process/{os.getpid()}"
+        reply, name = self._call_classmethod(self._class(), request(ANY_KEY), ANY_KEY), f"in_process/{os.getpid()}"
         try:
             return Answers(results={name: decode(reply)}, failed={}, hung=[])
         except Exception as error:  # noqa: BLE001 - the caller finds it in `failed`

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 import io
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
@@ -15,7 +14,7 @@ from zhit._wire.keys import Request
 from zhit._wire.messages import Packed, Reader
 from zhit._wire.notes import START, Notes
 from zhit._wire.values import Upload, imported
-from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing
+from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing, _importing
 
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
@@ -84,6 +83,8 @@ class Transfer:
     """One such call. `args` and `kwargs` lack the `Into`, and have an `Upload` in the place of the `Stream`."""
 
     def __init__(self, message: Request, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        with _importing:
+            import inspect
         self._source: Any = None
         self._sink: Any = None
         self._drain: bool | None = None
@@ -108,6 +109,8 @@ class Transfer:
             yield value
 
     def run(self, link: Link, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
+        import inspect
+
         if self._is_async or self._drain or inspect.iscoroutinefunction(getattr(self._sink, "write", None)):
             raise TypeError(_NEEDS_ASYNCIO)
         with contextlib.closing(link.transfer(self._parts(_taken(request)), progress)) as reply:
@@ -121,6 +124,8 @@ class Transfer:
         return notes.reply(notes)
 
     async def run_async(self, link: AsyncLink, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
+        import inspect
+
         parts = self._async_parts(_taken(request)) if self._is_async else self._parts(_taken(request))
         async with _closing(link.transfer(parts, progress)) as reply:
             async for data in reply:
@@ -182,6 +187,8 @@ class Transfer:
         if self._drain is None:
             with contextlib.suppress(Exception):  # Not each transport tells its size.
                 _warn_of_buffer(self._sink)
+        import inspect
+
         write = self._sink.write
         file = getattr(write if written is None else inspect.unwrap(write), "__self__", None)  # A decorator may drop the count.
         if isinstance(file, imported("tempfile", "SpooledTemporaryFile") or ()):

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import functools
-import hashlib
 import importlib.util
 import os
 import sys
 from collections.abc import Callable
 from typing import Any
+
+from zhit.client import _importing
 
 Databases = dict[str, dict[str, str]]  # By their aliases.
 
@@ -54,6 +55,8 @@ def digest() -> str | None:
     if settings is None or not settings.configured:
         return None
     addresses = sorted((alias, [str(database.get(key) or "") for key in _ADDRESS]) for alias, database in settings.DATABASES.items())
+    with _importing:
+        import hashlib
     return hashlib.sha256(ascii([entry for entry in addresses if any(entry[1][1:])]).encode()).hexdigest()  # Django adds an empty one.
 
 

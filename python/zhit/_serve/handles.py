@@ -9,10 +9,10 @@ from typing import Any
 
 from zhit._wire import classes, operations, strays, values
 from zhit._wire.keys import Reply
+from zhit._wire.messages import INSTANCE
 from zhit._wire.values import LimitError, Marker
 
 HANDLES = 10_000  # So many handles and generators can a page hold at a time.
-INSTANCE = 0  # The number of the page's own instance.
 
 _SALT = os.urandom(16)
 

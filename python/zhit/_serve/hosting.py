@@ -103,9 +103,3 @@ def _reporting(report: Report) -> Iterator[None]:
     except BaseException as error:
         report(error)
         raise
-
-
-def import_class(target: str) -> Target:
-    target = classes.add_to_path(target)
-    databases.set_up_django()
-    return classes.load(target)

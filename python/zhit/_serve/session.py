@@ -6,15 +6,15 @@ import binascii
 import contextlib
 import functools
 import gc
-import hmac
 import time
+from _operator import _compare_digest  # It is `hmac.compare_digest`, and does not load OpenSSL.
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from operator import length_hint
 from types import GeneratorType, MemberDescriptorType
 from typing import Any, Literal, Union
 
 from zhit import _warning
-from zhit._serve import forwarding, functions, naming, refusals, traces
+from zhit._serve import annotated, forwarding, functions, naming, refusals, traces
 from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
@@ -24,13 +24,12 @@ from zhit._wire import arrays, classes, pickles
 from zhit._wire.factories import Target, label
 from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.keys import Fields, Reply, Request
-from zhit._wire.messages import Buffers, Packed, Reader, decode, joined, marked, pack, read
+from zhit._wire.messages import ANY_KEY, Buffers, Packed, Reader, decode, joined, marked, pack, read, to_base64
 from zhit._wire.operations import OPERATIONS
 from zhit._wire.values import SCALARS, Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
 from zhit.server import _exit_if_child, _free, thread
 
-ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 CHECK_SECONDS = 0.01  # Between its items, a chunk checks this often whether its deadline has passed or its page has disconnected.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
@@ -258,8 +257,6 @@ class Session:
             self._target({})
         reply: Reply = {}
         if "types" in request.get("accept", ()) and request.get("annotations", True):
-            from zhit._serve import annotated
-
             reply["types"] = Encoder().encode(annotated.describe(self._cls))
         return self._encode(classes.signatures(self._cls), "lookup", reply)
 
@@ -590,12 +587,8 @@ def _takes_plain_arrays(request: Request) -> bool:
 def _check_key(sent: object, key: str | None) -> None:
     if key is None:
         raise ValueError("cannot use pickle: the server does not allow it; add --pickle to zhit.host, or remove pickle=True from the Pool")
-    if key != ANY_KEY and not (type(sent) is str and sent.isascii() and hmac.compare_digest(sent, key)):
+    if key != ANY_KEY and not (type(sent) is str and sent.isascii() and _compare_digest(sent, key)):
         raise ValueError("cannot use pickle: this pool allows it only for the processes that have started it")
-
-
-def to_base64(packed: Packed) -> bytes:
-    return binascii.b2a_base64(joined(packed), newline=False)
 
 
 def _from_base64(request: bytes) -> bytes:

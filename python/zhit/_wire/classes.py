@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import importlib
 import os
 import sys
 import weakref
 from collections.abc import Callable, Sequence
-from types import FunctionType
+from types import FunctionType, MethodType
 from typing import Any
 
 from zhit._wire import factories
 from zhit._wire.factories import Target
+from zhit.client import _importing
 
 CLASSES_KEPT = 256  # The names of the methods are cached for so many classes.
 NATIVE = "native:"  # The names of the handles and errors of a C server begin with this.
 SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
+_CO_COROUTINE = 0x80  # As in `inspect`.
+# Needed by: programs for 0.7.0 that get exceptions and values of these modules without importing them. That release always did.
+_ON_DEMAND = {
+    *("_hashlib", "_lzma", "_queue", "compression.zstd", "_zstd", "dataclasses", "dis", "inspect", "ipaddress", "locale", "pathlib"),
+    *("pathlib._abc", "pkgutil", "queue", "shutil", "ssl", "subprocess", "urllib.parse", "zlib"),
+}
 
 # The classes and functions that this process has sent or received as copies (copies.py). Their names are not unique.
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
@@ -37,7 +46,7 @@ def exact_name_of(cls: type) -> str:
 
 
 def find_class(name: str) -> type | None:
-    """Returns the class if its module has been imported."""
+    """Returns the class if its module has been imported, or is in `_ON_DEMAND`."""
     found = find(name)
     return found if issubclass(type(found), type) else None
 
@@ -48,6 +57,9 @@ def find(name: str) -> Any:
     module, _, key = module.partition("#")
     if key and (copied := BY_KEY.get(key)) is not None:
         return copied
+    if module in _ON_DEMAND:
+        with _importing, contextlib.suppress(ImportError):  # Not each Python has all of them.
+            importlib.import_module(module)
     found: Any = sys.modules.get(module)
     for part in path.split("."):
         try:
@@ -79,8 +91,6 @@ def add_to_path(target: str) -> str:
 
 def load(target: str) -> Target:
     """Imports a class or a factory, such as "pdf:Pdf". Never pass a name from the wire."""
-    import importlib
-
     module, path = split_target(target)
     cls: object = functools.reduce(getattr, path.split("."), importlib.import_module(module))
     if not callable(cls):
@@ -211,8 +221,8 @@ def _signature(cls: type, name: str) -> str:
 
 def signature_of(cls: type, name: str) -> Any:
     """Returns the `inspect.Signature` without `self`. A function in C may have none."""
-    import inspect
-
+    with _importing:
+        import inspect
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):  # An annotation may name a class that only type checkers import.
         import annotationlib
@@ -256,6 +266,10 @@ def _member(cls: type, name: str) -> object:
 
 
 def _is_async(function: object) -> bool:
-    import inspect
-
+    """Most hooks are plain functions, which need no import of `inspect`."""
+    plain = function.__func__ if type(function) is MethodType else function
+    if plain is None or (type(plain) is FunctionType and not vars(plain)):
+        return plain is not None and bool(plain.__code__.co_flags & _CO_COROUTINE)
+    with _importing:
+        import inspect
     return inspect.iscoroutinefunction(function)

@@ -12,7 +12,6 @@ import functools
 import io
 import os
 import pickle
-import pkgutil
 import sys
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any, Protocol
@@ -22,6 +21,7 @@ from zhit._wire import classes
 from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
 from zhit._wire.factories import Target
+from zhit.client import _importing
 
 SCRIPT = ("__main__", "__mp_main__")  # A child of multiprocessing has the second name for the script.
 METHODS = (MethodType, BuiltinMethodType)
@@ -30,7 +30,7 @@ CACHE_WRAPPER = type(functools.lru_cache(len))
 
 
 def prepare() -> None:
-    """Imports cloudpickle before the first page. A fork during an import would leave its lock to the child."""
+    """Imports cloudpickle before a page needs it."""
     with contextlib.suppress(ImportError):
         pickler_class()
 
@@ -98,6 +98,8 @@ def reduce_draw(method: Any) -> Any:
     name = getattr(method, "__name__", "")
     for module in _GENERATORS:
         if getattr(sys.modules.get(module), "__dict__", {}).get(name) is method:
+            with _importing:
+                import pkgutil
             return pkgutil.resolve_name, (f"{module}:{name}",)
     return NotImplemented
 
@@ -126,7 +128,8 @@ def find(key: str, name: str, data: bytes | None) -> Any:
 
 @functools.cache
 def pickler_class() -> Any:
-    import cloudpickle
+    with _importing:
+        import cloudpickle
 
     class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         def __init__(self, file: io.BytesIO, cls: Target) -> None:

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any
 
+from zhit.client import _importing
+
 Target = Callable[..., Any]  # A class, or a factory.
 
 
@@ -36,8 +38,8 @@ def _find(module: str | None, path: str) -> object:
 
 def check(factory: Target) -> None:
     """Raises an error if a call cannot return an instance."""
-    import inspect
-
+    with _importing:
+        import inspect
     problem, inner = f"cannot serve {label(factory)}", inspect.unwrap(factory)
     if inspect.iscoroutinefunction(factory) or inspect.isasyncgenfunction(inner):
         raise TypeError(f"{problem}: a server has no event loop; write def instead of async def")

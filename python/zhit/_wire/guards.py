@@ -49,7 +49,7 @@ _LISTS = ("methods", "special", "defines", "late", "strays")
 _NAMING = ("print_file_and_line", "name_from", "_metadata")
 _OF_SYNTAX = ("filename", "text")  # A traceback would read this file, and draw any number of carets below this text.
 _is_dtype = re.compile(r"[<>|][biufcSUV][1-9]\d{0,8}|[<>][mM]8(\[([1-9]\d{0,8})?[a-zA-Z]{1,2}\])?").fullmatch  # Others crash numpy.
-_OF_MARKERS = ("decimal", "fractions", "uuid", "zoneinfo")  # A reply must cause no import, so these come first.
+_OF_MARKERS = ("dataclasses", "decimal", "fractions", "pathlib", "uuid", "zoneinfo")  # A reply must cause no import, so these come first.
 
 
 class _Budget:

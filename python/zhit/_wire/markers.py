@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import dataclasses
 import datetime
 import enum
 import io
-import pathlib
 import re
 from collections.abc import Callable
 from typing import Any
 
 from zhit._wire import arrays, columns
 from zhit._wire.classes import find_class
-from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, is_attribute
+from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, fields_of, is_attribute
+from zhit.client import _importing
 
 Resolve = Callable[[Marker], Any]  # Returns the object for the marker of a handle or generator.
 Load = Callable[[list[Any]], Any]  # Returns the value for the parts of a pickle.
@@ -127,7 +126,7 @@ class Decoder:
             _match_fields(class_name, content, set(cls._fields), set(cls._fields))
             instance: object = tuple.__new__(cls, [self.decode(content[field]) for field in cls._fields])
         elif name == "dataclass" and hasattr(cls, "__dataclass_fields__"):
-            fields = dataclasses.fields(cls)
+            fields = fields_of(cls)
             _match_fields(class_name, content, {field.name for field in fields if field.init}, {field.name for field in fields})
             instance = object.__new__(cls)
             for field, value in content.items():
@@ -169,18 +168,20 @@ def _simple(name: str, content: Any, marker: Marker) -> Any:
         days, seconds, microseconds = _numbers(content, int, float)
         return datetime.timedelta(days, seconds, microseconds)
     if name == "path":
-        return (PURE_PATHS[marker["pure"]] if "pure" in marker else pathlib.Path)(_expect(content, str))
+        with _importing:
+            import pathlib
+        return getattr(pathlib, PURE_PATHS[marker["pure"]] if "pure" in marker else "Path")(_expect(content, str))
     if name == "decimal":
-        import decimal
-
+        with _importing:
+            import decimal
         return decimal.Decimal(_expect(content, str))
     if name == "uuid":
-        import uuid
-
+        with _importing:
+            import uuid
         return uuid.UUID(_expect(content, str))
     if name == "fraction":
-        import fractions
-
+        with _importing:
+            import fractions
         numerator, denominator = _numbers(content, int)
         if min(numerator.bit_length(), denominator.bit_length()) > FRACTION_BITS:
             raise ValueError(f"both of its parts have more than {FRACTION_BITS} bits (FRACTION_BITS)")
@@ -192,8 +193,8 @@ def _simple(name: str, content: Any, marker: Marker) -> Any:
 
 def _with_zone(value: Any, marker: Marker) -> Any:
     if "zone" in marker:
-        import zoneinfo
-
+        with _importing:
+            import zoneinfo
         if not re.fullmatch(r"[\w+-]+(/[\w+-]+){0,3}", marker["zone"]):
             raise ValueError("invalid name of a time zone")
         value = value.replace(tzinfo=zoneinfo.ZoneInfo(marker["zone"]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import binascii
 import io
 import itertools
 import json
@@ -14,6 +15,8 @@ from zhit._wire.values import DEPTH, check_buffers, check_line
 
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.
+ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
+INSTANCE = 0  # Among the handles, the number of the page's own instance.
 NATIVE_FORMS = ("ndarray", "columns")  # The forms that the calls of a pool without a class accept.
 
 ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker of a pickle that is the only buffer of its message.
@@ -60,6 +63,10 @@ def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview
 
 def joined(packed: Packed) -> bytes:
     return packed if isinstance(packed, bytes) else b"".join(packed)
+
+
+def to_base64(packed: Packed) -> bytes:
+    return binascii.b2a_base64(joined(packed), newline=False)
 
 
 def marked(reply: Packed, key: bytes) -> Packed:

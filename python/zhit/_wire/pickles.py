@@ -6,7 +6,6 @@ pickle would copy."""
 from __future__ import annotations
 
 import copyreg
-import dataclasses
 import enum
 import importlib.util
 import io
@@ -389,7 +388,7 @@ def _packages_of_hooks(kind: type) -> set[str]:
     """Returns the packages that define how to pickle this class. The hooks that `namedtuple` and `dataclass` add do not count."""
     packages = {"copyreg"} if kind in copyreg.dispatch_table else set()
     for base in set(kind.__mro__) - {object, *_IMMUTABLE}:
-        added = ("collections", "dataclasses") if hasattr(base, "_fields") or dataclasses.is_dataclass(base) else ()
+        added = ("collections", "dataclasses") if hasattr(base, "_fields") or values.has_fields(base) else ()
         if any(getattr(vars(base)[name], "__module__", "") not in added for name in _HOOKS if name in vars(base)):
             packages.add(_package_of(base))
     return packages

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import collections
-import dataclasses
 import functools
 import types
 from typing import Any
@@ -40,7 +39,7 @@ def cached_names(kind: type) -> list[str]:
 def described_fields(kind: type) -> list[str]:
     """Returns the fields of a dataclass that a descriptor stores, except for slots."""
     members = {name: member for base in reversed(kind.__mro__) for name, member in vars(base).items()}
-    return [field.name for field in dataclasses.fields(kind) if _has_setter(members.get(field.name))]
+    return [field.name for field in values.fields_of(kind) if _has_setter(members.get(field.name))]
 
 
 def _has_setter(member: object) -> bool:

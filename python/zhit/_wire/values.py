@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import array
 import contextlib
-import dataclasses
 import datetime
 import enum
 import functools
 import io
 import json
 import math
-import pathlib
 import sys
 import types
 from collections.abc import Callable, Iterable, Iterator
@@ -19,6 +17,7 @@ from typing import Any, Optional
 
 from zhit._wire import arrays
 from zhit._wire.classes import exact_name_of, find_class, name_of
+from zhit.client import _importing
 
 LINE_BYTES = 64 << 20  # The longest line of a message. Long text and bytes are not part of it.
 MESSAGE_BYTES = 2 << 30  # The buffers of a message together.
@@ -35,8 +34,8 @@ Refer = Callable[[Any], Optional[Marker]]  # Returns the marker of an object tha
 SCALARS = {type(None), bool, int, float, str, bytes}
 COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 TIMES: dict[str, Any] = {"date": datetime.date, "time": datetime.time, "datetime": datetime.datetime}
-PURE_PATHS = {"posix": pathlib.PurePosixPath, "windows": pathlib.PureWindowsPath}
-_NAMES = {kind: name for table in (COLLECTIONS, TIMES, PURE_PATHS) for name, kind in table.items()}
+PURE_PATHS = {"posix": "PurePosixPath", "windows": "PureWindowsPath"}  # The classes in pathlib.
+_NAMES = {kind: name for table in (COLLECTIONS, TIMES) for name, kind in table.items()}
 _quoted: Callable[[str], str] = json.encoder.encode_basestring
 
 FILE_ADVICE = "send its content as bytes; a page of a Pool can also upload it with zhit.Stream(file), or fill it with zhit.Into(file)"
@@ -177,7 +176,7 @@ class Encoder:
         if isinstance(value, enum.Enum):
             return self._enum(value)
         if is_dataclass(kind):
-            names = [field.name for field in dataclasses.fields(kind) if hasattr(value, field.name)]
+            names = [field.name for field in fields_of(kind) if hasattr(value, field.name)]
             return self._instance("dataclass", value, {name: getattr(value, name) for name in names}, room)
         if is_named_tuple(kind):
             return self._instance("namedtuple", value, dict(zip(value._fields, value)), room)
@@ -196,10 +195,11 @@ class Encoder:
             return {"$": "timedelta", "v": [value.days, value.seconds, value.microseconds]}
         if kind is complex:
             return {"$": "complex", "v": self._items((value.real, value.imag), 0)}
-        if kind in (pathlib.PosixPath, pathlib.WindowsPath):
+        if kind in (imported("pathlib", "PosixPath"), imported("pathlib", "WindowsPath")):
             return {"$": "path", "v": self._text(str(value))}
-        if kind in (pathlib.PurePosixPath, pathlib.PureWindowsPath):
-            return {"$": "path", "v": self._text(str(value)), "pure": _NAMES[kind]}
+        for flavour, name in PURE_PATHS.items():
+            if kind is imported("pathlib", name):
+                return {"$": "path", "v": self._text(str(value)), "pure": flavour}
         if kind is imported("decimal", "Decimal"):
             return {"$": "decimal", "v": self._text(str(value))}
         if kind is imported("uuid", "UUID"):
@@ -241,10 +241,21 @@ def imported(module: str, name: str) -> Any:
     return getattr(sys.modules.get(module), name, None)
 
 
+def has_fields(kind: type) -> bool:
+    """As `dataclasses.is_dataclass`, without the import."""
+    return hasattr(kind, "__dataclass_fields__")
+
+
+def fields_of(kind: type) -> tuple[Any, ...]:
+    with _importing:
+        import dataclasses
+    return dataclasses.fields(kind)
+
+
 def is_dataclass(kind: type) -> bool:
     """Returns whether the attributes are all that this dataclass has. With `__del__`, a copy would run code, and free what is in use."""
     bases = (dict, list, tuple, set, frozenset, str, bytes, int, float, BaseException)
-    return dataclasses.is_dataclass(kind) and not hasattr(kind, "__del__") and not issubclass(kind, bases)
+    return has_fields(kind) and not hasattr(kind, "__del__") and not issubclass(kind, bases)
 
 
 def is_named_tuple(kind: type) -> bool:
@@ -318,7 +329,7 @@ def _advice(value: object) -> str:
     for base in (dict, list, tuple, set, frozenset, str, bytes, int, float):
         if isinstance(value, base):
             return f"convert it to a plain {base.__name__}"
-    if dataclasses.is_dataclass(type(value)):
+    if has_fields(type(value)):
         return "a dataclass must not have __del__ or be an exception; send its fields, or add its type to `handles` of your class"
     if isinstance(value, io.IOBase):
         return FILE_ADVICE

@@ -1,0 +1,43 @@
+"""Loads the class in a server. origins.py has the page's side."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from zhit._load import modules
+from zhit._serve import databases, functions
+from zhit._wire import classes, copies
+from zhit._wire.factories import Target
+
+if TYPE_CHECKING:
+    from zhit._keeper.protocol import Recipe
+
+
+def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> Target:
+    """Call `note_source` before reading a file that the import system does not read.
+
+    Its second argument is the first line of the file that the server has skipped."""
+    modules.make_importable(recipe["files"], recipe["path"])
+    if is_executor := recipe["name"] == functions.NAME:
+        functions.name_process()
+    if django is not None:
+        databases.use_only(django)
+    if "copy" in recipe:
+        databases.set_up_django()
+        return copies.load_class(recipe["name"], recipe["copy"])
+    if "script" in recipe:
+        from zhit._load import script
+
+        note_source(path := recipe["script"]["path"])
+        script.load(
+            None if is_executor else recipe["name"].partition(":")[2], **recipe["script"], note_skip=functools.partial(note_source, path)
+        )
+    return import_class(recipe["name"])
+
+
+def import_class(target: str) -> Target:
+    target = classes.add_to_path(target)
+    databases.set_up_django()
+    return classes.load(target)
