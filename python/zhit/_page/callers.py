@@ -21,7 +21,7 @@ from zhit._serve import functions
 from zhit._wire import failures, pickles
 from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import Load
-from zhit._wire.messages import INSTANCE, NATIVE_FORMS, ONE_PICKLE, Packed, Reader, decode, pack, read
+from zhit._wire.messages import INSTANCE, NATIVE_FORMS, Packed, Reader, decode, pack, read
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
 from zhit._wire.values import Encoder, Marker, Upload, are_plain
@@ -133,13 +133,6 @@ class _Caller:
             if args:
                 message["args"] = args
             request = pack(message)
-        elif (
-            served.uses_pickle
-            and not pickles.PLAIN_ARGUMENTS.issuperset(map(type, (*args, *kwargs.values())))
-            and (buffers := pickles.dump_plain({"args": list(args), "kwargs": kwargs}, served.sender))
-        ):
-            message["pickled"] = ONE_PICKLE
-            request = pack(message, buffers)
         else:
             encoder = encoder or Encoder(functools.partial(self._refer, files))
             request = pickles.pack_call(message, args, kwargs, encoder, served.uses_pickle, served.is_elsewhere, files, served.sender)

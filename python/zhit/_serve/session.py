@@ -18,7 +18,6 @@ from zhit._serve import annotated, forwarding, functions, naming, refusals, trac
 from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
-from zhit._serve.repeats import LastJob
 from zhit._serve.streams import RequestReader, Stream, as_pieces, may_have_stream
 from zhit._wire import arrays, classes, pickles
 from zhit._wire.factories import Target, label
@@ -61,7 +60,6 @@ class Session:
         "_is_closed",
         "_is_server",
         "_key",
-        "_last_job",
         "_namer",
         "_next_job",
         "_pickles",
@@ -84,7 +82,6 @@ class Session:
         self._hooks = classes.hooks_of(target)
         self._is_closed = False
         self._bare_method: str | None = None  # A job has passed the checks of this method, and its class needs no closing.
-        self._last_job: LastJob | None = None
         self._has_exit = False  # Whether `__exit__` is still to run.
         self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
@@ -97,16 +94,10 @@ class Session:
         wants_more = False
         request: Any = None
         try:
-            if self._last_job and not self._watched and type(source) is bytes and (request := self._last_job.repeated(source)):
-                wants_more = True
-                reply = self._run_with_files(request, None) if request.get("files") else self._run(request, None)
-            else:
-                request, buffers = read(source)
-                wants_more = "more" in request and bool(request.get("last"))
-                job = LastJob.of(request, source) if wants_more else None
-                is_observed = "levels" in request or "traceparent" in request
-                reply = (self._answer_observed if is_observed else self._answer)(request, buffers, stream)
-                self._last_job = job
+            request, buffers = read(source)
+            wants_more = "more" in request and bool(request.get("last"))
+            is_observed = "levels" in request or "traceparent" in request
+            reply = (self._answer_observed if is_observed else self._answer)(request, buffers, stream)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it

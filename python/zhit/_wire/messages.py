@@ -6,8 +6,8 @@ import binascii
 import io
 import itertools
 import json
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any, NoReturn, Optional, Union, cast
+from collections.abc import Iterable, Sequence
+from typing import Any, NoReturn, Optional, Union
 
 from zhit._wire.keys import Fields, Reply, Request
 from zhit._wire.markers import CannotReceive, Decoder, Load, Resolve
@@ -19,7 +19,7 @@ ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
 INSTANCE = 0  # Among the handles, the number of the page's own instance.
 NATIVE_FORMS = ("ndarray", "columns")  # The forms that the calls of a pool without a class accept.
 
-ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker of a pickle that is the only buffer of its message.
+_ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker of a pickle that is the only buffer of its message.
 
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
 Buffers = Optional[list[io.BytesIO]]  # None if the message has no markers.
@@ -33,18 +33,7 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-def _json_writer() -> Callable[[object, int], Iterable[str]]:
-    """`JSONEncoder` creates a new encoder in C for each message, which takes longer than to write a short one. So this creates it once."""
-    encoder = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
-    internals: Any = json.encoder
-    try:
-        writer = internals.c_make_encoder(None, encoder.default, internals.encode_basestring, None, ":", ",", False, False, False)
-    except (AttributeError, TypeError):  # Another implementation of Python.
-        return lambda message, _: [encoder.encode(message)]
-    return cast("Callable[[object, int], Iterable[str]]", writer)
-
-
-_write_json = _json_writer()
+_write_json = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 _read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
 
 
@@ -54,7 +43,7 @@ def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview
     if buffers:
         message["buffers"] = sizes = list(map(len, buffers))  # type: ignore[typeddict-unknown-key]
         total = sum(sizes)
-    line = "".join(_write_json(message, 0)).encode("utf-8", "surrogatepass") + b"\n"
+    line = _write_json(message).encode("utf-8", "surrogatepass") + b"\n"
     if len(line) + total <= JOIN_BYTES:
         return b"".join([line, *buffers]) if buffers else line
     check_line("send", len(line) - 1)
@@ -110,7 +99,7 @@ def decode(
     if buffers is None:
         return message
     try:
-        if load and len(buffers) == 1 and message.get(key := "pickled" if "pickled" in message else "value") == ONE_PICKLE:
+        if load and len(buffers) == 1 and message.get(key := "pickled" if "pickled" in message else "value") == _ONE_PICKLE:
             message[key] = load([buffers.pop().getvalue()])
         else:
             decode_with(Decoder(buffers, resolve, load, plain_arrays, takes_columns), message, buffers)

@@ -14,21 +14,21 @@ import pickle
 import sys
 import sysconfig
 from collections.abc import Callable, Iterator
-from types import BuiltinFunctionType, FunctionType, ModuleType
+from types import FunctionType
 from typing import Any, NamedTuple, NoReturn
 
 from zhit._wire import arrays, copies, exception_parts, states, values
 from zhit._wire.aliases import travels_in
 from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import CannotReceive
-from zhit._wire.messages import ONE_PICKLE, Packed, pack
+from zhit._wire.messages import Packed, pack
 from zhit._wire.senders import CannotCopy, Sender
 from zhit._wire.values import DEPTH, SCALARS, Encoder, LimitError, Refer, Upload, full_name, imported
 
 PROTOCOL = 5
 LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has the same limit for bytes and text.
 
-PLAIN_ARGUMENTS = {*SCALARS, Upload}
+_PLAIN_ARGUMENTS = {*SCALARS, Upload}
 _HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
 _IMMUTABLE = (tuple, int, float, complex, str, bytes)
 _FORGETFUL_PACKAGES = {"collections", "datetime", "decimal", "fractions", "pathlib", "numpy"}
@@ -53,7 +53,7 @@ def pack_call(
     """Servers that are elsewhere may belong to other people, so they get no key of a Manager.
 
     The encoder's `refer` fills `files` while the arguments are pickled, so this list stands last in the pickle."""
-    if may_pickle and not PLAIN_ARGUMENTS.issuperset(map(type, (*args, *kwargs.values()) if kwargs else args)):
+    if may_pickle and not _PLAIN_ARGUMENTS.issuperset(map(type, (*args, *kwargs.values()) if kwargs else args)):
         message["pickled"] = {
             "$": "pickle",
             "v": dump({"args": list(args), "kwargs": kwargs, "files": files}, encoder, not is_elsewhere, sender),
@@ -69,43 +69,9 @@ def pack_call(
 
 def pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bool, sender: Sender | None = None) -> Packed:
     is_pickled = may_pickle and type(value) not in SCALARS
-    if is_pickled and (buffers := dump_plain(value)):
-        reply["value"] = ONE_PICKLE
-        return pack(reply, buffers)
     encoder = Encoder(refer)
     reply["value"] = {"$": "pickle", "v": dump(value, encoder, sender=sender)} if is_pickled else encoder.encode(value)
     return pack(reply, encoder.buffers)
-
-
-def dump_plain(value: object, sender: Sender | None = None) -> list[bytes] | None:
-    """Returns the buffer for `ONE_PICKLE` if the value is small, and has only built-in data and a sender's functions. Others need `dump`.
-
-    The attempt runs no code of the value, and ends at the first other object, or after LARGE_BYTES."""
-    pickler = _PlainPickler(buffers := _OneFrame(), PROTOCOL)
-    pickler.sender = sender
-    try:
-        pickler.dump(value)
-    except Exception:  # noqa: BLE001 - `dump` explains a real error
-        return None
-    return buffers
-
-
-class _OneFrame(list[bytes]):
-    def write(self, data: bytes) -> None:
-        if self or len(data) >= LARGE_BYTES:
-            raise pickle.PicklingError
-        self.append(data)
-
-
-class _PlainPickler(pickle.Pickler):
-    sender: Sender | None
-
-    def reducer_override(self, value: Any) -> Any:
-        if self.sender and type(value) is FunctionType and not (value.__closure__ and "<" in value.__qualname__):  # That copy is slow.
-            return self.sender.reduce(value)
-        if self.sender and type(value) is BuiltinFunctionType and type(value.__self__) is ModuleType:
-            return NotImplemented
-        raise pickle.PicklingError
 
 
 def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sender | None = None) -> list[Any]:
