@@ -108,6 +108,9 @@ typedef struct zhit_server {
  * zhit.h runs `close` for open Hits, `teardown`, and `exit(0)`. A second SIGTERM ends the process at once. On Windows,
  * Ctrl+C does the same for a server with `setup` or `teardown`.
  *
+ * With `zhit serve --preload`, all that the program has done before this call is preloaded: each server is a copy of
+ * this process, and runs `setup` and `teardown` itself. A copy runs only the exit handlers that it has added.
+ *
  * If `address` is NULL, it uses the socket that `zhit serve` passes to the program. Otherwise it listens at
  * the path of a new socket, or at "tcp://HOST:PORT", for `zhit serve --connect`. Windows has only the last form.
  * TCP has no encryption, and everybody who can reach the port can send requests.
@@ -3294,6 +3297,235 @@ static inline int zhit_inherited_socket_(void) {
     return fd;
 }
 
+/* ======== template.h ======== */
+
+/* With `--preload`, this process is a template: it forks a copy for each server. docs/sockets.md has the protocol. */
+
+#define ZHIT_ORDER_BYTES_ 65536 /* the limits of one order */
+#define ZHIT_ORDER_FILES_ 253
+#define ZHIT_LANDLOCK_RESTRICT_SELF_ 446L /* older headers lack the number of this system call */
+
+/* With -std=c99 or -std=c11, the C library hides these declarations. */
+extern int zhit_setenv_(const char *, const char *, int) __asm__("setenv");
+extern long zhit_syscall_(long, ...) __asm__("syscall");
+#ifdef __GLIBC__
+extern int zhit_on_exit_(void (*)(int, void *), void *) __asm__("on_exit");
+#endif
+
+/** The worker's order for one copy. */
+typedef struct zhit_order_ {
+    size_t length;
+    size_t file_count;
+    size_t files_taken;
+    int files[ZHIT_ORDER_FILES_]; /* the first one is the link to the worker */
+    char entries[ZHIT_ORDER_BYTES_ + 1];
+} zhit_order_;
+
+typedef struct zhit_copy_ {
+    int is_copy;
+    int exit_code;       /* only glibc passes it to an exit handler */
+    void (*flush)(void); /* flushes the streams of C++; or NULL */
+} zhit_copy_;
+
+static inline zhit_copy_ *zhit_own_copy_(void) {
+    static zhit_copy_ copy = {0, 1, NULL};
+    return &copy;
+}
+
+static inline void zhit_flush_all_(void) {
+    if (zhit_own_copy_()->flush) {
+        zhit_own_copy_()->flush();
+    }
+    fflush(NULL);
+}
+
+/** Exit handlers and static destructors run in reverse order. So this one ends a copy before those of the template. */
+#ifdef __GLIBC__
+__attribute__((noreturn)) static inline void zhit_end_copy_(int code, void *unused) {
+    (void)unused;
+#else
+__attribute__((noreturn)) static inline void zhit_end_copy_(void) {
+    int code = zhit_own_copy_()->exit_code;
+#endif
+    zhit_flush_all_();
+    _Exit(code);
+}
+
+/** Returns the code of a failed start. A copy exits instead, because its callers would free what the template owns. */
+static inline int zhit_fail_start_(void) {
+    if (zhit_own_copy_()->is_copy) {
+        exit(1);
+    }
+    return 1;
+}
+
+/** Ends a new copy if one of its steps has failed. */
+static inline void zhit_require_(int has_succeeded, const char *step) {
+    if (!has_succeeded) {
+        char text[256];
+        snprintf(text, sizeof text, "cannot start a copy of the template: %.100s: %.100s\n", step, strerror(errno));
+        zhit_exit_at_once_(1, text);
+    }
+}
+
+static inline void zhit_set_number_(const char *name, long number) {
+    char text[24];
+    snprintf(text, sizeof text, "%ld", number);
+    zhit_require_(!zhit_setenv_(name, text, 1), name);
+}
+
+static inline void zhit_apply_entry_(zhit_order_ *order, char *entry) {
+    char *value = strchr(entry, '=');
+    if (value) {
+        *value++ = 0;
+        zhit_require_(!zhit_setenv_(entry, value, 1), entry);
+        return;
+    }
+    errno = EMFILE; /* then the kernel drops descriptors of a message */
+    zhit_require_(order->files_taken < order->file_count, entry);
+    int file = order->files[order->files_taken++];
+    if (*entry >= '0' && *entry <= '9') {
+        int number = atoi(entry);
+        int flags = fcntl(number, F_GETFD);
+        zhit_require_(dup2(file, number) == number && !fcntl(number, F_SETFD, flags < 0 ? 0 : flags), "dup2");
+        close(file);
+    } else if (strcmp(entry, "sandbox") == 0) {
+        const char *home = getenv("HOME");
+        zhit_require_(!zhit_syscall_(ZHIT_LANDLOCK_RESTRICT_SELF_, (long)file, 0L), "landlock_restrict_self");
+        zhit_require_(home && !chdir(home), "chdir");
+        close(file);
+    } else {
+        zhit_set_number_(entry, file);
+    }
+}
+
+/** If the template has seeded or used `rand`, each copy gets a seed of its own. Otherwise it starts as any program. */
+static inline void zhit_reseed_(void) {
+    /* NOLINTBEGIN(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp): the generator is the user's choice */
+    int next = rand();
+    srand(1);
+    int is_untouched = rand() == next;
+    srand(is_untouched ? 1 : (unsigned)((uint64_t)zhit_milliseconds_() * 1000003 + (uint64_t)zhit_process_()));
+    /* NOLINTEND(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp) */
+}
+
+/** Forks again, so that the worker adopts the copy. Returns only in this copy. */
+static inline void zhit_become_copy_(int control, zhit_order_ *order) {
+    pid_t copy = fork();
+    zhit_require_(copy >= 0, "fork");
+    if (copy > 0) {
+        _Exit(0);
+    }
+    close(control);
+    char byte;
+    int link = order->files[order->files_taken++];
+    if (zhit_send_some_(link, "c", 1, 1) != 1 || zhit_receive_some_(link, &byte, 1, 1) != 1) {
+        _Exit(1); /* the worker no longer wants this copy */
+    }
+    close(link);
+    for (char *entry = order->entries, *next; entry < order->entries + order->length; entry = next) {
+        next = entry + strlen(entry) + 1;
+        zhit_apply_entry_(order, entry);
+    }
+    const char *parent = getenv("ZHIT_PARENT");
+    zhit_require_(!prctl(PR_SET_PDEATHSIG, (unsigned long)SIGKILL, 0UL, 0UL, 0UL), "PR_SET_PDEATHSIG");
+    if (!parent || atol(parent) != (long)getppid()) {
+        _Exit(1); /* the worker has ended */
+    }
+    prctl(PR_SET_PTRACER, (unsigned long)getppid(), 0UL, 0UL, 0UL);
+    zhit_set_number_("LISTEN_PID", zhit_process_());
+    zhit_reseed_();
+    zhit_own_copy_()->is_copy = 1;
+#ifdef __GLIBC__
+    zhit_require_(!zhit_on_exit_(zhit_end_copy_, NULL), "on_exit");
+#else
+    zhit_require_(!atexit(zhit_end_copy_), "atexit");
+#endif
+}
+
+/** Waits for the next order. Returns 0 if the worker has closed the socket. */
+static inline int zhit_receive_order_(int control, zhit_order_ *order) {
+    union {
+        size_t alignment;
+        char bytes[CMSG_SPACE(sizeof order->files)];
+    } rights;
+    struct iovec entries = {order->entries, ZHIT_ORDER_BYTES_};
+    struct msghdr message;
+    memset(&message, 0, sizeof message);
+    message.msg_iov = &entries;
+    message.msg_iovlen = 1;
+    message.msg_control = rights.bytes;
+    message.msg_controllen = sizeof rights.bytes;
+    ssize_t length;
+    do {
+        length = recvmsg(control, &message, MSG_CMSG_CLOEXEC);
+    } while (length < 0 && errno == EINTR);
+    if (length <= 0) {
+        return 0;
+    }
+    order->length = (size_t)length;
+    order->entries[length] = 0;
+    order->file_count = order->files_taken = 0;
+    struct cmsghdr *head = CMSG_FIRSTHDR(&message);
+    if (head && head->cmsg_type == SCM_RIGHTS) {
+        order->file_count = zhit_min_((head->cmsg_len - CMSG_LEN(0)) / sizeof(int), ZHIT_ORDER_FILES_);
+        memcpy(order->files, CMSG_DATA(head), order->file_count * sizeof(int));
+    }
+    return 1;
+}
+
+/** Forks a copy for each order. Returns only in a copy. */
+static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
+    while (zhit_receive_order_(control, order)) {
+        if (order->file_count == 0) {
+            continue;
+        }
+        zhit_flush_all_(); /* a thread may have written since */
+        pid_t child = fork();
+        if (child == 0) {
+            zhit_become_copy_(control, order);
+            return;
+        }
+        while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR) {
+        }
+        zhit_send_some_(order->files[0], "t", 1, 1);
+        for (size_t i = 0; i < order->file_count; i++) {
+            close(order->files[i]);
+        }
+    }
+    free(order);
+    exit(0);
+}
+
+/** If the worker has started a template, this returns only in its copies. On failure, it prints why, and returns 0. */
+static inline int zhit_preload_(const char *address) {
+    static const char ready[] = "template";
+    const char *text = getenv("ZHIT_TEMPLATE");
+    if (!text) {
+        return 1;
+    }
+    if (address) {
+        fputs("cannot preload: this server listens at an address of its own; pass NULL, or remove --preload\n", stderr);
+        return 0;
+    }
+    int control = atoi(text);
+    zhit_unsetenv_("ZHIT_TEMPLATE");
+    /* If the program has been a client, it has kept some shared memory for its next Hit. */
+    zhit_unmap_(__atomic_exchange_n(&zhit_own_keeper_()->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL));
+    zhit_flush_all_();
+    zhit_order_ *order = (zhit_order_ *)malloc(sizeof *order);
+    if (!order || fcntl(control, F_SETFD, FD_CLOEXEC) || fcntl(control, F_SETFL, 0) ||
+        zhit_send_some_(control, ready, sizeof ready - 1, 1) < 0) {
+        fprintf(stderr, "cannot preload: %s; a script must pass on the descriptor of $ZHIT_TEMPLATE\n",
+                strerror(errno));
+        free(order);
+        return 0;
+    }
+    zhit_fork_copies_(control, order);
+    free(order);
+    return 1;
+}
+
 /* ======== server_linux.h ======== */
 
 /* How a server on Linux gets its connections. */
@@ -3422,18 +3654,18 @@ static inline int zhit_init_system_(zhit_service_ *service) {
 
 static inline int zhit_serve(const zhit_server *server, const char *address) {
     zhit_service_ service;
-    if (!zhit_init_service_(&service, server)) {
-        return 1;
+    if (!zhit_init_service_(&service, server) || !zhit_preload_(address)) {
+        return zhit_fail_start_();
     }
     service.listener = address ? zhit_listen_at_(address) : zhit_inherited_socket_();
     if (service.listener < 0) {
-        return 1;
+        return zhit_fail_start_();
     }
     service.is_tcp = address && zhit_has_scheme_(address);
     service.slots = address || zhit_is_below_debugger_() ? NULL : zhit_lend_(&service.slot_count);
     if (!zhit_init_system_(&service)) {
         perror("cannot serve");
-        return 1;
+        return zhit_fail_start_();
     }
     if (service.slots || (!address && getenv("ZHIT_SERVER_SOCKET"))) {
         service.server.exit_after_lost_ms = 0; /* the worker replaces a hung server, and lets its other Hits finish */
@@ -3445,7 +3677,9 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     } else {
         zhit_serve_fresh_(&service);
     }
-    exit(zhit_await_threads_(&service));
+    int code = zhit_await_threads_(&service);
+    zhit_own_copy_()->exit_code = code;
+    exit(code);
 }
 
 /* ======== broadcast.h ======== */

@@ -90,6 +90,8 @@
 #else
 #include "inherited.h"
 
+#include "template.h"
+
 #include "server_linux.h"
 
 #include "broadcast.h"

@@ -54,6 +54,9 @@ typedef struct zhit_server {
  * zhit.h runs `close` for open Hits, `teardown`, and `exit(0)`. A second SIGTERM ends the process at once. On Windows,
  * Ctrl+C does the same for a server with `setup` or `teardown`.
  *
+ * With `zhit serve --preload`, all that the program has done before this call is preloaded: each server is a copy of
+ * this process, and runs `setup` and `teardown` itself. A copy runs only the exit handlers that it has added.
+ *
  * If `address` is NULL, it uses the socket that `zhit serve` passes to the program. Otherwise it listens at
  * the path of a new socket, or at "tcp://HOST:PORT", for `zhit serve --connect`. Windows has only the last form.
  * TCP has no encryption, and everybody who can reach the port can send requests.

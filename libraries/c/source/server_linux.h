@@ -124,18 +124,18 @@ static inline int zhit_init_system_(zhit_service_ *service) {
 
 static inline int zhit_serve(const zhit_server *server, const char *address) {
     zhit_service_ service;
-    if (!zhit_init_service_(&service, server)) {
-        return 1;
+    if (!zhit_init_service_(&service, server) || !zhit_preload_(address)) {
+        return zhit_fail_start_();
     }
     service.listener = address ? zhit_listen_at_(address) : zhit_inherited_socket_();
     if (service.listener < 0) {
-        return 1;
+        return zhit_fail_start_();
     }
     service.is_tcp = address && zhit_has_scheme_(address);
     service.slots = address || zhit_is_below_debugger_() ? NULL : zhit_lend_(&service.slot_count);
     if (!zhit_init_system_(&service)) {
         perror("cannot serve");
-        return 1;
+        return zhit_fail_start_();
     }
     if (service.slots || (!address && getenv("ZHIT_SERVER_SOCKET"))) {
         service.server.exit_after_lost_ms = 0; /* the worker replaces a hung server, and lets its other Hits finish */
@@ -147,5 +147,7 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
     } else {
         zhit_serve_fresh_(&service);
     }
-    exit(zhit_await_threads_(&service));
+    int code = zhit_await_threads_(&service);
+    zhit_own_copy_()->exit_code = code;
+    exit(code);
 }

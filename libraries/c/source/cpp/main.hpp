@@ -20,6 +20,7 @@
 #include <array>
 #include <cstddef>
 #include <functional>
+#include <iostream>
 #include <istream>
 #include <limits>
 #include <map>

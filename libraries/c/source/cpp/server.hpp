@@ -70,6 +70,9 @@ class server {
         serving = this;
         zhit_methods served = options;
         served.around = around;
+#ifndef _WIN32
+        zhit_own_copy_()->flush = flush_streams;
+#endif
         return zhit_serve_methods(&served, address);
     }
 
@@ -91,6 +94,12 @@ class server {
         static_assert(detail::shipped<T>::is_own && !std::is_const_v<T>,
                       "zhit: this type cannot be registered; wrap it in a struct");
         enter(detail::registered<T>(), name, kind);
+    }
+
+    /** After sync_with_stdio(false), these streams have buffers that `fflush` does not know. */
+    static void flush_streams() {
+        auto flush = [](auto &...streams) { (static_cast<void>(streams.rdbuf() && streams.rdbuf()->pubsync()), ...); };
+        flush(std::cout, std::clog, std::wcout, std::wclog);
     }
 
     /** The user's `around` sees the library's exceptions first. */

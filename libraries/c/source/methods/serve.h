@@ -96,8 +96,6 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
     zhit_copy_fields_(&service->user, sizeof service->user, server);
     service->context.service = service;
     service->context.own = user->context;
-    /* Other processes of the pool count from other numbers. All stay below 2^53, which each language can hold. */
-    service->last_handle = ((uint64_t)zhit_process_() & 0xfffff) << 32;
     if (!user->methods) {
         fputs("cannot serve: the zhit_methods has no table `methods`; set it, and set `size` to sizeof(zhit_methods)\n",
               stderr);
@@ -116,6 +114,13 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
 }
 
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
+#ifndef _WIN32
+    if (!zhit_preload_(address)) { /* already here, because each copy has another pid */
+        return 1;
+    }
+#endif
+    /* Other processes of the pool count from other numbers. All stay below 2^53, which each language can hold. */
+    service->last_handle = ((uint64_t)zhit_process_() & 0xfffff) << 32;
     zhit_server server;
     memset(&server, 0, sizeof server);
     server.size = sizeof server;
