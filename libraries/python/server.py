@@ -61,6 +61,7 @@ INVALID, FORBIDDEN = 2, 7  # Codes that end a Hit: the client has sent an invali
 
 HEAD = struct.Struct(">cI")  # The type of a frame, and the length of its payload.
 END = HEAD.pack(b"E", 0)  # The last frame of a reply.
+READY = HEAD.pack(b"Y", 0)  # Tells the worker that this server works.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
 PEEK_NOW = socket.MSG_PEEK | getattr(socket, "MSG_DONTWAIT", 0)
 
@@ -201,6 +202,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
         os.set_inheritable(_memory, False)  # Children of the library must not get it.
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
+    server.owes_ready = bool(inherited) and "ZHIT_READY" in os.environ
     _enlarge_stacks()
     _keep_freed_memory()
     server.run()
@@ -285,6 +287,7 @@ class _Server:
     def __init__(self, library: _Library, listener: socket.socket, is_private: bool) -> None:
         self.library, self.listener, self.is_private = library, listener, is_private
         self.is_stopping = self.has_failed = False
+        self.owes_ready = False  # Whether the next connection gets `READY`. No thread accepts one before all have run `setup`.
         self._stopped = _Bell()  # Rings once, and is never silenced, so that it wakes all threads.
         self._ended = threading.Event()
         self._connections: set[_Connection] = set()
@@ -352,6 +355,10 @@ class _Server:
         if client.gettimeout() is not None or sys.platform != "linux":  # From setdefaulttimeout(), or from the listener.
             client.setblocking(True)
         require_real_threads()  # A library that a Hit has imported may have patched them.
+        if self.owes_ready:
+            self.owes_ready = False
+            with contextlib.suppress(OSError):
+                client.sendall(READY, NO_SIGPIPE)
         connection = _Connection(client)
         self._connections.add(connection)
         if self.is_stopping and not self.library.finish_hits:  # `stop` may have missed it.

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
@@ -43,6 +44,9 @@ pub const KEEP: &str = "ZHIT_KEEP";
 
 /// Most attempts to read something that may change meanwhile.
 const TRIES: u32 = 8;
+
+/// Most processes of one search for descendants. They could fork faster than they are found.
+const WALKED_MAX: usize = 1 << 16;
 
 /// Whether handlers have started all processes that this one adopts. Process 1 of a container also adopts others.
 static ADOPTS_ONLY_OURS: AtomicBool = AtomicBool::new(false);
@@ -79,10 +83,29 @@ fn reap(pid: u32, started: u64) {
 /// The adopted processes. The kernel makes them children of the main thread, which starts no processes itself. `None`:
 /// this kernel does not tell.
 fn adopted() -> Option<BTreeSet<u32>> {
-    complete(|| {
-        let children = fs::read_to_string(format!("/proc/self/task/{}/children", std::process::id()));
-        Some(children.ok()?.split_ascii_whitespace().flat_map(str::parse).collect())
-    })
+    complete(|| listed_in(format!("/proc/self/task/{}/children", std::process::id())))
+}
+
+/// The children of all threads of a process; none if it has ended.
+fn children_of(pid: u32) -> BTreeSet<u32> {
+    let read = || {
+        let threads: Vec<_> = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten().collect();
+        // If a thread exits meanwhile, the oldest one gets its children. So that one comes last.
+        let lists = threads
+            .iter()
+            .rev()
+            .filter_map(|thread| listed_in(thread.path().join("children")));
+        Some(lists.flatten().collect())
+    };
+    complete(read).unwrap_or_default()
+}
+
+/// The processes in a file `children`.
+fn listed_in(path: impl AsRef<Path>) -> Option<BTreeSet<u32>> {
+    let mut text = String::new();
+    // `take` saves two system calls for the size, which these files do not have.
+    File::open(path).ok()?.take(u64::MAX).read_to_string(&mut text).ok()?;
+    Some(text.split_ascii_whitespace().flat_map(str::parse).collect())
 }
 
 /// Reads a list of children until it is complete. If a child is reaped while the kernel writes the list, the kernel may
@@ -145,23 +168,40 @@ pub fn all_processes() -> impl Iterator<Item = (u32, Stat)> {
 /// The running processes that `leader` has started and that end with it, and whether another process of its group
 /// outlives it.
 fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
-    let mut children: BTreeMap<u32, Vec<(u32, Stat)>> = BTreeMap::new();
-    for (pid, stat) in all_processes() {
-        children.entry(stat.parent).or_default().push((pid, stat));
+    static LISTS_CHILDREN: LazyLock<bool> = LazyLock::new(|| adopted().is_some());
+    if *LISTS_CHILDREN {
+        return walk(leader, children_of);
     }
-    let mut next = children.remove(&leader).unwrap_or_default();
-    // The parents of these have exited.
-    let adopted = children.remove(&std::process::id()).unwrap_or_default().into_iter();
-    let adopted = adopted.chain(adopted_by_others());
-    next.extend(adopted.filter(|(pid, stat)| stat.group == leader && *pid != leader));
+    let mut children: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
+    for (pid, stat) in all_processes() {
+        children.entry(stat.parent).or_default().insert(pid);
+    }
+    walk(leader, |pid| children.remove(&pid).unwrap_or_default())
+}
+
+/// Finds the [`descendants`] with a function that lists the children of a process.
+fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<(u32, Stat)>, bool) {
     let (mut found, mut keeps_some) = (Vec::new(), false);
-    while let Some((pid, stat)) = next.pop() {
-        if outlives_handler(pid) {
-            keeps_some |= stat.group == leader;
-            continue;
+    let mut seen = BTreeSet::from([leader]);
+    let mut next = Vec::from_iter(children_of(leader));
+    // A process that exits during one round leaves orphans for the next.
+    for _ in 0..TRIES {
+        let is_new_member = |pid: &u32| !seen.contains(pid) && group_of(*pid) == Some(leader);
+        next.extend(orphans().into_iter().filter(is_new_member));
+        if next.is_empty() {
+            break;
         }
-        next.extend(children.remove(&pid).unwrap_or_default());
-        found.push((pid, stat));
+        while let Some(pid) = next.pop().filter(|_| seen.len() < WALKED_MAX) {
+            let Some(stat) = seen.insert(pid).then(|| Stat::of(pid)).flatten() else {
+                continue;
+            };
+            if outlives_handler(pid) {
+                keeps_some |= stat.group == leader;
+                continue;
+            }
+            next.extend(children_of(pid));
+            found.push((pid, stat));
+        }
     }
     found.retain(|(_, stat)| !stat.has_ended());
     (found, keeps_some)
@@ -229,11 +269,11 @@ pub fn has_orphans_in(group: u32) -> bool {
         .any(|pid| pid != group && group_of(pid) == Some(group))
 }
 
-/// Whether processes of such a group still run, and will not outlive the handler.
-pub fn has_members(group: u32) -> bool {
+/// A process of such a group that still runs, and will not outlive the handler.
+pub fn member_of(group: u32) -> Option<u32> {
     let is_member = |pid| Stat::of(pid).is_some_and(|stat| stat.group == group && !stat.has_ended());
     let mut all = orphans().into_iter();
-    all.any(|pid| pid != group && is_member(pid) && !outlives_handler(pid))
+    all.find(|pid| *pid != group && is_member(*pid) && !outlives_handler(*pid))
 }
 
 /// Whether this process of a handler outlives it.
@@ -458,6 +498,8 @@ impl fmt::Display for Family {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+    use std::io::{BufRead as _, BufReader};
+    use std::process::Stdio;
 
     use super::*;
 
@@ -470,6 +512,28 @@ mod tests {
         process.kill().unwrap();
         process.wait().unwrap();
         assert_eq!(missed, 0);
+    }
+
+    #[test]
+    fn a_search_finds_grandchildren_and_asks_about_no_other_process() {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "exec 4<&0; (cat <&4 & echo $!; wait) & wait"]);
+        let mut shell = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(shell.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        let cat: u32 = line.trim().parse().unwrap();
+        let (parent, mut asked) = (Stat::of(cat).unwrap().parent, Vec::new());
+        walk(shell.id(), |pid| {
+            asked.push(pid);
+            children_of(pid)
+        });
+        assert_eq!(asked, [shell.id(), parent, cat]);
+        assert_eq!(started_by(shell.id()), [parent, cat]);
+        // This test has a thread of its own.
+        assert!(children_of(std::process::id()).contains(&shell.id()));
+        shell.wait().unwrap();
     }
 
     #[test]

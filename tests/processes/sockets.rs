@@ -18,6 +18,7 @@ mod offers;
 mod places;
 mod processes;
 mod raw;
+mod ready;
 mod records;
 mod replacement;
 mod reports;

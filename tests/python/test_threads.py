@@ -167,3 +167,16 @@ def test_another_thread_can_call_serve(site, more):
     equal(site.run("zhit", "client", "me() == other.native_id").strip(), str(not more))
     worker.terminate()
     worker.wait(PATIENCE)
+
+
+@pytest.mark.parametrize(("slots", "code"), [("1", "serve()"), ("3", "serve()"), ("1", "serve(list, setup=None, teardown=None)")])
+def test_the_first_connection_learns_that_the_server_works(site, slots, code):
+    path = str(site.folder / "server.sock")
+    with socket.create_server(path, family=socket.AF_UNIX) as listener:
+        site.start(*command(site, code), env={"ZHIT_SERVER_SOCKET": path, "ZHIT_SLOTS": slots, "ZHIT_READY": "1"}, stdin=listener)
+    for expected in (b"Y\0\0\0\0", b""):
+        with socket.socket(socket.AF_UNIX) as probe:
+            probe.settimeout(PATIENCE)
+            probe.connect(path)
+            probe.shutdown(socket.SHUT_WR)
+            equal(probe.recv(16), expected)

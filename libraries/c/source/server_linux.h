@@ -15,6 +15,10 @@ static inline int zhit_accept_(zhit_hit *hit) {
     if (hit->is_tcp) {
         zhit_tune_tcp_(hit->fd);
     }
+    if (hit->service && hit->service->owes_ready) { /* no thread accepts before all have run `setup` */
+        hit->service->owes_ready = 0;
+        zhit_send_all_(hit->fd, "Y\0\0\0\0", ZHIT_HEAD_);
+    }
     return 1;
 }
 
@@ -132,6 +136,7 @@ static inline int zhit_serve(const zhit_server *server, const char *address) {
         return zhit_fail_start_();
     }
     service.is_tcp = address && zhit_has_scheme_(address);
+    service.owes_ready = !address && getenv("ZHIT_READY");
     service.slots = address || zhit_is_below_debugger_() ? NULL : zhit_lend_(&service.slot_count);
     if (!zhit_init_system_(&service)) {
         perror("cannot serve");

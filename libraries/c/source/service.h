@@ -5,6 +5,7 @@ struct zhit_service_ {
     zhit_server server;
     zhit_fd_ listener;
     int is_tcp;
+    int owes_ready;    /* whether the next connection learns that this server works. One thread accepts at a time */
     zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
     size_t thread_limit; /* how many lasting threads there must be; 0: as many as Hits */

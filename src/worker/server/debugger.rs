@@ -141,7 +141,7 @@ impl Debugger {
 }
 
 impl Looks {
-    /// Finds the processes that the server's process has started. This reads all processes of the machine.
+    /// Finds the processes that the server's process has started.
     fn find_started(&mut self, pid: u32) {
         self.started = family::started_by(pid);
         self.is_tool = Debugged::of(&self.started) != Debugged::No;

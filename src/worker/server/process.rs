@@ -13,10 +13,11 @@ use super::crashes::{Ending, Program};
 use super::info::ProcessInfo;
 use super::loan::Memory;
 use super::output::ServerOutput;
+use super::probe::READY_VARIABLE;
 use super::registry::Context;
 use crate::layout::Handler;
 use crate::os::spawn::LENDING_VARIABLE;
-use crate::os::{Words, family, start_dir};
+use crate::os::{WatchedProcess, Words, family, start_dir};
 use crate::sandbox::Cell;
 use crate::worker::handler::{self, Exit, Leader};
 
@@ -33,6 +34,8 @@ pub(super) struct Process {
     pub(super) info: Arc<ProcessInfo>,
     /// Whether it has exited in order to stop, and processes of its group still do so.
     pub(super) lingers: bool,
+    /// One of these processes, whose end is the next event.
+    pub(super) last_member: Option<WatchedProcess>,
     /// Since when a debugger has held it while Hits wait for it.
     pub(super) held_since: Option<Moment>,
 }
@@ -44,6 +47,8 @@ pub(super) struct Equipment {
     pub(super) path: PathBuf,
     /// The memory for [lending](crate::worker::server::lend), and its file.
     pub(super) memory: Option<(Memory, OwnedFd)>,
+    /// Whether it speaks the protocol of zhit, so it may say that it works.
+    pub(super) has_frames: bool,
     /// Where it writes its group (rule O2).
     pub(super) group_record: Words,
     /// The number of its position, and its slots.
@@ -104,6 +109,11 @@ impl Process {
             // Python would take its cache for current after a second edit within a second that keeps the size.
             command.env("PYTHONDONTWRITEBYTECODE", "1");
         }
+        if equipment.has_frames {
+            command.env(READY_VARIABLE, "1");
+        } else {
+            command.env_remove(READY_VARIABLE);
+        }
         if let Some((_, file)) = &equipment.memory {
             command.env(LENDING_VARIABLE, file.as_raw_fd().to_string());
         }
@@ -137,6 +147,7 @@ impl Process {
         Ok(Self {
             info: Arc::new(info),
             lingers: false,
+            last_member: None,
             held_since: None,
             start_lines: None,
             leader,
@@ -153,7 +164,11 @@ impl Process {
         if let Some(excess) = exit.and_then(|exit| exit.excess(self.info.guard.as_deref())) {
             self.ending = self.ending.then(Ending::TooLarge(excess));
         }
-        self.lingers = exit.is_some() && self.ending == Ending::Asked && family::has_members(self.leader.pid());
+        let member = exit
+            .filter(|_| self.ending == Ending::Asked)
+            .and_then(|_| family::member_of(self.leader.pid()));
+        self.lingers = member.is_some();
+        self.last_member = member.and_then(|pid| WatchedProcess::open(pid).ok());
         let exit = exit.filter(|_| !self.lingers);
         if exit.is_some() && self.info.is_sandboxed {
             // No child may change the private directory while zhit looks for the core file there.

@@ -48,7 +48,7 @@ const MEMORY_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two looks at the watched files, unless a Hit comes or a server starts.
 const FILES_EVERY: Duration = Duration::from_millis(200);
 
-/// How often to check whether the group of a stopped wrapper has ended.
+/// How often to check whether the group of a stopped wrapper has ended, if the kernel does not tell.
 const GROUP_EVERY: Duration = Duration::from_millis(10);
 
 /// The process of a server, unless it is an address or waits for its start, and the probe that finds out whether it works.
@@ -68,6 +68,8 @@ pub(in crate::worker) struct Supervisor {
     /// When to look at the watched files again, if no Hit comes.
     look_at: Moment,
     has_logged_old_header: bool,
+    /// Whether the last new server has said that it works.
+    expects_ready: bool,
 }
 
 impl Supervisor {
@@ -81,6 +83,7 @@ impl Supervisor {
             measure_at: Moment::ZERO,
             look_at: Moment::ZERO,
             has_logged_old_header: false,
+            expects_ready: false,
         }
     }
 
@@ -128,7 +131,13 @@ impl Supervisor {
     pub(in crate::worker) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
         for process in self.processes() {
             poll.fd(&process.leader, Interest::READ.when(!process.lingers));
+            if let Some(member) = &process.last_member {
+                poll.fd(member, Interest::READ);
+            }
             process.output.outlet.add_to(poll, true);
+        }
+        for connection in self.watched.values().filter_map(|one| one.probe.as_ref()?.awaited()) {
+            poll.fd(connection, Interest::READ);
         }
     }
 
@@ -141,7 +150,7 @@ impl Supervisor {
             .map(Probe::next_deadline);
         let groups = self
             .processes()
-            .any(|one| one.lingers)
+            .any(|one| one.lingers && one.last_member.is_none())
             .then(|| clock::now() + GROUP_EVERY);
         let memory = self.processes().next().map(|_| self.measure_at);
         let fleet = self.servers.lock().fleet.next_deadline();
@@ -276,12 +285,16 @@ impl Supervisor {
         };
         match started {
             Ok(connection) => {
-                self.watched.entry(id).or_default().probe = Some(match connection {
+                let mut probe = match connection {
                     // Some servers refuse hosts that connect and send nothing. So this connection should serve a Hit.
                     None => Probe::of_address(now, must_close && has_hung),
                     Some(connection) if is_trusted => Probe::of_process(now, connection, must_close).trusting(),
                     Some(connection) => Probe::of_process(now, connection, must_close),
-                });
+                };
+                if must_close && server.address().is_none() {
+                    probe = probe.believing(is_trusted && self.expects_ready);
+                }
+                self.watched.entry(id).or_default().probe = Some(probe);
             }
             Err(error) if error.is_being_written && self.servers.lock().fleet.is_only_attempt(id) => {
                 // The last write is no change if it goes through a mapping, so try again without one.
@@ -296,20 +309,22 @@ impl Supervisor {
         }
     }
 
-    /// Starts a process, and returns a connection to probe it. `lends`: it may borrow connections.
+    /// Starts a process, and returns a connection to probe it. `has_frames`: it speaks the protocol of zhit.
     fn start_process(
         &mut self,
         now: Moment,
         id: ServerId,
         program: &Handler,
-        lends: bool,
+        has_frames: bool,
         upkeep: &Upkeep,
     ) -> Result<OwnedFd, StartError> {
         let sockets = self.prepare_socket(id);
         let (listener, path, connection) =
             sockets.map_err(|error| format!("cannot create the socket of the server: {error}"))?;
         // Without the memory, the requests pass the worker.
-        let memory = lends.then(|| Memory::new(self.servers.context.slots).ok()).flatten();
+        let memory = has_frames
+            .then(|| Memory::new(self.servers.context.slots).ok())
+            .flatten();
         let (number, slots) = {
             let state = self.servers.lock();
             (state.fleet.number_of(id), state.fleet.policy().slots)
@@ -320,6 +335,7 @@ impl Supervisor {
             listener,
             path,
             memory,
+            has_frames,
             group_record: ahead.flatten().unwrap_or_else(|| self.file.server_group(id)),
             number,
             slots,
@@ -528,7 +544,11 @@ impl Supervisor {
                 {
                     continue;
                 }
-                Err(Finding::Works(connection)) => {
+                Err(Finding::Works {
+                    connection,
+                    has_said_so,
+                }) => {
+                    self.expects_ready = has_said_so;
                     self.on_works(now, id, connection);
                     continue;
                 }

@@ -51,10 +51,10 @@ class Connection:
 class Server:
     """lasting.c, with the socket that a worker would give it."""
 
-    def __init__(self, site: Site, *words: str, slots: int | None = None) -> None:
+    def __init__(self, site: Site, *words: str, slots: int | None = None, **variables: str) -> None:
         self.site, self.name = site, f"server{next(NUMBERS)}"
         self.path = site.folder / f"{self.name}.sock"
-        env = {"ZHIT_SERVER_SOCKET": str(self.path), "TSAN_OPTIONS": "halt_on_error=1 atexit_sleep_ms=0"}
+        env = {"ZHIT_SERVER_SOCKET": str(self.path), "TSAN_OPTIONS": "halt_on_error=1 atexit_sleep_ms=0", **variables}
         if slots:
             env["ZHIT_SLOTS"] = str(slots)
         with socket.create_server(str(self.path), family=socket.AF_UNIX) as listener:
@@ -82,6 +82,17 @@ class Server:
         self.process.terminate()
         equal(self.process.wait(PATIENCE), 0)
         return self.events()
+
+
+def the_first_connection_learns_that_the_server_works(site: Site) -> None:
+    for words, slots in ((["setup"], 1), (["setup"], 3), ([], 1)):
+        server = Server(site, *words, slots=slots, ZHIT_READY="1")
+        probe = server.connect()
+        equal(probe.socket.recv(5, socket.MSG_WAITALL), b"Y\0\0\0\0")
+        equal(len([event for event in server.events() if event.startswith("setup")]), slots if words else 0)
+        probe.end()
+        server.connect().end()
+        server.stop()
 
 
 def one_slot_is_the_main_thread(site: Site) -> None:
@@ -171,6 +182,7 @@ def sigterm_belongs_to_the_user(site: Site) -> None:
 
 
 with Site() as site:
+    the_first_connection_learns_that_the_server_works(site)
     one_slot_is_the_main_thread(site)
     each_slot_has_a_thread(site)
     threads_start_as_needed(site)

@@ -67,6 +67,22 @@ fn types_of(page: &str) -> BTreeSet<char> {
     page.lines().filter_map(of_row).collect()
 }
 
+/// Starts a server of `zhit.h` as a worker does. Checks the frame that it sends first, and returns its type.
+fn play_ready(page: &str) -> char {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("server");
+    let listener = UnixListener::bind(&path).expect("a socket");
+    let mut command = std::process::Command::new(crate::support::site::server());
+    command.env("ZHIT_SERVER_SOCKET", &path).env("ZHIT_READY", "1");
+    let mut server = command.stdin(std::os::fd::OwnedFd::from(listener)).spawn().expect("a server");
+    let frame = read(&mut connect(&path), 5);
+    server.kill().expect("a process");
+    server.wait().expect("a child");
+    let bytes: Vec<_> = frame.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert!(page.contains(&format!("`{}`", bytes.join(" "))), "{bytes:?}");
+    frame[0].into()
+}
+
 /// A page with a label and a trace waits for the first worker. Checks the frames that it and its server get, and returns their types.
 fn play_label_and_wait() -> [char; 2] {
     let mut host = Host::new();
@@ -165,6 +181,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     client.write_all(b"C\0\0\0\x03abc").expect("a listener");
 
     types.extend(play_label_and_wait());
+    types.insert(play_ready(&page));
     assert_eq!(types, types_of(&page), "every type of the table");
     any_pool.end_by(rustix::process::Signal::TERM).code(0);
     site.stop();

@@ -1,0 +1,39 @@
+//! Servers that say that they work, rightly or not.
+
+use crate::support::host::{Host, eventually};
+use crate::support::site::{Site, compile, text};
+
+fn host(then: &str) -> Host {
+    let program = compile("cc", "tests/processes/sockets/ready.c", &[]);
+    let mut host = Host::new();
+    host.start_worker(&["--server", "--", &program, then]);
+    host
+}
+
+#[test]
+fn a_server_may_say_twice_that_it_works() {
+    let site = Site::of(host("repeats"), &["--wait", "20s"]);
+    for _ in 0..3 {
+        assert_eq!(text(site.connect().ask(b"")), "ok");
+    }
+    site.stop();
+}
+
+#[test]
+fn a_server_that_says_that_it_works_and_closes_each_connection_is_reported() {
+    let mut host = host("closes");
+    host.worker().wait_for_stderr("works");
+    host.client(&["--wait", "20s", "x"]).run().code(6);
+    host.worker().wait_for_stderr("closes each connection at once");
+    host.stop();
+}
+
+#[test]
+fn a_server_that_says_that_it_works_and_crashes_is_reported() {
+    let host = host("crashes");
+    eventually("the failure in zhit ping", || {
+        let ping = host.zhit(&["ping"]).run().text();
+        ping.contains("exited soon after its start (exit 9)").then_some(())
+    });
+    host.stop();
+}
