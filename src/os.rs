@@ -1,6 +1,6 @@
 //! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime directory.
 //!
-//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn` and `exec`. Each block says why it is sound.
+//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn`, `vfork` and `exec`. Each block says why it is sound.
 
 mod about;
 mod archive;
@@ -27,6 +27,7 @@ pub mod signals;
 pub mod spawn;
 mod tree;
 mod user_files;
+mod vfork;
 mod waker;
 pub mod watched;
 

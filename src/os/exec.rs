@@ -1,6 +1,5 @@
-//! Starts a program with `LISTEN_PID`, the number of its own process (`sd_listen_fds(3)`). The standard library fixes the
-//! environment before the fork, when this number is unknown. So the child replaces the last step, and runs the program
-//! itself.
+//! Runs a program in a new process, if necessary with `LISTEN_PID`, the number of its own process (`sd_listen_fds(3)`).
+//! The standard library fixes the environment before the fork, when this number is unknown.
 
 #![allow(unsafe_code, reason = "only `pre_exec` can run code between fork and exec")]
 
@@ -21,10 +20,10 @@ const NAME: &[u8] = b"LISTEN_PID=";
 const LISTEN_PID_BYTES: usize = NAME.len() + 11;
 
 /// Everything that execve(2) needs.
-struct Image {
+pub(super) struct Image {
     arguments: Vec<*const c_char>,
     variables: Vec<*const c_char>,
-    /// `LISTEN_PID=…`; the last one of `variables` points to it.
+    /// `LISTEN_PID=…`; the last one of `variables` may point to it.
     listen_pid: Box<[u8; LISTEN_PID_BYTES]>,
     #[expect(dead_code, reason = "the pointers lead to these texts")]
     texts: Vec<CString>,
@@ -36,7 +35,7 @@ unsafe impl Send for Image {}
 unsafe impl Sync for Image {}
 
 impl Image {
-    fn new(command: &Command) -> io::Result<Self> {
+    pub(super) fn new(command: &Command, has_listen_pid: bool) -> io::Result<Self> {
         let mut variables: BTreeMap<OsString, OsString> = std::env::vars_os().collect();
         for (name, value) in command.get_envs() {
             match value {
@@ -44,7 +43,9 @@ impl Image {
                 None => variables.remove(name),
             };
         }
-        variables.retain(|name, _| name != "LISTEN_PID" && name != "LISTEN_PIDFDID");
+        if has_listen_pid {
+            variables.retain(|name, _| name != "LISTEN_PID" && name != "LISTEN_PIDFDID");
+        }
         let mut texts = Vec::new();
         let mut point_to = |bytes: Vec<u8>| -> io::Result<*const c_char> {
             let text = CString::new(bytes)?;
@@ -64,7 +65,8 @@ impl Image {
             .into_iter()
             .map(|(name, value)| point_to([name.into_vec(), value.into_vec()].join(&b'=')))
             .collect::<io::Result<Vec<_>>>()?;
-        variables.extend([listen_pid.as_ptr().cast(), ptr::null()]);
+        variables.extend(has_listen_pid.then(|| listen_pid.as_ptr().cast()));
+        variables.push(ptr::null());
         Ok(Self {
             arguments,
             variables,
@@ -73,8 +75,13 @@ impl Image {
         })
     }
 
+    /// The bytes that [`run`](Self::run) needs on the stack for a copy of the arguments, if the program is a script without `#!`.
+    pub(super) fn argument_bytes(&self) -> usize {
+        size_of_val(self.arguments.as_slice())
+    }
+
     /// Runs the program in this process. Returns only if that fails. Allocates nothing.
-    fn run(&mut self) -> io::Error {
+    pub(super) fn run(&mut self) -> io::Error {
         write_number(getpid().as_raw_pid().unsigned_abs(), &mut self.listen_pid[NAME.len()..]);
         let (arguments, variables) = (self.arguments.as_ptr(), self.variables.as_ptr());
         // SAFETY: both arrays end with a null pointer, and the other pointers lead to texts that end with a zero byte.
@@ -89,7 +96,7 @@ impl Image {
 /// # Errors
 /// If a word of the command contains a zero byte.
 pub(super) fn add_listen_pid(command: &mut Command) -> io::Result<()> {
-    let mut image = Image::new(command)?;
+    let mut image = Image::new(command, true)?;
     // SAFETY: the closure runs in the forked child. It writes into memory that was allocated before, and makes system
     // calls.
     unsafe {

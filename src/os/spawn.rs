@@ -1,11 +1,9 @@
 //! Code that runs in a new process between fork and exec. It connects the life of a handler to its slot's thread (rule
 //! O9), and closes the worker's files there.
-//!
-//! Before this code, the standard library has moved the pipes to the descriptors 0, 1 and 2, set the process group,
-//! emptied the signal mask, and given SIGPIPE its default effect. After it, exec resets all signal handlers.
 
-#![allow(unsafe_code, reason = "only `pre_exec` can run code between fork and exec")]
+#![allow(unsafe_code, reason = "no safe function runs code between fork and exec")]
 
+use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, IntoRawFd as _, OwnedFd, RawFd};
@@ -19,14 +17,14 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::net::sockopt::socket_acceptconn;
 use rustix::process::{
-    PTracer, Pid, Resource, Rlimit, Signal, getpid, getppid, set_parent_process_death_signal, set_ptracer, setrlimit,
-    setsid,
+    PTracer, Pid, Resource, Rlimit, Signal, chdir, getpid, getppid, set_parent_process_death_signal, set_ptracer,
+    setpgid, setrlimit, setsid,
 };
-use rustix::stdio::stdin;
+use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
-use super::Words;
 use super::confinement::Confinement;
-use super::exec::add_listen_pid;
+use super::exec::{Image, add_listen_pid};
+use super::{Words, vfork};
 use crate::os::Stat;
 use crate::os::descriptors::{limit_for_slots, original_limit};
 
@@ -57,22 +55,41 @@ pub fn own_program() -> PathBuf {
     }
 }
 
-/// Makes the process of `command` the leader of a new process group. The kernel kills this leader (SIGKILL) when the
-/// calling *thread* ends. The process inherits only its three standard files, and `control` as descriptor 3.
+/// What a handler or a server gets besides its command.
+#[derive(Debug)]
+pub struct Outfit {
+    /// Its descriptors 0 to 3. It inherits no others, except those that [`LENDING_VARIABLE`] and [`KEEPER_VARIABLE`] name.
+    pub files: [OwnedFd; 4],
+    /// Two words into which it writes its group and start time before exec. So its processes can be found even if this process dies at
+    /// once (rule L21).
+    pub group_record: Option<Words>,
+    /// Whether debuggers that this process starts may read it, which Ubuntu forbids by default (`ptrace_scope`). The permission includes
+    /// all other processes that this one starts.
+    pub allows_debuggers: bool,
+    /// Its new limit for core files.
+    pub core_files: Option<Rlimit>,
+}
+
+impl Outfit {
+    /// Only these descriptors.
+    pub const fn of(files: [OwnedFd; 4]) -> Self {
+        Self {
+            files,
+            group_record: None,
+            allows_debuggers: false,
+            core_files: None,
+        }
+    }
+}
+
+/// Starts the leader of a new process group. The kernel kills this leader (SIGKILL) when the calling *thread* ends.
 ///
-/// Call this on the thread that starts the process, after all other changes of `command`. The start fails with `ESRCH`
-/// if the parent process has ended meanwhile. If the command has the variable `LISTEN_FDS`, it gets `LISTEN_PID`, too. If it
-/// has [`LENDING_VARIABLE`] or [`KEEPER_VARIABLE`], it inherits that descriptor. If it has `ZHIT_SLOTS`, it may open enough files
-/// for them.
+/// Of `command`, only the words, the variables and the directory count. If it has the variable `LISTEN_FDS`, it gets `LISTEN_PID`, too.
+/// If it has `ZHIT_SLOTS`, it may open enough files for them.
 ///
-/// `group_record`: two words into which the new process writes its group and start time before exec. So its processes
-/// can be found even if this process dies at once (rule L21).
-pub fn tie_to_this_thread(
-    command: &mut Command,
-    control: OwnedFd,
-    group_record: Option<Words>,
-    confinement: Option<Confinement>,
-) -> io::Result<()> {
+/// # Errors
+/// Why the program has not started; `ESRCH` if the parent process has ended meanwhile.
+pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Confinement>) -> io::Result<Pid> {
     reserve_control_number();
     let (parent, file_limit) = (getpid(), original_limit());
     let number = |wanted: &str| {
@@ -81,52 +98,51 @@ pub fn tie_to_this_thread(
     };
     let (inherited, slots) = ([LENDING_VARIABLE, KEEPER_VARIABLE].map(number), number("ZHIT_SLOTS"));
     let file_limit = file_limit.map(|limit| limit_for_slots(limit, slots.unwrap_or(0).unsigned_abs()));
-    command.process_group(0);
-    // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system
-    // calls (rustix's linux_raw backend, `syscall`) and builds errors from numbers. Nothing allocates, locks or panics.
-    unsafe {
-        command.pre_exec(move || {
-            tie(parent, Signal::KILL)?;
-            restore_file_limit(file_limit);
-            keep_no_files_from(FIRST_OTHER_FD);
-            give_control(control.as_raw_fd())?;
-            for fd in inherited.into_iter().flatten() {
-                libc::fcntl(fd, libc::F_SETFD, 0);
-            }
-            if let Some(group_record) = &group_record {
-                write_group(group_record);
-            }
-            confinement.as_ref().map_or(Ok(()), Confinement::enter)
-        });
-    }
-    if command.get_envs().any(|(name, _)| name == "LISTEN_FDS") {
-        add_listen_pid(command)?;
-    }
-    Ok(())
-}
-
-/// Lets debuggers that this process starts read the process of `command`, which Ubuntu forbids by default (`ptrace_scope`). The
-/// permission includes all other processes that this one starts. `core_files`: the new limit for core files.
-pub fn allow_debuggers(command: &mut Command, core_files: Option<Rlimit>) {
-    let parent = getpid();
-    // SAFETY: as in `tie_to_this_thread`: only bare system calls.
-    unsafe {
-        command.pre_exec(move || {
+    let dir = command
+        .get_current_dir()
+        .map(|dir| CString::new(dir.as_os_str().as_encoded_bytes()));
+    let dir = dir.transpose()?;
+    let image = Image::new(command, command.get_envs().any(|(name, _)| name == "LISTEN_FDS"))?;
+    let prepare = || {
+        let [input, output, errors, control] = &outfit.files;
+        dup2_stdin(input)?;
+        dup2_stdout(output)?;
+        dup2_stderr(errors)?;
+        if let Some(dir) = &dir {
+            chdir(dir.as_c_str())?;
+        }
+        setpgid(None, None)?;
+        if outfit.allows_debuggers {
             // Kernels without this rule refuse the call.
             let _ = set_ptracer(PTracer::ProcessID(parent));
-            if let Some(limit) = core_files {
-                let _ = setrlimit(Resource::Core, limit);
-            }
-            Ok(())
-        });
-    }
+        }
+        if let Some(limit) = outfit.core_files {
+            let _ = setrlimit(Resource::Core, limit);
+        }
+        tie(parent, Signal::KILL)?;
+        restore_file_limit(file_limit);
+        keep_no_files_from(FIRST_OTHER_FD);
+        give_control(control.as_raw_fd())?;
+        for fd in inherited.into_iter().flatten() {
+            // SAFETY: fcntl(2) takes numbers and touches no memory.
+            unsafe { libc::fcntl(fd, libc::F_SETFD, 0) };
+        }
+        if let Some(group_record) = &outfit.group_record {
+            write_group(group_record);
+        }
+        confinement.map_or(Ok(()), Confinement::enter)
+    };
+    // SAFETY: the closure makes bare system calls (rustix's linux_raw backend, `syscall`) and builds errors from numbers. Nothing
+    // allocates, locks or panics.
+    unsafe { vfork::start(image, &prepare) }
 }
 
 /// Makes the kernel send SIGTERM to the process of `command` when the calling *thread* ends for any reason. Call this
 /// on the thread that starts the process.
 pub fn end_with_this_thread(command: &mut Command) {
     let (parent, file_limit) = (getpid(), original_limit());
-    // SAFETY: as in `tie_to_this_thread`: only bare system calls, and errors from numbers.
+    // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system calls, and
+    // builds errors from numbers.
     unsafe {
         command.pre_exec(move || {
             restore_file_limit(file_limit);
@@ -138,7 +154,7 @@ pub fn end_with_this_thread(command: &mut Command) {
 /// Starts the process of `command` in a new session, which Ctrl-C and Ctrl-Z of a terminal do not reach. It inherits
 /// only its three standard files.
 pub fn in_own_session(command: &mut Command) {
-    // SAFETY: as in `tie_to_this_thread`: only bare system calls, and errors from numbers.
+    // SAFETY: as in `end_with_this_thread`: only bare system calls, and errors from numbers.
     unsafe {
         command.pre_exec(|| {
             setsid()?;
@@ -159,7 +175,7 @@ pub fn in_own_session(command: &mut Command) {
 pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Result<()> {
     reserve_control_number();
     let file_limit = original_limit();
-    // SAFETY: as in `tie_to_this_thread`: only bare system calls, and errors from numbers. With these arguments, clone(2)
+    // SAFETY: as in `end_with_this_thread`: only bare system calls, and errors from numbers. With these arguments, clone(2)
     // is fork(2): the new process continues here with a copy of the memory. `_exit` runs no handlers.
     unsafe {
         command.pre_exec(move || {
@@ -268,7 +284,7 @@ pub fn inherited_sockets() -> Vec<InheritedSocket> {
     sockets
 }
 
-/// Keeps descriptor 3 of this process in use forever. Otherwise the standard library's pipe for a failed exec could get
+/// Keeps descriptor 3 of this process in use forever. Otherwise the pipe for a failed exec could get
 /// this number, and the child would replace it by the control pipe.
 fn reserve_control_number() {
     static RESERVED: Once = Once::new();
@@ -287,7 +303,7 @@ fn reserve_control_number() {
 /// parent process has left open, and for libraries. Otherwise a daemon of a handler could keep a lock forever.
 fn keep_no_files_from(first: RawFd) {
     // SAFETY: close_range(2) takes three numbers and touches no memory. With CLOEXEC it does not close anything yet, so
-    // the standard library's pipe for a failed exec stays open. Kernels before 5.11 refuse this flag, and then nothing
+    // the pipe for a failed exec stays open. Kernels before 5.11 refuse this flag, and then nothing
     // happens.
     unsafe {
         libc::syscall(

@@ -17,7 +17,8 @@ use zhit_core::protocol::Status;
 
 use super::guard::{Excess, Guard};
 use crate::os::family::{Family, has_orphans_in, leaders};
-use crate::os::{Stat, Words, resident_bytes, signals, spawn, watch_child};
+use crate::os::spawn::{self, Outfit};
+use crate::os::{Stat, Words, resident_bytes, watch_child};
 use crate::sandbox::{Cell, Home};
 
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
@@ -66,26 +67,20 @@ impl Exit {
 }
 
 impl Leader {
-    /// Starts a command, which is [killed when this thread ends](spawn::tie_to_this_thread). `control` becomes its file
-    /// descriptor 3.
-    pub fn start(
-        command: &mut Command,
-        control: OwnedFd,
-        group_record: Option<Words>,
-        mut cell: Option<Cell>,
-    ) -> io::Result<Self> {
+    /// Starts a command, which is [killed when this thread ends](spawn::start_leader).
+    pub fn start(command: &mut Command, outfit: Outfit, mut cell: Option<Cell>) -> io::Result<Self> {
         pass_on_key_if_readable(command);
         let family = RefCell::new(Family::mark(command));
         let confinement = cell.as_mut().and_then(|cell| cell.confinement.take());
-        spawn::tie_to_this_thread(command, control, group_record.clone(), confinement)?;
+        let started = spawn::start_leader(command, &outfit, confinement.as_ref());
+        let group_record = outfit.group_record;
         // The process writes its group before it runs the program. If that fails, remove the group.
         let forget = || group_record.iter().for_each(|group_record| group_record.store(0, 0));
-        let mut child = signals::unblocked(|| command.spawn()).inspect_err(|_| forget())?;
+        let pid = started.inspect_err(|_| forget())?;
         // The process is not reaped yet, so the number is still valid, even if it has exited.
-        let pid = Pid::from_child(&child);
         match watch_child(pid) {
             Ok(end) => {
-                leaders().insert(child.id());
+                leaders().insert(pid.as_raw_pid().unsigned_abs());
                 Ok(Self {
                     pid,
                     end,
@@ -97,7 +92,7 @@ impl Leader {
             }
             Err(error) => {
                 let _ = rustix::process::kill_process_group(pid, Signal::KILL);
-                let _ = child.wait();
+                let _ = retry_on_intr(|| rustix::process::waitid(WaitId::Pid(pid), WaitIdOptions::EXITED));
                 forget();
                 Err(error)
             }

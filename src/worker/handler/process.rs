@@ -28,6 +28,7 @@ use super::pipes::{Inlet, Lines, Outlet};
 use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
+use crate::os::spawn::Outfit;
 use crate::sandbox::{Cell, Sandbox, explain};
 use crate::worker::scratch::Scratch;
 
@@ -117,14 +118,15 @@ impl Process {
         context: &RequestContext<'_>,
         now: Moment,
     ) -> io::Result<Self> {
-        let (stdin, theirs) = Inlet::new()?;
-        command.stdin(theirs);
-        let (stdout, theirs) = Outlet::new(Channel::Body)?;
-        command.stdout(theirs);
-        let (stderr, theirs) = Outlet::new(Channel::Stderr)?;
-        command.stderr(theirs);
-        let (control, theirs) = Lines::new()?;
-        let leader = Leader::start(command, theirs, context.group_record.clone(), cell)?;
+        let (stdin, input) = Inlet::new()?;
+        let (stdout, output) = Outlet::new(Channel::Body)?;
+        let (stderr, errors) = Outlet::new(Channel::Stderr)?;
+        let (control, lines) = Lines::new()?;
+        let outfit = Outfit {
+            group_record: context.group_record.clone(),
+            ..Outfit::of([input, output, errors, lines])
+        };
+        let leader = Leader::start(command, outfit, cell)?;
         Ok(Self {
             name,
             guard: leader.guard(context.kill_memory)?,

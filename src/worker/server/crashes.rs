@@ -34,7 +34,7 @@ pub(super) use self::head::{cause_of_kill, signal_name};
 use self::head::{describe, is_crash, why_no_stacks};
 use self::stacks::Subject;
 use super::info::ProcessInfo;
-use crate::os::spawn::allow_debuggers;
+use crate::os::spawn::Outfit;
 use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sandbox::{Home, Sandbox};
@@ -78,16 +78,21 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// The program of a command that will start a server. Allows zhit to read the server's stacks.
-    pub(super) fn of(command: &mut Command) -> Self {
+    /// The program of a command that will start a server.
+    pub(super) fn of(command: &Command) -> Self {
         let dir = command.get_current_dir().unwrap_or(Path::new(".")).to_owned();
-        allow_debuggers(command, core_file::limit(&dir));
         Self {
             file: dir.join(command.get_program()),
             dir,
             output: BytesMut::new(),
             sandbox: None,
         }
+    }
+
+    /// Allows zhit to read the server's stacks.
+    pub(super) fn allow_reports(&self, outfit: &mut Outfit) {
+        outfit.allows_debuggers = true;
+        outfit.core_files = core_file::limit(&self.dir);
     }
 
     /// The server has printed this line.

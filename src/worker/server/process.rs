@@ -3,7 +3,7 @@
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 
 use rustix::process::Signal;
@@ -16,7 +16,7 @@ use super::output::ServerOutput;
 use super::probe::READY_VARIABLE;
 use super::registry::Context;
 use crate::layout::Handler;
-use crate::os::spawn::LENDING_VARIABLE;
+use crate::os::spawn::{LENDING_VARIABLE, Outfit};
 use crate::os::{WatchedProcess, Words, family, start_dir};
 use crate::sandbox::Cell;
 use crate::worker::handler::{self, Exit, Leader};
@@ -131,13 +131,13 @@ impl Process {
             .env("ZHIT_POOL", &context.pool)
             .env("ZHIT_HOST", &context.host)
             .env_remove("NOTIFY_SOCKET")
-            .env_remove("LISTEN_FDNAMES")
-            // Java's System.inheritedChannel() uses this descriptor.
-            .stdin(Stdio::from(listener.try_clone()?))
-            .stdout(theirs.try_clone()?)
-            .stderr(theirs);
+            .env_remove("LISTEN_FDNAMES");
+        // Java's System.inheritedChannel() uses descriptor 0.
+        let mut outfit = Outfit::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
+        outfit.group_record = Some(equipment.group_record);
         let mut program = Program::of(command);
-        let leader = Leader::start(command, listener, Some(equipment.group_record), cell)?;
+        program.allow_reports(&mut outfit);
+        let leader = Leader::start(command, outfit, cell)?;
         program.sandbox = context.sandbox.clone().zip(leader.home().cloned());
         program.update(leader.pid());
         output.pid = leader.pid();

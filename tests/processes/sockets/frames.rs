@@ -74,7 +74,10 @@ fn play_ready(page: &str) -> char {
     let listener = UnixListener::bind(&path).expect("a socket");
     let mut command = std::process::Command::new(crate::support::site::server());
     command.env("ZHIT_SERVER_SOCKET", &path).env("ZHIT_READY", "1");
-    let mut server = command.stdin(std::os::fd::OwnedFd::from(listener)).spawn().expect("a server");
+    let mut server = command
+        .stdin(std::os::fd::OwnedFd::from(listener))
+        .spawn()
+        .expect("a server");
     let frame = read(&mut connect(&path), 5);
     server.kill().expect("a process");
     server.wait().expect("a child");

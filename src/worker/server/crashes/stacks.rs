@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use humantime::format_duration;
 use rustix::process::Signal;
 
 use crate::net::{Interest, Poll};
+use crate::os::spawn::Outfit;
 use crate::os::{Stat, signal_process};
 use crate::sandbox::{Cell, Home, Sandbox};
 use crate::worker::handler::Leader;
@@ -73,14 +74,12 @@ pub(super) fn read(
 
 /// Runs a tool that writes to the end of the report. Returns whether it has finished in time.
 fn run(command: &mut Command, cell: Option<Cell>, report: &File, longest: Duration) -> io::Result<bool> {
-    command
-        .stdin(Stdio::null())
-        .stdout(report.try_clone()?)
-        .stderr(report.try_clone()?)
-        // Otherwise the tools would download symbols.
-        .env("DEBUGINFOD_URLS", "");
+    // Otherwise the tools would download symbols.
+    command.env("DEBUGINFOD_URLS", "");
+    let null = File::open("/dev/null")?;
+    let files = [null.try_clone()?, report.try_clone()?, report.try_clone()?, null];
     // Dropping it kills a tool that has not finished.
-    let mut tool = Leader::start(command, File::open("/dev/null")?.into(), None, cell)?;
+    let mut tool = Leader::start(command, Outfit::of(files.map(Into::into)), cell)?;
     let mut poll = Poll::new();
     poll.fd(&tool, Interest::READ);
     poll.wait(Some(longest)).map_err(io::Error::other)?;
