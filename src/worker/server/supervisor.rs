@@ -48,6 +48,9 @@ const MEMORY_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two looks at the watched files, unless a Hit comes or a server starts.
 const FILES_EVERY: Duration = Duration::from_millis(200);
 
+/// Shortest time between two looks at the program and the directory of a working process, for its crash report.
+const PATHS_EVERY: Duration = Duration::from_millis(10);
+
 /// How often to check whether the group of a stopped wrapper has ended, if the kernel does not tell.
 const GROUP_EVERY: Duration = Duration::from_millis(10);
 
@@ -67,6 +70,8 @@ pub(in crate::worker) struct Supervisor {
     measure_at: Moment,
     /// When to look at the watched files again, if no Hit comes.
     look_at: Moment,
+    /// When to read the paths of working processes again.
+    paths_at: Moment,
     has_logged_old_header: bool,
     /// Whether the last new server has said that it works.
     expects_ready: bool,
@@ -82,6 +87,7 @@ impl Supervisor {
             watched: BTreeMap::new(),
             measure_at: Moment::ZERO,
             look_at: Moment::ZERO,
+            paths_at: Moment::ZERO,
             has_logged_old_header: false,
             expects_ready: false,
         }
@@ -95,7 +101,7 @@ impl Supervisor {
             self.look_at = now + FILES_EVERY;
             self.servers.check_files();
         }
-        self.remove_ended();
+        self.remove_ended(now);
         self.check_addresses(now);
         self.check_unended(now);
         self.continue_probes(now);
@@ -380,10 +386,15 @@ impl Supervisor {
     }
 
     /// Logs the output of the processes, and removes ended ones.
-    fn remove_ended(&mut self) {
+    fn remove_ended(&mut self, now: Moment) {
         let mut ended = Vec::new();
         let servers = &self.servers;
-        for (id, process) in processes(&mut self.watched) {
+        let is_due = now >= self.paths_at;
+        if is_due {
+            self.paths_at = now + PATHS_EVERY;
+        }
+        for (&id, Watched { process, probe }) in &mut self.watched {
+            let Some(process) = process else { continue };
             let exit = process.exit();
             let Process {
                 leader,
@@ -394,7 +405,9 @@ impl Supervisor {
                 ..
             } = process;
             let pid = info.pid;
-            program.update(pid);
+            if is_due || probe.is_some() {
+                program.update(pid);
+            }
             output.pass_on(exit.is_some(), |line| {
                 let is_new = start_lines.is_none_or(|index| servers.lock().attempt.is_new_line(index, line));
                 *start_lines = start_lines.map(|count| count + 1);
