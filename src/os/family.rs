@@ -531,7 +531,7 @@ mod tests {
         });
         assert_eq!(asked, [shell.id(), parent, cat]);
         assert_eq!(started_by(shell.id()), [parent, cat]);
-        // This test has a thread of its own.
+        // This test does not run on the main thread.
         assert!(children_of(std::process::id()).contains(&shell.id()));
         shell.wait().unwrap();
     }

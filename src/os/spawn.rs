@@ -55,10 +55,10 @@ pub fn own_program() -> PathBuf {
     }
 }
 
-/// What a handler or a server gets besides its command.
+/// The descriptors and settings of a new handler or server.
 #[derive(Debug)]
 pub struct Outfit {
-    /// Its descriptors 0 to 3. It inherits no others, except those that [`LENDING_VARIABLE`] and [`KEEPER_VARIABLE`] name.
+    /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`] and [`KEEPER_VARIABLE`] name.
     pub files: [OwnedFd; 4],
     /// Two words into which it writes its group and start time before exec. So its processes can be found even if this process dies at
     /// once (rule L21).

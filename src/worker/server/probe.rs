@@ -45,7 +45,7 @@ pub(super) struct Probe {
     check_at: Moment,
 }
 
-/// What the frame [`READY`] means for a probe.
+/// The meaning of the frame [`READY`] for a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ready {
     /// Nothing: the server is not new, or has another protocol.
