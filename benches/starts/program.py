@@ -7,7 +7,7 @@ from __future__ import annotations
 import sys
 import time
 
-TYPE_CHECKING = False  # The import of a peer includes that of `typing`.
+TYPE_CHECKING = False  # To import `typing` here would shorten the import of each peer.
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
