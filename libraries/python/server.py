@@ -11,16 +11,13 @@ import contextlib
 import faulthandler
 import functools
 import gc
-import inspect
 import io
 import os
 import re
 import select
-import shutil
 import signal
 import socket
 import struct
-import subprocess
 import sys
 import sysconfig
 import threading
@@ -28,10 +25,8 @@ import time
 import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
-from pathlib import Path
 from types import FunctionType, GeneratorType, ModuleType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Union, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload
 
 if sys.platform != "win32":  # The package imports this file on Windows, too.
     from resource import RLIM_INFINITY, RLIMIT_STACK, getrlimit
@@ -99,6 +94,7 @@ _servers: set[_Server] = set()  # Several threads may call `serve`. SIGTERM stop
 _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
+_CO_VARARGS = 0x04  # As in `inspect`.
 _retirement: threading.Event | None = None  # Replaces that memory in the servers that a `Pool` starts without the program.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
@@ -267,8 +263,7 @@ def _connection_of(function: str) -> _Connection:
     return thread.connection
 
 
-@dataclass(frozen=True)
-class _Library:
+class _Library(NamedTuple):
     """The arguments of `serve` that describe the library."""
 
     open: Callable[..., Any]
@@ -566,6 +561,10 @@ class _Bell:
 
 def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
     """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
+    if type(function) is FunctionType and not vars(function) and not _takes_argument(function):
+        return function  # So most servers need not import `inspect`, which is slow.
+    import inspect
+
     is_passed = resource is not None
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):  # An annotation may name a class that only type checkers import.
@@ -579,6 +578,10 @@ def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[
     except TypeError:
         is_passed = not is_passed
     return functools.partial(function, resource) if is_passed else function
+
+
+def _takes_argument(function: FunctionType) -> bool:
+    return bool(function.__code__.co_argcount or function.__code__.co_kwonlyargcount or function.__code__.co_flags & _CO_VARARGS)
 
 
 def _call_and_log(function: Callable[..., object], *arguments: object) -> None:
@@ -882,8 +885,8 @@ def _has_handler(number: int) -> bool:
 
 def _status(key: str) -> str | None:
     """Returns a fact about this process, if the kernel lists it."""
-    with contextlib.suppress(OSError):
-        if line := re.search(rf"^{key}:\s*(\w+)", Path("/proc/self/status").read_bytes().decode(errors="replace"), re.MULTILINE):
+    with contextlib.suppress(OSError), open("/proc/self/status", "rb") as file:
+        if line := re.search(rf"^{key}:\s*(\w+)", file.read().decode(errors="replace"), re.MULTILINE):
             return line[1]
     return None
 
@@ -1279,9 +1282,9 @@ def user_of_client(connection: socket.socket) -> int | None:
         return "".join(f"{word:08X}" for (word,) in words) + f":{port:04X}"
 
     for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):  # Java and .NET use sockets of IPv6 also for IPv4.
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError), open(f"/proc/net/{table}") as file:
             ends = [column(prefix, *connection.getpeername()), column(prefix, *connection.getsockname())]
-            for row in map(str.split, Path("/proc/net", table).read_text().splitlines()):
+            for row in map(str.split, file):
                 if row[1:3] == ends and row[9] != "0":  # A closed socket has no inode, and the table may list root as its owner.
                     return int(row[7])
     return None
@@ -1494,6 +1497,8 @@ def frame(kind: bytes, payload: bytes | memoryview) -> bytes:
 
 def program() -> str:
     """Returns the path of the program `zhit`. If the Python package has not installed it, searches the PATH."""
+    import shutil
+
     folders = [sysconfig.get_path("scripts"), sysconfig.get_path("scripts", f"{os.name}_user"), os.environ.get("PATH", os.defpath)]
     path = shutil.which("zhit", path=os.pathsep.join(folders))
     if not path:
@@ -1503,6 +1508,8 @@ def program() -> str:
 
 def ask_all_servers(request: str | bytes) -> bytes:
     """Sends a broadcast to the servers of all hosts, and returns lines such as "alpha/w1: 5 Hits". Use this only in `call`."""
+    import subprocess
+
     if thread.is_broadcast:
         raise ValueError("a function that answers broadcasts cannot start one: they could start each other for ever")
     command = [program(), "broadcast", "--pool", os.environ.get("ZHIT_POOL", "default"), "--", request]

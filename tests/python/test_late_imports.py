@@ -10,6 +10,8 @@ import pytest
 from pools import User
 from support import ROOT, equal, eventually
 
+SLOW = {"ssl", "inspect", "dataclasses", "pathlib", "tempfile", "shutil", "random", "hmac", "zhit._keeper.protocol"}
+
 LIB = """
 import logging, os, sys, zhit
 
@@ -111,6 +113,24 @@ def run(site, source, *words, **more):
     return site.run(sys.executable, site.write("script.py", site.patch + source), *words, **more)
 
 
+@pytest.mark.modes("program", "python39")
+def test_an_executor_and_its_server_import_nothing_slow(site):
+    source = "import json, zhit, lib\nwith zhit.Executor(1) as executor: print(json.dumps([executor.submit(lib.modules).result(), lib.modules()]))"
+    bare = set(site.run(sys.executable, "-c", "import sys; print(*sys.modules)").split())
+    server, page = (set(names) - bare for names in json.loads(run(site, source)))
+    equal(page & {*SLOW - {"shutil"}, "zhit._children", "zhit._serve.session", "zhit._wire.guards", "zhit._page.logs"}, set())
+    equal(server & {*SLOW, "ast", "hashlib", "zhit._page", "zhit._launch", "zhit._load.script"}, set())
+
+
+def test_the_server_of_a_class_and_the_keeper_import_nothing_slow(site):
+    equal(SLOW & set(User(site, "'lib:Lib'")("call(pool, 'run', 'result = list(sys.modules)')")), set())
+    code = "import sys; from zhit._launch import plan; print(plan._KEEPER)"
+    start = site.run(sys.executable, "-c", code).strip() + "; from zhit import keeper; print(*sys.modules)"
+    keeper = set(site.run(sys.executable, "-ISB", "-c", start, ROOT / "python/zhit/keeper.py").split())
+    assert "zhit._keeper.loop" in keeper
+    equal(keeper & {*SLOW, "logging", "zhit.client", "zhit.server"}, set())
+
+
 @pytest.mark.modes("program", "children", "gevent", "eventlet", "python39", "python314")
 def test_an_exception_of_the_standard_library_keeps_its_class(site):
     cases = {
@@ -139,6 +159,7 @@ def test_a_value_of_the_standard_library_needs_no_import_without_pickle(site):
 
 def test_a_server_in_a_sandbox_imports_late_and_its_reply_imports_nothing(site):
     user = User(site, "'lib:Lib', sandbox=True")
+    equal(user("call(pool, 'run', 'result = \"pathlib\" in sys.modules or \"inspect\" in sys.modules')"), False)
     equal(user("pool.call('run', 'import zhit._wire.classes as c; result = c.signatures(sys.modules[\"lib\"].Lib)')")[0], "ask()")
     before = user("list(sys.modules)")
     equal(user("str(call(pool, 'run', 'import pathlib; result = pathlib.Path(\"a\")'))"), "a")

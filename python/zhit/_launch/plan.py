@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shlex
+import shutil  # noqa: F401 - `program` needs it, and a fork does not wait for the import there
 import subprocess
 import sys
 import sysconfig
