@@ -8,7 +8,7 @@
  *
  * To call a Python class or the methods of a C server, use Zhit\Instance.
  *
- * Copy this file into your application, or install the Composer package. It needs PHP 8.1.
+ * Copy this file into your application, or install the Composer package. It needs PHP 8.0.
  *
  * On the command line: php zhit.php ADDRESSES REQUEST...
  * For tls://, put the paths of both files into $ZHIT_CERTIFICATE and $ZHIT_CA.
