@@ -975,8 +975,9 @@ class _Template:
             try:
                 order, rights, _, _ = self._control.recvmsg(ORDER_BYTES, room, socket.MSG_CMSG_CLOEXEC)
             except ConnectionError:
-                sys.exit()
+                order = b""
             if not order:
+                gc.unfreeze()  # Otherwise the exit would skip the destructors of most globals.
                 sys.exit()
             files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
             self.flush()  # A thread may have written since.
@@ -1008,6 +1009,8 @@ class _Template:
                 os._exit(1)
             self._prctl(self._PR_SET_PTRACER, os.getppid(), 0, 0, 0)
             os.environ["LISTEN_PID"] = str(os.getpid())
+        except ConnectionError:  # The worker no longer needs this copy.
+            os._exit(1)
         except BaseException as error:  # noqa: BLE001 - it ends the process
             try:
                 os.write(2, f"cannot start a copy of the template: {error!r}\n".encode(errors="replace"))
