@@ -8,11 +8,13 @@ import functools
 import os
 import socket
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NoReturn
 
+from zhit import server
 from zhit._keeper.peers import INHERITED, REPORT_BYTES, Peer
 from zhit._load import loading, nesting, recording, setup_arguments
-from zhit._serve import hosting, refusals
+from zhit._serve import functions, hosting, refusals
 from zhit._serve.ending import Ending
 from zhit._wire import failures
 from zhit._wire.factories import Target
@@ -26,17 +28,9 @@ _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No l
 
 def main() -> None:
     is_sandboxed = refusals.Process.is_sandboxed = sys.argv[2] == INHERITED
-    keeper: Peer[ToServer, FromServer] = Peer(_inherited() if is_sandboxed else socket.socket(socket.AF_UNIX))
-    if not is_sandboxed:
-        keeper.socket.connect(sys.argv[2])
-    while (lines := keeper.receive(takes_file=True)) == []:
-        pass
-    if not lines:
-        sys.exit("cannot serve: the pool has ended")
-    while keeper.files:
-        os.dup2(stdout := keeper.files.pop(), 1)
-        os.close(stdout)
-    plan, recorder = lines[0], recording.Recorder(keeper, is_sandboxed)
+    door, control = sys.argv[2], nesting.take_template()
+    keeper, plan = _join(door)
+    recorder = recording.Recorder(keeper, is_sandboxed)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
     nesting.note_server(plan["recipe"]["name"])
     ending = Ending(lambda moment: recorder.report({"teardown": moment}) if "follows_teardown" in plan else None)
@@ -64,7 +58,37 @@ def main() -> None:
         recorder.report({"failure": failure, "text": failures.summary(error), "is_bug": isinstance(error, _BUGS)})
 
     works = functools.cache(lambda: recorder.report({"works": True})) if is_sandboxed else None
-    hosting.serve_class(load, lambda: setup_arguments.load(plan["setup_args"]), plan["key"], report, ending, before_input=works)
+
+    def in_copy() -> None:
+        recorder.move_to(_join(door)[0])
+        ending.handle_signals()
+        if is_sandboxed:
+            refusals.Process.home = os.getcwd()
+        if plan["recipe"]["name"] == functions.NAME:
+            functions.name_process()
+
+    serve: Callable[..., NoReturn] = server.serve
+    if control is not None:
+        from zhit._serve import template
+
+        serve = functools.partial(template.serve, control, keeper.close, in_copy)  # The keeper signals each process that is connected.
+    arguments, preloads = functools.partial(setup_arguments.load, plan["setup_args"]), "preload" in plan["recipe"]
+    hosting.serve_class(load, arguments, plan["key"], report, ending, serve=serve, before_input=works, preloads=preloads)
+
+
+def _join(door: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
+    """Returns a new connection to the keeper, and the plan."""
+    keeper: Peer[ToServer, FromServer] = Peer(_inherited() if door == INHERITED else socket.socket(socket.AF_UNIX))
+    if door != INHERITED:
+        keeper.socket.connect(door)
+    while (lines := keeper.receive(takes_file=True)) == []:
+        pass
+    if not lines:
+        sys.exit("cannot serve: the pool has ended")
+    while keeper.files:
+        os.dup2(stdout := keeper.files.pop(), 1)
+        os.close(stdout)
+    return keeper, lines[0]
 
 
 def _inherited() -> socket.socket:

@@ -9,7 +9,7 @@ import math
 import os
 import threading
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sized
+from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Future
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from zhit import _servers
 from zhit._keeper.life import START_SECONDS
 from zhit._load import nesting, script
-from zhit._load.origins import Origin
+from zhit._load.origins import Origin, checked_preload
 from zhit._page import jobs, maps, serve_flags
 from zhit._page.assigned_submit import Showing, Watcher
 from zhit._page.callers import NO_KEYWORDS, Served
@@ -58,6 +58,7 @@ class Executor(concurrent.futures.Executor):
     - `timeout` is the deadline of each job, from its start (none). Then its future has `zhit.Timeout`; after a crash, `zhit.Lost`.
     - `pool="name"` shares the servers with all your processes whose executors have this name and the same arguments.
     - `import_script=True` runs the top level of your script in each server, as spawn does. `False` silences the warning about it.
+    - `preload` lists modules that one process imports, and each server is a fork of it. `True` loads only zhit and the imported script.
     - `access_log`, `record_failed` and `record_raised` log and record jobs, as for `zhit.Pool`.
     - `mp_context` is ignored, because each server is a new interpreter."""
 
@@ -75,6 +76,7 @@ class Executor(concurrent.futures.Executor):
         sandbox: Sandbox | bool | None = None,
         pool: str | None = None,
         import_script: bool | None = None,
+        preload: bool | Sequence[str] | None = False,
         access_log: str | os.PathLike[str] | None = None,
         record_failed: str | os.PathLike[str] | None = None,
         record_raised: bool = False,
@@ -90,7 +92,7 @@ class Executor(concurrent.futures.Executor):
         self._max_workers = serve_flags.count("max_workers", max_workers)  # dask reads this attribute.
         max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
         main = _script_to_import(import_script)
-        origin, owner = Origin(functions.Executor, main), (main and main.path) if pool else os.urandom(16).hex()
+        origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
         journals, may_share = serve_flags.journals(access_log, record_failed, record_raised), max_hits is None and not record_failed

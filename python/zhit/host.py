@@ -6,10 +6,13 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import functools
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NoReturn
 
+from zhit import server
+from zhit._load import nesting
 from zhit._load.loading import import_class
 from zhit._serve.hosting import serve_class
 from zhit._wire import classes
@@ -22,7 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
     parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
     parser.add_argument(
-        "words", nargs="*", metavar="WORD", help="arguments for the classmethod setup; write -- before a word that begins with -"
+        "words", nargs="*", metavar="WORD", help="arguments for setup and preload; write -- before a word that begins with -"
     )
     parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
     parser.add_argument(
@@ -42,8 +45,13 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
             with contextlib.suppress(OSError):  # The log gets the exception anyway.
                 write_failure(options.failure, error)
 
-    key = ANY_KEY if options.pickle else None
-    serve_class(lambda: import_class(options.target), lambda: options.words + words[end + 1 :], key, report, None, options.share_hits)
+    serve: Callable[..., NoReturn] = server.serve
+    if (control := nesting.take_template()) is not None:
+        from zhit._serve import template
+
+        serve = functools.partial(template.serve, control, lambda: None, lambda: None)
+    key, load = ANY_KEY if options.pickle else None, functools.partial(import_class, options.target)
+    serve_class(load, lambda: options.words + words[end + 1 :], key, report, None, options.share_hits, serve, preloads=control is not None)
 
 
 if __name__ == "__main__":

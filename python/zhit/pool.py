@@ -5,7 +5,7 @@ from __future__ import annotations
 import binascii
 import copy
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
@@ -58,6 +58,7 @@ class _Arguments(TypedDict, total=False):
     idle: Duration | None
     grace: Duration | None
     setup_args: tuple[Any, ...] | list[Any]
+    preload: bool | Sequence[str] | None
     stop_first: bool
     max_hits: int | None
     max_memory: int | str | None
@@ -96,6 +97,8 @@ class Pool(Generic[P, T]):
     - `idle` ends a page that makes no call for so long.
     - `grace` is how long `teardown` may take (10 s). With more slots than processes, a call also has this time after `Timeout`.
     - `setup_args` are the arguments of the classmethod `setup`.
+    - `preload=True` imports the class once, and calls its classmethod `preload` with `setup_args`. Each server is then a fork of this
+      process. A list names further modules.
     - `stop_first=True` ends a server before its successor starts, because they need the same lock, port or licence.
     - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.
     - `isolated=True` shares the servers only with processes that have the same command line and environment. Test runners get this.
@@ -131,6 +134,7 @@ class Pool(Generic[P, T]):
         idle: Duration | None = None,
         grace: Duration | None = None,
         setup_args: tuple[Any, ...] | list[Any] = (),
+        preload: bool | Sequence[str] | None = False,
         stop_first: bool = False,
         max_hits: int | None = None,
         max_memory: int | str | None = None,
@@ -167,6 +171,7 @@ class Pool(Generic[P, T]):
         )
         self._options = Options()  # A pool that runs by itself has its own defaults.
         self._place: Place
+        modules = origins.checked_preload(preload)
         start_seconds: float = START_SECONDS
         journals = serve_flags.journals(access_log, record_failed, record_raised)
         if kill_memory is not None and in_process:
@@ -182,7 +187,7 @@ class Pool(Generic[P, T]):
                 raise ValueError("cannot use sandbox with address: these servers belong to zhit serve; pass --sandbox to it instead")
             self._served.guard = box._guard()
         if in_process:
-            self._place, at_a_time = Here(target, setup_arguments.checked(setup_args)), 1
+            self._place, at_a_time = Here(target, setup_arguments.checked(setup_args), modules), 1
             self._served.sender.is_in_script = lambda _: True
         elif address is not None:
             # `processes` and the like are ignored, so that a setting alone can switch an application to production.
@@ -204,7 +209,7 @@ class Pool(Generic[P, T]):
         else:
             if start_wait is not None:
                 start_seconds = serve_flags.seconds("start_wait", start_wait)
-            origin, arguments = origins.Origin(target), setup_arguments.checked(setup_args)
+            origin, arguments = origins.Origin(target, preload=modules), setup_arguments.checked(setup_args)
             origin.load, origin.guard = self._served.load, self._served.guard
             times = {"wait": wait, "timeout": timeout, "idle": idle, "grace": grace}
             self._place, at_a_time = _servers.own(

@@ -67,7 +67,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     faulthandler.enable()
     narrator = _Narrator(options.pdb)
     try:
-        _replay(*_load(options, parser), record, narrator, has_script=bool(options.script))
+        cls, setup_args = _load(options, parser)
+        classes.import_all(options.modules)
+        if options.preload:
+            classes.preload(cls, lambda: setup_args)
+        _replay(cls, setup_args, record, narrator, has_script=bool(options.script))
     except Exception as error:  # noqa: BLE001 - of the import, `setup`, `close` or `teardown`
         narrator.raised(error)
     if record.is_cut:
@@ -92,6 +96,8 @@ def _parser() -> argparse.ArgumentParser:
         help="the arguments of setup or the initializer in Python, such as \"['model.onnx', 4]\". They can use the names of its module",
     )
     parser.add_argument("--script", metavar="FILE", help="load this script, or module of python -m, as __main__ without its main block")
+    parser.add_argument("--preload", action="store_true", help="call the classmethod preload before setup")
+    parser.add_argument("--import", dest="modules", metavar="MODULE", action="append", default=[], help="also import this module")
     parser.add_argument("--pdb", action="store_true", help="start pdb at the line of each exception")
     return parser
 

@@ -19,7 +19,7 @@ both = pytest.mark.modes("program", "children")
 
 VALUES = {
     **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits"], 60),
-    **dict.fromkeys(["stop_first", "pickle", "sandbox", "logging", "record_raised"], True),
+    **dict.fromkeys(["stop_first", "preload", "pickle", "sandbox", "logging", "record_raised"], True),
     **dict.fromkeys(["certificate", "ca"], "probe.py"),
     "processes": 1,
     "slots": 2,

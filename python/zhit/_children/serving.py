@@ -73,6 +73,7 @@ def main() -> None:
         ANY_KEY,
         report,
         serve=functools.partial(_serve, pages, frames, broadcasts),
+        preloads="preload" in plan["recipe"],
     )
 
 

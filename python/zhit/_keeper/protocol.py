@@ -30,7 +30,11 @@ class _Source(TypedDict, total=False):
     script: ScriptLine
 
 
-class Recipe(_Source):
+class _Preloads(TypedDict, total=False):
+    preload: list[str]  # Further modules, if the pool has this argument. The family depends on it, so no older keeper gets this key.
+
+
+class Recipe(_Source, _Preloads):
     """How a server finds the class."""
 
     name: str

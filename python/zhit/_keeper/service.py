@@ -35,7 +35,13 @@ KILLED_BY_SIGSYS = (
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
 
 # An older program lacks these. Each has the name of its argument.
-_LATER_FLAGS = {"--kill-memory": "kill_memory", "--sandbox": "sandbox", "--allow-home": "home", "--ignore-chmod": "ignore_chmod"}
+_LATER_FLAGS = {
+    "--preload": "preload",
+    "--kill-memory": "kill_memory",
+    "--sandbox": "sandbox",
+    "--allow-home": "home",
+    "--ignore-chmod": "ignore_chmod",
+}
 
 
 class Service:

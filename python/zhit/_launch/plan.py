@@ -58,6 +58,8 @@ class Planner:
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
         self._setup_args, self._fingerprint = setup_arguments.pack(setup_args, self.origin.sender), fingerprints.of(setup_args)
         self._replay_words = _replay_words(origin, setup_args)
+        if origin.preload is not None:
+            self._replay_words += ["--preload", *(f"--import={module}" for module in origin.preload)]
         self._at_first = recording.settings()
         self._directory: str | None = None
         self.grace_seconds: float = GRACE_SECONDS
@@ -95,8 +97,11 @@ class Planner:
         }
         variables = [os.environ.get(name) for name in (HOST_VARIABLES if shared_as else (*HOST_VARIABLES, "DJANGO_SETTINGS_MODULE"))]
         family: list[object] = [os.path.realpath(python), sys.prefix, shared_as or directory, recipe["name"], self._fingerprint, variables]
+        if self.origin.preload is not None:
+            plan["flags"] = [*plan["flags"], "--preload"]
+            family.append(self.origin.preload)
         if self._rights:
-            plan["flags"] = [*self._flags, *sandboxes.flags(self._rights)]
+            plan["flags"] = [*plan["flags"], *sandboxes.flags(self._rights)]
             plan["sandbox"] = sandboxes.plan(self._rights, recipe, plan["path"], directory)
             family.append(sandboxes.identity(self._rights, directory))
         return hashlib.sha256(json.dumps(family).encode()).hexdigest()[:FAMILY_CHARS], plan

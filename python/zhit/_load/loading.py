@@ -19,6 +19,12 @@ def load(recipe: Recipe, django: databases.Databases | None, note_source: Callab
     """Call `note_source` before reading a file that the import system does not read.
 
     Its second argument is the first line of the file that the server has skipped."""
+    target = _load_target(recipe, django, note_source)
+    classes.import_all(recipe.get("preload", ()))  # Last, because these modules may need Django, or a setting of the script.
+    return target
+
+
+def _load_target(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> Target:
     modules.make_importable(recipe["files"], recipe["path"])
     if is_executor := recipe["name"] == functions.NAME:
         functions.name_process()

@@ -9,9 +9,10 @@ from zhit import server
 from zhit._serve import functions
 
 _CLASSES = "ZHIT_SERVED_CLASSES"  # The classes of all servers above this process, one a line.
+_TEMPLATE = "ZHIT_TEMPLATE"  # A template has this variable instead of ZHIT_PROCESS.
 
 # zhit sets LISTEN_PID, unless a wrapper is in between. A fork keeps this value, and another program does not.
-_is_server = "ZHIT_PROCESS" in os.environ and os.environ.get("LISTEN_PID") == str(os.getpid())
+_is_server = ("ZHIT_PROCESS" in os.environ or _TEMPLATE in os.environ) and os.environ.get("LISTEN_PID") == str(os.getpid())
 loader: int | None = None  # The thread that loads the user's script.
 
 
@@ -29,6 +30,16 @@ def note_server(name: str) -> None:
     global _is_server
     _is_server = True
     os.environ[_CLASSES] = "\n".join([*os.environ.get(_CLASSES, "").splitlines(), name])
+
+
+def take_template() -> int | None:
+    """Returns the socket for the worker's orders if this process is a template. Its child programs get neither socket nor variable."""
+    global _is_server
+    if _TEMPLATE not in os.environ:
+        return None
+    _is_server = True
+    os.set_inheritable(control := int(os.environ.pop(_TEMPLATE)), False)
+    return control
 
 
 def forbids(name: str) -> bool:

@@ -26,8 +26,9 @@ if TYPE_CHECKING:
 class Origin:
     """`Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
 
-    def __init__(self, target: Target | str, main: script.Script | None = None) -> None:
-        """The servers run `main` although the class is in a module."""
+    def __init__(self, target: Target | str, main: script.Script | None = None, preload: list[str] | None = None) -> None:
+        """The servers run `main` although the class is in a module. `preload` has further modules, if the pool has this argument."""
+        self.preload = preload
         self.name = target if isinstance(target, str) else classes.name_of_target(target)
         self.is_executor = self.name == functions.NAME
         self.is_copied = False  # Whether the servers get a copy of the class. Then the pool belongs to one `Pool`, and ends with it.
@@ -49,6 +50,8 @@ class Origin:
 
         Processes share servers only if `identity` is equal. With `is_script`, their command lines must be equal, too."""
         recipe: Recipe = {"name": self.name, "identity": None, "is_script": False, "path": self._path, "files": self._files}
+        if self.preload is not None:
+            recipe["preload"] = self.preload
         self.is_copied = self._needs_copy()
         if self.is_copied:
             if not (cls := self._cls or classes.find(self.name)):
@@ -76,6 +79,18 @@ class Origin:
         except AttributeError:
             return True
         return not isinstance(found, type) if isinstance(self._cls, type) else not callable(found)
+
+
+def checked_preload(preload: object) -> list[str] | None:
+    """Returns the further modules, or None for a pool without preload."""
+    if preload is None or type(preload) is bool:
+        return [] if preload else None
+    names: list[str] = list(preload) if isinstance(preload, (list, tuple)) else [""]
+    if not all(isinstance(name, str) and name and all(name.split(".")) for name in names):
+        raise TypeError(f"cannot use preload={preload!r:.100}: write True, or a list with the names of modules, such as ['pandas']")
+    if "__main__" in names:
+        raise ValueError("cannot preload '__main__' by its name: pass import_script=True to an Executor; a Pool loads its class's script")
+    return names
 
 
 def _is_in_script(find: Callable[[str, Target], object], known: weakref.WeakKeyDictionary[Target, bool], item: Target) -> bool:

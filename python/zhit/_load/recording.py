@@ -39,6 +39,10 @@ class Recorder:
         self._is_loading = True
         self._standard = sysconfig.get_path("stdlib") + os.sep
 
+    def move_to(self, keeper: Peer[ToServer, FromServer]) -> None:
+        """A copy has its own connection, and reports only what its template has not."""
+        self._keeper, self._lock, self._pid = keeper, threading.RLock(), os.getpid()
+
     def report(self, line: FromServer) -> None:
         if self._pid == os.getpid():
             with self._lock:

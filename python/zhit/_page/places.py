@@ -88,21 +88,22 @@ class Elsewhere:
 
 
 class Here:
-    """As in a server, `setup` runs once on each thread that serves pages."""
+    """As in a server, `setup` runs once on each thread that serves pages, and `preload` once before."""
 
-    def __init__(self, target: Target | str, setup_args: tuple[Any, ...]) -> None:
+    def __init__(self, target: Target | str, setup_args: tuple[Any, ...], preload: list[str] | None = None) -> None:
         with _importing:
             from zhit._serve import session
         self._new_session, self._call_classmethod = session.Session, session.call_classmethod
         self._target, self._setup_args, self._thread = target, setup_args, threading.local()
         self._used: Target | None = None  # Since the last `close`.
+        self._preload, self._has_preloaded, self._preloading = preload, False, threading.RLock()
 
     def start(self) -> None:
         self._class()
 
     def close(self) -> None:
         if (cls := self._used) and (teardown := classes.teardown_of(cls)):
-            self._used, self._thread = None, threading.local()
+            self._used, self._thread, self._has_preloaded = None, threading.local(), False
             teardown()
 
     def connect(self, options: Options) -> Link:
@@ -125,6 +126,12 @@ class Here:
         if cls is None:
             cls = classes.load(classes.add_to_path(self._target)) if isinstance(self._target, str) else self._target
             classes.check(cls)
+            if self._preload is not None:
+                with self._preloading:
+                    if not self._has_preloaded:
+                        classes.import_all(self._preload)
+                        classes.preload(cls, lambda: self._setup_args)
+                        self._has_preloaded = True
             classes.set_up(cls, self._setup_args)
             self._used = self._thread.cls = cls
         return cls

@@ -27,6 +27,7 @@ def serve_class(
     shares_hits: bool = True,
     serve: Callable[..., NoReturn] = server.serve,
     before_input: Callable[[], None] | None = None,
+    preloads: bool = False,
 ) -> NoReturn:
     """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`.
 
@@ -37,6 +38,8 @@ def serve_class(
         cls = load()
         classes.check(cls)
         databases.redirect_settings()  # The module of the class may have configured Django.
+        if preloads:
+            classes.preload(cls, setup_args)
         databases.renew_connections()
     shared_memory.leave_to_owners()
     teardown = classes.teardown_of(cls)

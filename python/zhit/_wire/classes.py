@@ -8,7 +8,7 @@ import importlib
 import os
 import sys
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from types import FunctionType, MethodType
 from typing import Any
 
@@ -31,6 +31,7 @@ _ON_DEMAND = {
 # The classes and functions that this process has sent or received as copies (copies.py). Their names are not unique.
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
+_preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # For other classes, `preload` is a name like any other.
 
 
 def name_of(cls: type) -> str:
@@ -107,22 +108,43 @@ def check(cls: Target) -> None:
     if not isinstance(cls, type):
         factories.check(cls)
         return
-    setup, handles = _member(cls, "setup"), getattr(cls, "handles", ())
-    if (
-        type(setup) is FunctionType
-        and setup.__code__.co_varnames[: min(setup.__code__.co_argcount, 1)] in ((), ("cls",))
-        and not hasattr(setup, "__wrapped__")
-    ):
-        raise TypeError(f"cannot call {cls.__name__}.setup: it runs before any instance exists; add @classmethod")
+    _check_decorator(cls, "setup")
+    handles = getattr(cls, "handles", ())
     if not isinstance(handles, (tuple, list, set, frozenset)) or not all(isinstance(kind, type) for kind in handles):
         raise TypeError(f"cannot use {cls.__name__}.handles: write a tuple of classes, such as handles = (Page,)")
     if defined := [name for name in hooks_of(cls) if _is_async(getattr(cls, name, None))]:
         raise TypeError(f"cannot call {cls.__name__}.{defined[0]}: a server has no event loop; write def instead of async def")
 
 
+def _check_decorator(cls: type, name: str) -> None:
+    hook = _member(cls, name)
+    if (
+        type(hook) is FunctionType
+        and hook.__code__.co_varnames[: min(hook.__code__.co_argcount, 1)] in ((), ("cls",))
+        and not hasattr(hook, "__wrapped__")
+    ):
+        raise TypeError(f"cannot call {cls.__name__}.{name}: it runs before any instance exists; add @classmethod")
+
+
 def hooks_of(cls: Target) -> tuple[str, ...]:
     """Returns the methods that zhit calls, and pages cannot."""
-    return ("setup", "close") if _hook(cls, "setup") else ("close",)
+    hooks = ("setup", "close") if _hook(cls, "setup") else ("close",)
+    return (*hooks, "preload") if _preloaded and cls in _preloaded else hooks
+
+
+def import_all(modules: Iterable[str]) -> None:
+    for module in modules:
+        importlib.import_module(module)
+
+
+def preload(cls: Target, arguments: Callable[[], Sequence[Any]]) -> None:
+    """Call this before `set_up` if the pool has the argument `preload`."""
+    if isinstance(cls, type):
+        _check_decorator(cls, "preload")
+    if hook := _hook(cls, "preload"):
+        _preloaded.add(cls)
+        check(cls)
+        hook(*arguments())
 
 
 def set_up(cls: Target, arguments: Sequence[Any] = ()) -> None:
@@ -132,7 +154,7 @@ def set_up(cls: Target, arguments: Sequence[Any] = ()) -> None:
         raise TypeError(
             f"cannot pass arguments to the setup of {factories.label(cls)}: a function has none; serve a class with a classmethod setup"
         )
-    elif arguments:
+    elif arguments and cls not in _preloaded:
         problem = (
             "it is an ordinary method; add @classmethod"
             if hasattr(cls, "setup")
