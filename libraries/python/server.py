@@ -945,6 +945,7 @@ class _Template:
 
     def __init__(self, control: int) -> None:
         import ctypes
+        import inspect  # noqa: F401 - otherwise each copy may import it in `_with_resource`
 
         try:
             self._control = socket.socket(fileno=control)
