@@ -59,6 +59,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use a se
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'What the sockets of the server and the pages carry [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a page waits while no server runs, and one wakes' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long a page waits for a slot [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
@@ -74,6 +75,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Number of 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l min-processes -d 'Keep only N processes, even 0, and start the others when Hits wait' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process that has more resident memory, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace a process after N Hits, for example because it leaks memory' -r
@@ -281,6 +284,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, which share the slots [default slots: N]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep only N processes, even 0, and start the others when Hits wait' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process that has more resident memory, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replace a process after N Hits, for example because it leaks memory' -r

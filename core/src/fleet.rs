@@ -2,13 +2,17 @@
 //!
 //! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for each of
 //! `--processes`. Each position replaces its own server (`position.rs`). This file chooses among the positions, and renews them one after
-//! the other. The first one begins the trial of the new version (`trial.rs`).
+//! the other. The first one begins the trial of the new version (`trial.rs`). With `--min-processes`, positions sleep and wake
+//! (`demand.rs`).
 
+mod demand;
 mod position;
 mod trial;
 
 use std::time::Duration;
 
+use self::demand::Orders;
+pub use self::demand::Shrinking;
 pub use self::position::Position;
 use self::trial::Trial;
 use crate::protocol::Moment;
@@ -91,6 +95,8 @@ pub struct Policy {
     pub grace: Duration,
     /// The worker serves a Python `zhit.Pool` (`--kept`). Its user has no flags and writes no server, so messages give other advice.
     pub has_keeper: bool,
+    /// `None`: all positions stay awake.
+    pub shrinking: Option<Shrinking>,
 }
 
 /// A server, for people.
@@ -129,6 +135,7 @@ pub struct Fleet {
     /// `None`: a request has succeeded on the latest version, or it needs no trial.
     trial: Option<Trial>,
     attempts: Attempts,
+    orders: Orders,
 }
 
 impl Fleet {
@@ -142,6 +149,7 @@ impl Fleet {
             turn: None,
             trial: None,
             attempts: Attempts::Unlimited,
+            orders: Orders::default(),
         }
     }
 
@@ -181,6 +189,7 @@ impl Fleet {
         (self.policy, self.turn) = (policy, None);
         self.attempts = Attempts::Unlimited;
         self.renewed = vec![None; self.positions.len()];
+        self.wake_for_version(now);
         self.go_on_renewing(now, out);
     }
 
@@ -188,13 +197,14 @@ impl Fleet {
     /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
     pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
         (self.policy, self.turn, self.trial, self.attempts) = (policy, None, None, Attempts::One);
+        self.wake_for_version(now);
         let restart = |position: &mut Position| Some(position.restart(now, policy, start_at, out));
         self.renewed = self.positions.iter_mut().map(restart).collect();
     }
 
-    /// If a server takes Hits, the fleet no longer gives up. Returns whether one does.
+    /// If a server takes Hits, or has done so and sleeps, the fleet no longer gives up. Returns whether that is so.
     pub fn keep_trying(&mut self) -> bool {
-        let is_serving = self.current().is_some();
+        let is_serving = self.current().is_some() || (self.policy.shrinking.is_some() && self.is_renewed());
         if is_serving {
             self.attempts = Attempts::Unlimited;
         }
@@ -223,6 +233,7 @@ impl Fleet {
     pub fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
         let gives_up = matches!(event, Event::Failed | Event::Hung) && self.is_only_attempt(id);
         let is_news = self.position_mut(id).on(now, id, event, out);
+        self.orders.has_worked |= is_news && event == Event::Works;
         if gives_up {
             self.attempts = Attempts::GivenUp;
             self.leave(now, out);
@@ -312,7 +323,10 @@ impl Fleet {
 
     /// The least busy server that has a place for a Hit. `left`: the server that this Hit leaves, if it has had one.
     pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
-        let all = self.positions.iter().filter_map(|position| position.vacant(left));
+        // Above the minimum, the first positions get all Hits that they can take, so that the others can sleep.
+        let shared = self.minimum().saturating_sub(1);
+        let all = self.positions.iter().enumerate();
+        let all = all.filter_map(|(index, position)| position.vacant(left, index.saturating_sub(shared)));
         all.min_by(|(a, _), (b, _)| a.cmp(b)).map(|(_, id)| id)
     }
 
@@ -355,7 +369,10 @@ impl Fleet {
 
     /// Whether Hits that have lost their server may get another one.
     pub fn may_serve(&self) -> bool {
-        self.positions.iter().any(Position::may_serve)
+        let may_wake = |position: &Position| position.is_asleep && !self.renewed.is_empty();
+        self.positions
+            .iter()
+            .any(|position| position.may_serve() || may_wake(position))
     }
 
     /// Describes all servers, in the order of their positions.
@@ -365,6 +382,7 @@ impl Fleet {
 
     /// Does what is due. An early or repeated call changes nothing.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.follow_demand(now, out);
         self.go_on_renewing(now, out);
         self.positions
             .iter_mut()
@@ -373,7 +391,8 @@ impl Fleet {
 
     /// When to call [`on_tick`](Self::on_tick) at the latest.
     pub fn next_deadline(&self) -> Option<Moment> {
-        self.positions.iter().filter_map(Position::next_deadline).min()
+        let deadlines = self.positions.iter().filter_map(Position::next_deadline);
+        deadlines.chain(self.orders.look_at).min()
     }
 
     /// Whether no server is left.

@@ -57,6 +57,8 @@ pub struct Config {
     /// How long to wait for a slot. `None`: without a limit, but only for [`WAIT`](crate::protocol::limits::WAIT) if
     /// there is no broker, or no worker of the pool.
     pub wait: Option<Duration>,
+    /// The same while no server of the pool runs, and one wakes. Then `wait` begins anew. `None`: only `wait` counts.
+    pub start_wait: Option<Duration>,
     /// How long the Hit survives if the client is silent.
     pub ttl: Duration,
     /// Deadline of each request. The slot should end the request then. If it does not, the client gives up one interval
@@ -95,6 +97,7 @@ impl Default for Config {
             trace: TraceId::NONE,
             origin: String::new(),
             wait: None,
+            start_wait: None,
             ttl: TTL,
             timeout: None,
             interval: INTERVAL,
@@ -219,6 +222,8 @@ pub struct Session {
     opened: Option<Opened>,
     /// Why the pool has no slots, if the last broker has named a problem with a server.
     trouble: String,
+    /// Whether the last broker has said that no server runs, and one wakes.
+    is_waking: bool,
 }
 
 impl Session {
@@ -245,6 +250,7 @@ impl Session {
             opened: None,
             config,
             trouble: String::new(),
+            is_waking: false,
         }
     }
 

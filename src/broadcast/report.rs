@@ -9,6 +9,7 @@ use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::{Books, Member, Verdict};
 use zhit_core::protocol::message::{FailedServer, WorkState};
 use zhit_core::protocol::{Moment, Status};
+use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, one_line};
 
 use super::ReportFormat;
@@ -79,6 +80,10 @@ impl Report {
         }
         let hundredths = took.as_millis() / 10;
         let (seconds, hundredths) = (hundredths / 100, hundredths % 100);
+        let asleep = members.iter().filter_map(|member| member.asleep).map(u64::from).sum();
+        if asleep > 0 {
+            let _ = writeln!(text.err, "{} asleep, and not asked", count(asleep, "server"));
+        }
         let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
     }
 
@@ -248,7 +253,7 @@ pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) 
 /// The JSON object of a worker. Programs read it: add keys, but never change one.
 fn object(now: Moment, member: &Member) -> Value {
     let (verdict, evidence) = describe(member.verdict.as_ref());
-    json!({
+    let mut object = json!({
         "kind": "member",
         "member": member.name(),
         "pool": member.pool,
@@ -264,7 +269,11 @@ fn object(now: Moment, member: &Member) -> Value {
         "bytes": member.reply.len(),
         "warning": Some(&member.warning).filter(|warning| !warning.is_empty()),
         "failed_servers": member.failed_servers.as_ref().map(|all| all.iter().map(server_object).collect::<Value>()),
-    })
+    });
+    if let Some(asleep) = member.asleep {
+        object["asleep"] = asleep.into();
+    }
+    object
 }
 
 fn server_object(server: &FailedServer) -> Value {

@@ -51,6 +51,7 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
     };
     let worker_options = WorkerOptions {
         timeout_max: None,
+        client_wait: None,
         kill_memory: options.kill_memory,
         record: None,
         access_log: None,

@@ -9,7 +9,9 @@ use zhit_core::protocol::{SocketFraming, Timing};
 
 use super::flags::{ListenerArgs, SlotArgs, TimingArgs, absolute};
 use super::{texts, values, worker};
-use crate::layout::{AnyFraming, Handler, Kind as _, Layout, Name, Place, Server, ServerAddress, ServerSource, Upkeep};
+use crate::layout::{
+    AnyFraming, Handler, Kind as _, Layout, Name, Place, Server, ServerAddress, ServerSource, SpanOrZero, Upkeep,
+};
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
 
@@ -66,6 +68,9 @@ pub(super) struct ServeArgs {
     /// For the same keeper: the command that crash reports name before the path of a record
     #[arg(long, hide = true, requires = "kept", value_name = "COMMAND")]
     replay_with: Option<String>,
+    /// For the same keeper: how long a page waits while no server runs, and one wakes
+    #[arg(long, hide = true, requires = "kept", value_name = "TIME", value_parser = SpanOrZero::read)]
+    start_wait: Option<Duration>,
     #[command(flatten)]
     listener: ListenerArgs,
     #[command(flatten)]
@@ -118,6 +123,7 @@ pub(super) fn options(
     let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
     listen.hit.wait.get_or_insert(WAIT);
+    listen.hit.start_wait = args.start_wait;
     let reloads = args.reload || !args.watch.is_empty();
     let watched = reloads.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
     let mut handler = Handler::Server(server);
@@ -126,10 +132,11 @@ pub(super) fn options(
         has_plain_output: args.kept,
         ..Upkeep::default()
     });
-    let worker = args
+    let mut worker = args
         .slots
         .options(place, listen.hit.pool.clone(), handler, timing, layout)?;
     listen.hit.timeout.get_or_insert(worker.timeout_max.unwrap_or(TIMEOUT));
+    worker.client_wait = listen.hit.wait.filter(|_| args.start_wait.is_none());
     listen.grace = worker.grace;
     let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
     listen.clients_max = (files / FILES_OF_PAGE).max(worker.slots as usize + 1);

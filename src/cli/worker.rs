@@ -15,9 +15,11 @@ use crate::layout::{
 use crate::worker::WorkerOptions;
 
 /// The flags that need a server that the worker starts.
-pub(super) const OF_STARTED_SERVER: [&str; 8] = [
+pub(super) const OF_STARTED_SERVER: [&str; 10] = [
     "server",
     "processes",
+    "min_processes",
+    "shrink_after",
     "kill_after",
     "max_memory",
     "max_hits",

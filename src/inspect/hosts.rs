@@ -86,7 +86,7 @@ pub(super) fn state_without_problem(pong: &Pong) -> Cell {
 
 fn worker_object(worker: &PongWorker) -> Value {
     let crash = LastCrash::of(worker);
-    json!({
+    let mut object = json!({
         "worker": worker.worker.to_string(),
         "pool": worker.pool,
         "pid": (worker.pid != 0).then_some(worker.pid),
@@ -110,7 +110,13 @@ fn worker_object(worker: &PongWorker) -> Value {
         "sandbox": worker.processes.is_sandboxed,
         "memory_kills": worker.work.as_ref().map_or(0, |work| work.memory_kills),
         "processes": worker.processes.list.iter().map(process_object).collect::<Vec<_>>(),
-    })
+    });
+    if let Some(demand) = &worker.processes.demand {
+        object["servers"] = json!({
+            "min": demand.minimum, "max": demand.processes, "running": demand.running, "waking": demand.waking, "asleep": demand.asleep,
+        });
+    }
+    object
 }
 
 fn process_object(process: &ServerProcess) -> Value {
@@ -136,6 +142,13 @@ pub(super) fn idle_slots(worker: &PongWorker) -> u32 {
 /// Number of the worker's slots, without the share of each process that cannot start. An ordinary restart takes less time than
 /// a heartbeat, so it does not count.
 fn slots_with_server(worker: &PongWorker) -> u32 {
+    if let Some(demand) = &worker.processes.demand {
+        let servers = demand
+            .running
+            .saturating_add(demand.waking)
+            .saturating_add(demand.wakeable);
+        return servers.saturating_mul(demand.share).min(worker.slots);
+    }
     let list = &worker.processes.list;
     let may_lack_one = worker.processes.unstarted > 0 || !worker.trouble.is_empty();
     if !may_lack_one || list.is_empty() || list.len() >= LISTED_PROCESSES_MAX {

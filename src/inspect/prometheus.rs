@@ -8,7 +8,7 @@ use std::fmt::{Display, Write as _};
 use std::slice;
 
 use zhit_core::protocol::limits::REQUEST_MICROS;
-use zhit_core::protocol::message::{MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
+use zhit_core::protocol::message::{Demand, MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
 use super::hosts::{SlotCounts, drained_by};
 
@@ -120,6 +120,7 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
         workers(&mut page, &pong.workers);
         methods(&mut page, &pong.workers);
         servers(&mut page, &pong.workers);
+        sleepers(&mut page, &pong.workers);
         pools(&mut page, pong);
         load(&mut page, pong);
     }
@@ -204,7 +205,10 @@ fn servers(page: &mut Page, workers: &[PongWorker]) {
         "gauge",
         "Resident memory of the servers, with the processes that they have started.",
     );
-    for worker in workers.iter().filter(|worker| !worker.processes.list.is_empty()) {
+    for worker in workers
+        .iter()
+        .filter(|worker| !worker.processes.list.is_empty() || worker.processes.demand.is_some())
+    {
         let sizes = worker.processes.list.iter().map(|process| process.memory_bytes);
         page.sample(
             name,
@@ -212,6 +216,27 @@ fn servers(page: &mut Page, workers: &[PongWorker]) {
             sizes.fold(0, u64::saturating_add),
         );
     }
+}
+
+/// Only workers with `--min-processes` have these.
+fn sleepers(page: &mut Page, workers: &[PongWorker]) {
+    let on_demand =
+        || (workers.iter()).filter_map(|worker| Some((labels(worker), worker.processes.demand.as_deref()?)));
+    if on_demand().next().is_none() {
+        return;
+    }
+    let mut gauge = |name, help, value: fn(&Demand) -> u32| {
+        page.family(name, "gauge", help);
+        for (labels, demand) in on_demand() {
+            page.sample(name, &labels.each_ref().map(as_str), value(demand));
+        }
+    };
+    gauge("zhit_servers_running", "Servers that take Hits.", |demand| {
+        demand.running
+    });
+    gauge("zhit_servers_asleep", "Servers that start only on demand.", |demand| {
+        demand.asleep
+    });
 }
 
 /// The slots that each pool would need now. One host counts each client, so the sum over all hosts is the load of the cluster.

@@ -15,7 +15,7 @@ use zhit_core::text::one_line;
 
 use super::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, problem};
 use super::inquiry::Answer;
-use super::troubles::{self, PoolState, dead_pools, trouble};
+use super::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
 use crate::leadership::incident::Incident;
 use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, paragraph};
 
@@ -212,7 +212,9 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     let mut pools: Vec<_> = pools.into_iter().collect();
     pools.sort_by_key(|(_, pool)| (pool.trouble.is_none(), pool.idle > 0));
     let has_sandbox = pong.workers.iter().any(|worker| worker.processes.is_sandboxed);
+    let has_demand = pools.iter().any(|(_, pool)| pool.servers.is_some());
     let mut headings = vec!["POOL", ">SLOTS", ">IDLE", ">BUSY"];
+    headings.extend(has_demand.then_some(SERVERS));
     headings.extend(
         has_sandbox
             .then_some("SANDBOX")
@@ -228,6 +230,7 @@ fn pools(pong: &Pong, screen: Screen) -> String {
             [name.into()]
                 .into_iter()
                 .chain(numbers)
+                .chain(has_demand.then(|| pool.servers_cell()))
                 .chain(sandbox)
                 .chain(pool.cells())
                 .collect(),

@@ -13,6 +13,9 @@ use crate::term::{Cell, Paint};
 /// A line names at most so many workers or processes, and counts the others.
 const NAMED_MAX: usize = 3;
 
+/// The column with the running servers of a pool. It exists only if a pool has `--min-processes`.
+pub(super) const SERVERS: &str = ">SERVERS";
+
 /// The problem of a worker: a word for tables, and the reason. `None`: it has none.
 pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
@@ -132,6 +135,8 @@ pub(super) struct PoolState {
     /// Whether the host of one of them is drained.
     is_drained: bool,
     pub(super) crash: Option<LastCrash>,
+    /// Of the workers with `--min-processes`: how many servers run, and how many could.
+    pub(super) servers: Option<(u32, u32)>,
 }
 
 /// The pools whose last worker on this host has died.
@@ -154,6 +159,7 @@ impl PoolState {
             serves: worker.server == ServerState::Working && !worker.draining && !worker.silent && !worker.is_drained,
             is_drained: worker.is_drained,
             crash: LastCrash::of(worker),
+            servers: (worker.processes.demand.as_ref()).map(|demand| (demand.running, demand.processes)),
         }
     }
 
@@ -165,6 +171,15 @@ impl PoolState {
         self.serves |= other.serves;
         self.is_drained |= other.is_drained;
         self.crash = self.crash.iter().chain(&other.crash).min().cloned();
+        if let Some(more) = other.servers {
+            let (running, all) = self.servers.unwrap_or_default();
+            self.servers = Some((running.saturating_add(more.0), all.saturating_add(more.1)));
+        }
+    }
+
+    /// The column [`SERVERS`] of a pool.
+    pub(super) fn servers_cell(&self) -> Cell {
+        (self.servers).map_or_else(|| "-".into(), |(running, all)| format!("{running}/{all}").into())
     }
 
     /// The columns STATE and LAST CRASH of a pool.

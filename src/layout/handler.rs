@@ -14,7 +14,7 @@ use zhit_core::text::human::count;
 
 use super::commands::{Program, check_shell_command, check_shell_text};
 use super::kind::{Kind, Parsed, is_stored, optional};
-use super::scalars::{AtLeastOne, Count, MemoryBytes, OneOf, SpanOrZero};
+use super::scalars::{AtLeastOne, Count, MemoryBytes, OneOf, Span, SpanOrZero};
 use crate::net::Address;
 
 /// Most slots of a worker. Each is a thread with its own sockets.
@@ -181,6 +181,10 @@ pub enum ServerSource {
 pub struct Upkeep {
     /// `None`: one process, which never belongs to a Hit.
     pub processes: Option<u32>,
+    /// So many processes stay, and the others run only on demand; `None`: all stay.
+    pub min_processes: Option<u32>,
+    /// Such a process ends after this time without a Hit.
+    pub shrink_after: Option<Duration>,
     /// After this number of Hits, the worker replaces a process.
     pub max_hits: Option<u32>,
     /// The same for a process that has more resident bytes.
@@ -201,6 +205,8 @@ impl Upkeep {
     pub fn or(self, defaults: Self) -> Self {
         Self {
             processes: self.processes.or(defaults.processes),
+            min_processes: self.min_processes.or(defaults.min_processes),
+            shrink_after: self.shrink_after.or(defaults.shrink_after),
             max_hits: self.max_hits.or(defaults.max_hits),
             max_memory: self.max_memory.or(defaults.max_memory),
             kill_memory: self.kill_memory.or(defaults.kill_memory),
@@ -213,7 +219,7 @@ impl Upkeep {
     /// The slots of a worker, if the user has asked for `slots`.
     ///
     /// # Errors
-    /// If the processes cannot share them equally, or `kill_after` would have no effect.
+    /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would have no effect.
     pub fn slots(&self, slots: Option<u32>) -> Result<u32, String> {
         let processes = self.processes.unwrap_or(1);
         let slots = slots.unwrap_or(processes);
@@ -229,6 +235,19 @@ impl Upkeep {
                 "cannot kill a process after a deadline, because it may serve other Hits; set processes to {slots}, or remove \
                  --kill-after (kill_after in the layout)"
             ));
+        }
+        if let Some(minimum) = self.min_processes.filter(|minimum| *minimum > processes) {
+            return Err(format!(
+                "cannot keep {minimum} processes, because the pool has at most {processes}; raise --processes, or lower \
+                 --min-processes (min_processes in the layout)"
+            ));
+        }
+        if self.shrink_after.is_some() && self.min_processes.is_none() {
+            return Err(
+                "cannot shrink the pool, because it has no minimum; add --min-processes (min_processes in the layout), or remove \
+                 --shrink-after"
+                    .to_owned(),
+            );
         }
         Ok(slots)
     }
@@ -412,6 +431,10 @@ struct Named {
     stop_first: Option<bool>,
     #[serde(default, deserialize_with = "optional::<Count<1, SLOTS_MAX>, _>")]
     processes: Option<u32>,
+    #[serde(default, deserialize_with = "optional::<Count<0, SLOTS_MAX>, _>")]
+    min_processes: Option<u32>,
+    #[serde(default, deserialize_with = "optional::<Span, _>")]
+    shrink_after: Option<Duration>,
     #[serde(default, deserialize_with = "optional::<MemoryBytes, _>")]
     max_memory: Option<u64>,
     #[serde(default, deserialize_with = "optional::<MemoryBytes, _>")]
@@ -458,6 +481,8 @@ impl Kind for Handler {
         let named = Named::deserialize(MapAccessDeserializer::new(keys))?;
         let upkeep = Upkeep {
             processes: named.processes,
+            min_processes: named.min_processes,
+            shrink_after: named.shrink_after,
             max_hits: named.max_hits,
             max_memory: named.max_memory,
             kill_memory: named.kill_memory,

@@ -50,6 +50,8 @@ struct Running {
     stderr: BytesMut,
     stall: Stall,
     state: WorkState,
+    /// How many servers slept when it began.
+    asleep: Option<u32>,
 }
 
 impl BroadcastRunner {
@@ -64,7 +66,7 @@ impl BroadcastRunner {
     /// Starts a broadcast; no other may run. Returns the answer if that is ready at once.
     pub(super) fn run(&mut self, now: Moment, ask: Ask) -> Option<Answer> {
         let (worker, id) = (&self.worker, ask.id);
-        let file = worker.presence.file();
+        let (file, asleep) = (worker.presence.file(), worker.servers.asleep());
         if worker.options.on_broadcast == OnBroadcast::Stats {
             let is_wanted = matches!(ask.body.trim_ascii(), b"" | b"stats");
             return Some(Answer {
@@ -72,6 +74,7 @@ impl BroadcastRunner {
                 status: Some(Status::Ok),
                 note: if is_wanted { "" } else { NOT_HANDLED }.to_owned(),
                 body: stats::stats(worker, now.since(self.started_at)).into(),
+                asleep,
                 ..Answer::default()
             });
         }
@@ -102,6 +105,7 @@ impl BroadcastRunner {
             stderr: BytesMut::new(),
             stall: Stall::new(now, worker.options.timing.patience),
             state: WorkState::Running,
+            asleep,
         });
         self.turn(now)
     }
@@ -133,6 +137,7 @@ impl BroadcastRunner {
             state,
             note,
             failed_servers: Some(failed_servers),
+            asleep: running.asleep,
             body,
             ..Answer::default()
         })

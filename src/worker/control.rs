@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
-use zhit_core::protocol::message::{Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState};
+use zhit_core::protocol::message::{Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState};
 use zhit_core::protocol::{Message, Moment, Term, Timing};
 use zhit_core::text::human::count;
 
@@ -86,6 +86,7 @@ struct Report {
     is_exiting: bool,
     layout: LayoutState,
     is_quiet: bool,
+    demand: Option<Demand>,
 }
 
 /// The state of the control thread.
@@ -267,6 +268,7 @@ impl Control {
         if self.worker.host_drain.set_drained(registered.is_drained) {
             self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
+        self.worker.servers.on_wakes(registered.wakes);
         if self.heartbeats.on_registered(now, registered) {
             self.register_slots_again();
         }
@@ -275,6 +277,11 @@ impl Control {
             let WorkerOptions { pool, slots, .. } = &*self.worker.options;
             let slots = count((*slots).into(), "slot");
             info!("{host}/{worker} serves pool {pool} with {slots} (broker term {term})");
+            if registered.wakes.is_none() && self.report.demand.is_some() {
+                warn!(
+                    "cannot let servers sleep: the broker of this host has an older release, so all of them run; restart the broker"
+                );
+            }
             if self.worker.foreground.is_none() {
                 notify::ready();
             }
@@ -317,6 +324,7 @@ impl Control {
             is_exiting: servers.is_exiting,
             layout: self.reloads.state(),
             is_quiet: self.worker.host_drain.is_quiet(),
+            demand: servers.demand,
         };
         let is_news = report != self.report;
         if is_news {

@@ -63,6 +63,8 @@ pub struct WorkerOptions {
     pub sandbox: Option<Allowed>,
     /// Longest time for a request, even if its client allows more or sets no deadline.
     pub timeout_max: Option<Duration>,
+    /// How long its clients wait for a sleeping server, as far as the worker knows; `None`: long enough.
+    pub client_wait: Option<Duration>,
     /// A server or handler is killed if it allocates more bytes. The [`Upkeep`](crate::layout::Upkeep) of a server has the same value.
     pub kill_memory: Option<u64>,
     /// The Hits to record.

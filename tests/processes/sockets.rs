@@ -6,6 +6,7 @@ mod causes;
 mod codes;
 mod cuts;
 mod deaths;
+mod demand;
 mod failures;
 mod frames;
 mod full_pools;

@@ -169,6 +169,7 @@ fn registry() -> Vec<Sample> {
         liveness: 3,
         heard: Term(7),
         is_drained: true,
+        wakes: Some(3),
         gone: vec![Waiting {
             pool: "p".into(),
             waited_ms: 10_000,
@@ -317,6 +318,7 @@ fn answers() -> Vec<Sample> {
                 slots: 4,
                 busy: 3,
                 has_permit: true,
+                is_waking: true,
                 trouble: "the server exited soon after its start (exit 1)".into(),
                 ..placement.clone()
             }),
@@ -715,6 +717,17 @@ fn processes() -> Processes {
         stuck: 2,
         is_exiting: true,
         is_sandboxed: true,
+        demand: Some(Box::new(Demand {
+            processes: 8,
+            running: 2,
+            waking: 1,
+            asleep: 5,
+            wakeable: 4,
+            minimum: 1,
+            share: 3,
+            places: 6,
+            wakes: 9,
+        })),
         history: Some(Box::new(ServerHistory {
             starts: 9,
             crashes: 2,

@@ -153,6 +153,7 @@ fn answer(status: Status, note: &str, body: Bytes) -> Message {
         state: WorkState::Idle,
         note: note.to_owned(),
         failed_servers: None,
+        asleep: None,
         body,
     })
 }
@@ -205,6 +206,7 @@ fn broadcasts() -> Vec<Sample> {
                     state: WorkState::Stalled,
                     note: "it hangs".to_owned(),
                 }]),
+                asleep: Some(3),
                 ..Answer::default()
             }),
         ),
@@ -313,6 +315,7 @@ fn mesh() -> Vec<Sample> {
                 pool: cad(),
                 waits: true,
                 waited_ms: 1500,
+                wakes_enough: true,
             }),
         ),
         sample("ROOM", Message::Room(Room { pool: cad(), slots: 2 })),

@@ -209,6 +209,7 @@ impl Coordinator {
         if let Some(place) = place {
             self.members[place].reply = answer.body;
             self.members[place].failed_servers = answer.failed_servers;
+            self.members[place].asleep = answer.asleep;
             let verdict = match (status, answer.state) {
                 (Status::Ok, _) => {
                     self.members[place].warning = answer.note;

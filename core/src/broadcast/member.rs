@@ -57,6 +57,8 @@ pub struct Member {
     pub warning: String,
     /// Its server processes that have not succeeded; `None`: it has not listed them.
     pub failed_servers: Option<Vec<FailedServer>>,
+    /// How many of its servers slept; `None`: they never do.
+    pub asleep: Option<u32>,
     /// When it was asked last.
     pub last_asked_at: Moment,
     /// When its last message arrived; `None`: it has not confirmed the request yet.

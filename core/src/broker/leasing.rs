@@ -10,12 +10,13 @@
 //! | [`recovery`](super::recovery) | may belong to a slot that has not registered yet |
 //!
 //! `opening.rs` leases slots, `waiting.rs` decides who is next, `routing.rs` forwards the messages of open Hits, and `slots.rs` learns from
-//! slots and workers.
+//! slots and workers. `waking.rs` wakes sleeping servers.
 
 mod opening;
 mod routing;
 mod slots;
 mod waiting;
+mod waking;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub(super) struct Leasing {
     /// The ends that the broker has not confirmed yet, by the connection of their slot, with its pool.
     unconfirmed_ends: BTreeMap<Peer, (String, HitKey)>,
     wants: Wants,
+    /// When the queue of a pool has waited long enough for a wake.
+    wake_at: BTreeMap<String, Moment>,
     is_stopping: bool,
 }
 

@@ -170,18 +170,14 @@ impl Members {
         // again.
         let is_new = number == 0 && !is_heartbeat;
         let registered = Registered {
-            term: shared.config.term,
             heard: if is_new { Term(0) } else { register.term },
-            dir: shared.config.dir,
-            host: shared.config.host.clone(),
-            interval_ms: milliseconds(shared.config.interval),
-            liveness: shared.config.liveness,
             gone: if register.logs {
                 leasing.take_gone(shared.now, &register.pool)
             } else {
                 Vec::new()
             },
-            is_drained: shared.drain.is_some() && !register.is_private,
+            wakes: (number == 0).then(|| shared.registry.wakes(id)),
+            ..shared.registered(register.is_private)
         };
         shared.send(from, Message::Registered(registered));
         if number > 0 && register.term != shared.config.term && !is_off(Rule::L18) {
@@ -207,6 +203,7 @@ impl Members {
         } else {
             leasing.serve_queue(shared, &register.pool);
         }
+        leasing.wake(shared, &register.pool);
     }
 
     /// Handles the end of a worker's process. Its slots get no new Hits. Returns its connections.

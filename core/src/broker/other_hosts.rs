@@ -19,12 +19,13 @@ pub(super) struct OtherHosts {
     wanted: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// WANT for this host. `waited`: the time of the first client; `None`: no client waits.
-fn want_message(host: &str, pool: &str, waited: Option<Duration>) -> Action {
+/// WANT for this host. `waiting`: the time of the first client, and [`Want::wakes_enough`]; `None`: no client waits.
+fn want_message(host: &str, pool: &str, waiting: Option<(Duration, bool)>) -> Action {
     let want = Want {
         pool: pool.to_owned(),
-        waits: waited.is_some(),
-        waited_ms: waited.map_or(0, milliseconds),
+        waits: waiting.is_some(),
+        waited_ms: waiting.map_or(0, |(waited, _)| milliseconds(waited)),
+        wakes_enough: waiting.is_some_and(|(_, wakes_enough)| wakes_enough),
     };
     Action::SendToHost(host.to_owned(), Message::Want(want))
 }
@@ -85,8 +86,8 @@ impl OtherHosts {
         self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
     }
 
-    /// Clients wait for this pool, the first one for so long. Sends WANT to the hosts that serve it, unless they have got it in this interval.
-    pub(super) fn want(&mut self, now: Moment, pool: &str, waited: Duration, out: &mut Vec<Action>) {
+    /// Clients wait for this pool, as in [`want_message`]. Sends WANT to the hosts that serve it, unless they have got it in this interval.
+    pub(super) fn want(&mut self, now: Moment, pool: &str, waiting: (Duration, bool), out: &mut Vec<Action>) {
         let places = WANTED_HOSTS_MAX - self.wanted.get(pool).map_or(0, BTreeSet::len);
         if places == 0 {
             return;
@@ -101,7 +102,7 @@ impl OtherHosts {
         };
         let (before, from_first) = new.split_at(first);
         let chosen: Vec<String> = from_first.iter().chain(before).take(places).copied().cloned().collect();
-        out.extend(chosen.iter().map(|host| want_message(host, pool, Some(waited))));
+        out.extend(chosen.iter().map(|host| want_message(host, pool, Some(waiting))));
         self.wanted.entry(pool.to_owned()).or_default().extend(chosen);
     }
 

@@ -198,6 +198,12 @@ impl Queue {
         self.pools.contains_key(pool)
     }
 
+    /// How many clients wait for this pool.
+    pub(super) fn len_of(&self, pool: &str) -> u32 {
+        let lines = self.pools.get(pool);
+        lines.map_or(0, |lines| lines.listeners.values().sum::<usize>() as u32)
+    }
+
     /// Whether all clients that wait for this pool are pages of this listener.
     pub(super) fn has_only(&self, pool: &str, listener: u64) -> bool {
         let lines = self.pools.get(pool);

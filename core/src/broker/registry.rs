@@ -1,10 +1,13 @@
 //! The registered workers and their slots. A new Hit goes to the least busy worker of its pool. All that an OPEN needs
 //! takes logarithmic time, because one broker serves thousands of slots.
 
+mod demand;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+pub(super) use self::demand::Reserve;
 use crate::protocol::ids::Side;
 use crate::protocol::message::{LayoutState, PongWorker, Processes, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
@@ -26,7 +29,7 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
 }
 
 /// The order in which workers get Hits: whether the worker lacks its program, its share of busy slots in 1/65,536, and when it last got
-/// a Hit. So workers that are equally busy take turns.
+/// a Hit. So workers that are equally busy take turns. Workers whose servers could sleep come after the others, in a fixed order.
 type Load = (bool, u32, Moment);
 
 /// A pool on this host.
@@ -45,6 +48,8 @@ struct Pool {
     idle: BTreeSet<(Load, Member)>,
     /// The workers whose server has failed, or whose program cannot start.
     failed: BTreeSet<Member>,
+    /// The workers whose servers may sleep.
+    on_demand: BTreeSet<Member>,
 }
 
 /// A registered worker.
@@ -78,6 +83,8 @@ pub(super) struct Worker {
     leased_at: Moment,
     /// The worker's entry in [`Pool::idle`].
     listed: Option<Load>,
+    /// How many wakes brokers have ordered.
+    wakes: u32,
 }
 
 /// A slot, or the control thread, which serves no Hits.
@@ -207,6 +214,9 @@ impl Worker {
     }
 
     fn load(&self) -> Load {
+        if self.is_above_minimum() {
+            return (false, u32::MAX, Moment::ZERO);
+        }
         let share = u64::from(self.busy) * 65_536 / u64::from(self.slots_count().max(1));
         (self.lacks_program(), share as u32, self.leased_at)
     }
@@ -238,6 +248,7 @@ impl Worker {
         let may_serve = |number: &&u32| self.threads.get(number).is_some_and(|slot| self.may_serve(slot));
         let free = self.idle.iter().filter(may_serve);
         free.filter(|number| self.is_responsive(now, **number, silence_max))
+            .take(self.room())
             .count()
     }
 
@@ -370,12 +381,17 @@ impl Registry {
         let counts = worker.counts();
         (pool.slots, pool.busy) = (pool.slots + counts.0 - slots, pool.busy + counts.1 - busy);
         self.changes += u64::from(counts != (slots, busy));
+        if worker.demand().is_some() {
+            pool.on_demand.insert(id);
+        } else if !pool.on_demand.is_empty() {
+            pool.on_demand.remove(&id);
+        }
         if worker.has_failed() {
             pool.failed.insert(id);
         } else {
             pool.failed.remove(&id);
         }
-        let is_listed = worker.takes_leases() && !worker.is_draining && !worker.idle.is_empty();
+        let is_listed = worker.takes_leases() && !worker.is_draining && !worker.idle.is_empty() && worker.room() > 0;
         let load = is_listed.then(|| worker.load());
         let before = std::mem::replace(&mut worker.listed, load);
         if before != load {
@@ -418,11 +434,12 @@ impl Registry {
         });
         let before = self.change(id, |worker| {
             worker.last_message_at = now;
-            let before = (worker.is_draining, worker.server.0);
+            let before = (worker.is_draining, worker.server.0, worker.room());
             if number == 0 {
                 worker.server = (register.server, register.trouble.clone());
                 worker.work = register.work.as_deref().cloned();
                 worker.processes.clone_from(&register.processes);
+                worker.wakes = worker.wakes.max(worker.demand().map_or(0, |demand| demand.wakes));
                 worker.layout.clone_from(&register.layout);
                 worker.is_quiet = register.is_quiet;
             }
@@ -436,7 +453,7 @@ impl Registry {
             });
             thread.is_draining = register.draining;
             let peer = std::mem::replace(&mut thread.peer, from);
-            (before != (worker.is_draining, worker.server.0), peer)
+            (before != (worker.is_draining, worker.server.0, worker.room()), peer)
         });
         if let Some((is_changed, peer)) = before {
             self.changes += u64::from(is_new || is_changed);
@@ -473,6 +490,7 @@ impl Registry {
             && let Some(pool) = self.pools.get_mut(&worker.pool)
         {
             pool.failed.remove(&id);
+            pool.on_demand.remove(&id);
             if pool.slots == 0 && pool.idle.is_empty() && pool.failed.is_empty() {
                 self.pools.remove(&worker.pool);
             }
@@ -590,7 +608,10 @@ impl Registry {
             let free = worker.slots().filter(|(_, slot)| is_used && worker.may_serve(slot));
             let idle = free.filter(|(number, _)| worker.is_responsive(now, *number, silence_max));
             let pool = pools.entry(worker.pool.clone()).or_default();
-            *pool = (pool.0 + worker.slots_count(), pool.1 + idle.count() as u32);
+            *pool = (
+                pool.0 + worker.slots_count(),
+                pool.1 + idle.take(worker.room()).count() as u32,
+            );
         }
         pools
     }

@@ -6,12 +6,14 @@ use std::time::Duration;
 use super::backlogs::Backlogs;
 use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
-use super::registry::{Registry, SlotKey, Worker};
+use super::registry::{Registry, Reserve, SlotKey, Worker};
 use super::totals::Totals;
 use crate::protocol::message::{
-    AckPoint, Ask, Close, CloseReason, Drain, Manage, Message, Open, Placement, Probe, RefusalReason, ServerState,
+    AckPoint, Ask, Close, CloseReason, Drain, Manage, Message, Open, Placement, Probe, RefusalReason, Registered,
+    ServerState,
 };
 use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, DirId, HitKey, Member, Moment, Peer, Term};
 use crate::state::LeaseRecord;
 
@@ -188,6 +190,26 @@ impl Shared {
 
     pub(super) fn take_idle(&mut self, pool: &str) -> Option<SlotKey> {
         self.registry.take_idle(self.now, pool, self.config.silence_max())
+    }
+
+    /// `None`: no server of this pool ever sleeps.
+    pub(super) fn reserve(&self, pool: &str) -> Option<Reserve> {
+        self.registry.reserve(self.now, pool, self.config.silence_max())
+    }
+
+    /// REGISTERED for a worker or slot that knows this broker. `is_private`: its pool serves only this host.
+    pub(super) fn registered(&self, is_private: bool) -> Registered {
+        Registered {
+            term: self.config.term,
+            heard: self.config.term,
+            dir: self.config.dir,
+            host: self.config.host.clone(),
+            interval_ms: milliseconds(self.config.interval),
+            liveness: self.config.liveness,
+            gone: Vec::new(),
+            is_drained: self.drain.is_some() && !is_private,
+            wakes: None,
+        }
     }
 
     /// Forwards a question to a slot, with the return path to its sender. If there is no such slot, the question is

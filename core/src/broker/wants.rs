@@ -5,7 +5,7 @@
 //! A full host has no idle slots. If the clients of another host *lag* far behind its own, it invites them into its queue instead, one at a
 //! time, where the hosts take turns (rule Q2).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Shared;
 use crate::protocol::limits::{PROMISES_PER_INTERVAL, WANTING_HOSTS_MAX};
@@ -13,6 +13,9 @@ use crate::protocol::mesh::{Room, Want};
 use crate::protocol::message::Message;
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Peer};
+
+/// Most slots of sleeping servers that are promised at a time. A worker names this number itself, and each promise takes memory.
+const PROMISED_SLEEPERS_MAX: usize = 1024;
 
 /// The connection of a broker, and when the entry expires.
 type Entry = (Peer, Moment);
@@ -25,6 +28,8 @@ struct Wanted {
     promises: VecDeque<Entry>,
     /// The brokers whose clients have lagged at their last WANT. The first one gets the next invitation.
     lagging: VecDeque<Peer>,
+    /// The brokers that wake their own servers, so they get no promise of sleeping ones.
+    waking: BTreeSet<Peer>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,6 +47,7 @@ impl Wants {
             brokers,
             promises,
             lagging,
+            waking,
         } = self.0.entry(want.pool.clone()).or_default();
         lagging.retain(|broker| *broker != from);
         if lags && lagging.len() < WANTING_HOSTS_MAX {
@@ -57,6 +63,11 @@ impl Wants {
         } else if brokers.len() < WANTING_HOSTS_MAX {
             brokers.push_back((from, until));
         }
+        if want.wakes_enough {
+            waking.insert(from);
+        }
+        let is_known = |one: &Peer| brokers.iter().any(|(broker, _)| broker == one);
+        waking.retain(|one| is_known(one) && (*one != from || want.wakes_enough));
     }
 
     /// A client asks for this pool. It is the client of a promise, or takes the slot of one.
@@ -66,9 +77,16 @@ impl Wants {
         }
     }
 
-    /// Divides the idle slots of a pool that are not promised yet among the brokers that want them.
+    /// Divides the idle slots of a pool that are not promised yet among the brokers that want them. The slots of sleeping
+    /// servers go to the first broker that cannot wake enough of its own.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
-        let Some(Wanted { brokers, promises, .. }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom)) else {
+        let Some(Wanted {
+            brokers,
+            promises,
+            waking,
+            ..
+        }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom))
+        else {
             return;
         };
         let (now, config) = (shared.now, &shared.config);
@@ -89,6 +107,15 @@ impl Wants {
             promises.extend(std::iter::repeat_n((broker, until), slots));
             let (pool, slots) = (pool.to_owned(), slots as u32);
             shared.send(broker, Message::Room(Room { pool, slots }));
+        }
+        let wakeable = shared.reserve(pool).map_or(0, |reserve| reserve.wakeable as usize);
+        let asleep = (idle + wakeable.min(PROMISED_SLEEPERS_MAX)).saturating_sub(promises.len());
+        if asleep > 0
+            && let Some((broker, _)) = brokers.iter().find(|(broker, _)| !waking.contains(broker))
+        {
+            promises.extend(std::iter::repeat_n((*broker, until), asleep));
+            let (pool, slots) = (pool.to_owned(), asleep as u32);
+            shared.send(*broker, Message::Room(Room { pool, slots }));
         }
     }
 

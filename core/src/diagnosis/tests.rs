@@ -61,6 +61,7 @@ impl Bench {
             belongs_to_hit: false,
             grace: GRACE,
             has_keeper: self.has_keeper,
+            shrinking: None,
         };
         self.fleet.renew(self.now, policy, &mut Vec::new());
         self.fleet.on_tick(self.now, &mut Vec::new());

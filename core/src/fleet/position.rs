@@ -27,6 +27,8 @@
 //!    first processes of the positions get fewer Hits instead, each another share.
 //! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old version.
 
+mod sleep;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -135,7 +137,7 @@ pub struct Position {
     newest: ServerId,
     /// The difference between the ids of a server and its successor.
     stride: u64,
-    /// The newest server that has got all new Hits, or has passed its trial.
+    /// The newest server that has got all new Hits, or has passed its trial. A sleeping position counts as if its newest one had.
     served: Option<ServerId>,
     /// The trial that holds for this server and newer ones.
     trial: Option<(ServerId, Trial)>,
@@ -151,6 +153,10 @@ pub struct Position {
     /// How long the last start has taken, and the time between two Hits.
     start_time: Duration,
     pace: Option<Duration>,
+    /// See `demand.rs`. It is waking until its first server takes Hits, and falls asleep no earlier than `awake_until`.
+    pub(super) is_asleep: bool,
+    pub(super) is_waking: bool,
+    pub(super) awake_until: Moment,
 }
 
 impl Position {
@@ -173,6 +179,7 @@ impl Position {
         match event {
             Event::Works if server.state == State::Starting => {
                 self.start_time = now.since(server.since);
+                self.stay_awake(now);
                 self.step(now, id, Step::Works, out);
             }
             Event::Replied => {
@@ -199,6 +206,9 @@ impl Position {
                 } else {
                     &mut server.broadcasts
                 }) -= 1;
+                if event == Event::Released {
+                    self.stay_awake(now);
+                }
                 self.stop_if_idle(now, id, out);
             }
             Event::PlaceKept => server.unended += 1,
@@ -338,6 +348,9 @@ impl Position {
             matches!(next, Waiting { .. } | Starting) || (step == Works && matches!(next, Resting { .. }));
         server.state = next;
         self.servers.insert(id, server);
+        if self.is_waking && server.takes_hits() {
+            self.end_waking(now);
+        }
         match next {
             Serving { .. } => {
                 self.on_proof(id);
@@ -399,10 +412,17 @@ impl Position {
         self.servers.entry(self.newest).or_default().state = State::Waiting { start_at };
     }
 
-    /// Adds a server for new Hits, because its program or address may be new. Returns its id.
+    /// Adds a server for new Hits, because its program or address may be new. Returns its id. A sleeping position only
+    /// skips an id.
     pub(super) fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) -> ServerId {
-        (self.policy, self.is_wanted, self.failures) = (policy, true, 0);
+        (self.policy, self.is_wanted, self.failures) = (policy, !self.is_asleep, 0);
         (self.trial, self.doubted) = (None, None);
+        if self.is_asleep {
+            self.newest += self.stride;
+            self.served = Some(self.newest);
+            return self.newest;
+        }
+        self.stay_awake(now);
         self.add(now, out);
         self.newest
     }
@@ -456,6 +476,7 @@ impl Position {
             return;
         };
         (server.begun, server.open) = (server.begun.saturating_add(1), server.open + 1);
+        self.awake_until = now;
         let (left, measured) = (hits_max.saturating_sub(server.begun), (hits_max / PACES).max(1));
         if (server.begun - 1) % measured == 0 {
             let span = now.since(std::mem::replace(&mut server.since, now));
@@ -554,13 +575,14 @@ impl Position {
     }
 
     /// The same, if it has a place for the Hit now, after a rank: the lowest is the best choice. `left`: a server that the Hit leaves.
-    pub(super) fn vacant(&self, left: Option<ServerId>) -> Option<(impl Ord + use<>, ServerId)> {
+    /// `order` counts more than the load.
+    pub(super) fn vacant(&self, left: Option<ServerId>, order: usize) -> Option<(impl Ord + use<>, ServerId)> {
         let id = self.current()?;
         let server = self.servers.get(&id)?;
         let taken = (server.open + server.unended + self.stuck).saturating_sub(u32::from(left == Some(id)));
         let all: u32 = self.servers.values().map(|server| server.open).sum();
         // A trial comes first, because other positions wait for it.
-        (taken < self.policy.slots).then_some(((server.state != State::Trying, taken, all), id))
+        (taken < self.policy.slots).then_some(((server.state != State::Trying, order, taken, all), id))
     }
 
     /// How many Hits the server for new Hits can have at a time.

@@ -1,5 +1,7 @@
+mod demand;
 mod positions;
 mod restarts;
+mod simulator;
 mod trials;
 
 use super::position::STEADY_REPLIES;
@@ -14,6 +16,7 @@ const POLICY: Policy = Policy {
     belongs_to_hit: false,
     grace: GRACE,
     has_keeper: false,
+    shrinking: None,
 };
 
 fn at(milliseconds: u64) -> Moment {

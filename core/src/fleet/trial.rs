@@ -60,6 +60,11 @@ impl Trial {
         !self.is_alone && (self.follows_refusal || self.lost >= LOST_MAX)
     }
 
+    /// Whether old servers run, and the new version or its predecessor has failed or lost a Hit.
+    pub(super) const fn needs_old_servers(self) -> bool {
+        !self.is_alone && (self.follows_refusal || self.lost > 0 || self.failed > 0)
+    }
+
     /// Whether the old servers get more than `--max-hits`. The limit 1 always holds, because it promises a new process for each Hit.
     pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
         self.has_refusal() && policy.max_hits > Some(1)

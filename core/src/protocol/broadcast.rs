@@ -103,6 +103,9 @@ pub struct Answer {
     /// Needed by: issuers that ask a worker of 0.4.0 or older.
     #[cbor(n(6), decode_with = "fields::optional_list::<LISTED_PROCESSES_MAX, _, _>")]
     pub failed_servers: Option<Vec<FailedServer>>,
+    /// How many servers slept, and got nothing; `None`: the worker has no `--min-processes`.
+    #[n(7)]
+    pub asleep: Option<u32>,
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,

@@ -181,6 +181,9 @@ pub struct Placement {
     /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) at most (rule O7).
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub has_permit: bool,
+    /// No server of the pool runs on this host, and a sleeping one wakes.
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub is_waking: bool,
 }
 
 wire_enum! {

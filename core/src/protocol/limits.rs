@@ -168,6 +168,9 @@ pub const LISTED_PROCESSES_MAX: usize = 256;
 /// After a deadline, a process that belongs to its Hit has this long to end the call (`--kill-after`).
 pub const KILL_AFTER: Duration = Duration::from_millis(500);
 
+/// With `--min-processes`, a server ends after this time without a Hit (`--shrink-after`). A pause for coffee should not cost a start.
+pub const SHRINK_AFTER: Duration = Duration::from_secs(300);
+
 /// Most workers listed in one PONG. PONG has their total number, too.
 pub const PONG_WORKERS_MAX: usize = 4096;
 

@@ -72,6 +72,9 @@ pub struct Want {
     /// How long the first of these clients has waited, in milliseconds.
     #[n(2)]
     pub waited_ms: u32,
+    /// Whether the sender wakes its own servers for all these clients. Otherwise sleeping servers of the receiver count as room.
+    #[cbor(n(3), skip_if = "fields::is_default")]
+    pub wakes_enough: bool,
 }
 
 /// ROOM: the sender has idle slots for the receiver's clients, or a turn in its queue.

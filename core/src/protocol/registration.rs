@@ -95,6 +95,41 @@ pub struct Processes {
     /// Whether these processes, or the worker's handlers, run in a sandbox.
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub is_sandboxed: bool,
+    /// `None`: no server ever sleeps.
+    #[n(6)]
+    pub demand: Option<Box<Demand>>,
+}
+
+/// The servers of a worker that starts them on demand (`--min-processes`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Demand {
+    /// `--processes`.
+    #[n(0)]
+    pub processes: u32,
+    /// How many of them take Hits, or are being replaced.
+    #[n(1)]
+    pub running: u32,
+    /// How many start after their sleep, and have not failed.
+    #[n(2)]
+    pub waking: u32,
+    /// How many sleep.
+    #[n(3)]
+    pub asleep: u32,
+    /// How many of these could wake now.
+    #[n(4)]
+    pub wakeable: u32,
+    /// `--min-processes`.
+    #[n(5)]
+    pub minimum: u32,
+    /// The slots of each server.
+    #[n(6)]
+    pub share: u32,
+    /// How many Hits the worker can have at a time without a wake.
+    #[n(7)]
+    pub places: u32,
+    /// The highest [`Registered::wakes`] that it has got.
+    #[n(8)]
+    pub wakes: u32,
 }
 
 /// Totals of a worker's servers, and their last crash or hang.
@@ -240,7 +275,7 @@ pub struct LastHit {
     pub cause: String,
 }
 
-/// REGISTERED: answers REGISTER.
+/// REGISTERED: answers REGISTER. The broker also sends it to a control thread to wake a server.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Registered {
     /// The broker's term.
@@ -272,6 +307,10 @@ pub struct Registered {
     /// Whether the host is drained. The slots then make no offers (rule Q5).
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_drained: bool,
+    /// To a control thread: how many wakes brokers have ordered since the worker started. Brokers up to release 0.7.0
+    /// send `None`.
+    #[n(8)]
+    pub wakes: Option<u32>,
 }
 
 wire_enum! {

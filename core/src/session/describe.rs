@@ -131,6 +131,14 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
                  with --pool"
             )
         }
+        NoSlot::Queued { .. } if session.is_waking && session.config.start_wait.is_some() => {
+            format!(
+                "no server of pool {pool} has woken within `start_wait`; raise it, or keep one running with min_processes=1"
+            )
+        }
+        NoSlot::Queued { .. } if session.is_waking => format!(
+            "no server of pool {pool} has woken within --wait; wait longer (--wait 1m), or keep one running with --min-processes 1"
+        ),
         NoSlot::Queued { slots, busy, .. } if busy < slots => {
             let free = slots - busy;
             format!(

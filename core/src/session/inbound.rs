@@ -259,11 +259,13 @@ impl Session {
         // After a WITHDRAW, the earlier answer says more.
         if placement.refusal != Some(RefusalReason::Withdrawn) {
             self.trouble.clone_from(&placement.trouble);
+            self.is_waking = placement.is_waking;
         }
         if self.is_open() {
             self.silent_since = now;
         }
         let Phase::Asking(asking) = &mut self.phase else { return };
+        asking.on_waking(now, self.is_waking);
         let is_newest = placement.attempt == self.attempt;
         if let Some(reason) = placement.refusal {
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).

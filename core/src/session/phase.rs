@@ -45,6 +45,10 @@ pub(super) struct Asking {
     pub(super) was_queued: bool,
     /// `None`: no broker can have leased a slot, because nothing was sent, or no broker has the Hit any more.
     pub(super) sent: Option<Sent>,
+    /// Whether the pool has no server, and one wakes.
+    pub(super) is_waking: bool,
+    /// When the client has learned that this is over.
+    pub(super) woken_at: Moment,
 }
 
 /// What a client without a slot does.
@@ -164,11 +168,23 @@ impl Asking {
         }
     }
 
+    /// A broker has said whether the pool has no server, and one wakes.
+    pub(super) const fn on_waking(&mut self, now: Moment, is_waking: bool) {
+        if self.is_waking && !is_waking {
+            self.woken_at = now;
+        }
+        self.is_waking = is_waking;
+    }
+
     /// When the client stops waiting for a slot; `None`: it does not wait.
     pub(super) fn waits_until(&self, config: &Config) -> Option<Moment> {
         Some(match config.wait {
             _ if self.step == Step::Withdrawing => return None,
-            Some(longest) => self.began_at + longest,
+            Some(longest) => match config.start_wait {
+                Some(start_wait) if self.is_waking => self.began_at + start_wait,
+                Some(_) => self.began_at.max(self.woken_at) + longest,
+                None => self.began_at + longest,
+            },
             // If a broker has the OPEN and is silent, it may hang. Then the workers replace it.
             None if self.sent.is_some() && !self.why.has_no_slots() => {
                 self.last_hope_at + config.broker_replaced_within()

@@ -174,6 +174,7 @@ pub(super) fn registered(term: u64) -> Message {
     Message::Registered(Registered {
         gone: Vec::new(),
         is_drained: false,
+        wakes: None,
         term: Term(term),
         dir: DirId([1; 16]),
         host: "alpha".to_owned(),

@@ -11,7 +11,7 @@ use super::SandboxArgs;
 use crate::cli::values::shell_text;
 use crate::layout::{
     AtLeastOne, Count, Handler, Journals, Kept, Kind as _, Layout, MemoryBytes, Place, Pool, RecordBytes, Recording,
-    SLOTS_MAX, SpanOrZero, Upkeep,
+    SLOTS_MAX, Span, SpanOrZero, Upkeep,
 };
 use crate::os::{descriptors_max, memory};
 use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
@@ -66,6 +66,15 @@ struct UpkeepArgs {
     )]
     #[arg(long, value_name = "N", value_parser = Count::<1, SLOTS_MAX>::read, help_heading = SERVER)]
     processes: Option<u32>,
+    /// Keep only N processes, even 0, and start the others when Hits wait
+    ///
+    /// The worker begins with N processes, and at least one. The time in which a process starts counts towards --wait, and never towards a
+    /// deadline.
+    #[arg(hide_short_help = true, long, value_name = "N", value_parser = Count::<0, SLOTS_MAX>::read, help_heading = SERVER)]
+    min_processes: Option<u32>,
+    /// With --min-processes: end a process after this time without a Hit [default: 5m]
+    #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Span::read, help_heading = SERVER)]
+    shrink_after: Option<Duration>,
     /// Replace a process that has more resident memory, such as 500MiB
     ///
     /// The processes that it has started count, too. zhit measures ten times a second, and running Hits finish on the old process.
@@ -176,6 +185,7 @@ impl SlotArgs {
             sandbox: self.sandbox.or(pool.and_then(|pool| pool.sandbox.as_ref()), &handler)?,
             handler,
             timeout_max: pool.and_then(|pool| pool.timeout),
+            client_wait: pool.and_then(|pool| pool.listen.as_ref()?.wait).or(layout.client.wait),
             kill_memory,
             record: journals.record,
             access_log: journals.access_log,
@@ -230,6 +240,8 @@ impl UpkeepArgs {
     fn given(&self) -> Option<(&'static str, Upkeep)> {
         let flags = [
             ("--processes", self.processes.is_some()),
+            ("--min-processes", self.min_processes.is_some()),
+            ("--shrink-after", self.shrink_after.is_some()),
             ("--max-hits", self.max_hits.is_some()),
             ("--max-memory", self.max_memory.is_some()),
             ("--stop-first", self.stop_first),
@@ -238,6 +250,8 @@ impl UpkeepArgs {
         ];
         let upkeep = Upkeep {
             processes: self.processes,
+            min_processes: self.min_processes,
+            shrink_after: self.shrink_after,
             max_hits: self.max_hits,
             max_memory: self.max_memory,
             kill_memory: None,

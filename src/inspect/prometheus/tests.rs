@@ -101,7 +101,10 @@ fn each_metric_has_its_help_before_all_its_samples() {
 
 #[test]
 fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
-    let text = describe(Some(&Pong::default()), true);
+    let mut pong = Pong::default();
+    pong.workers.push(PongWorker::default());
+    pong.workers[0].processes.demand = Some(Box::default());
+    let text = describe(Some(&pong), true);
     let known: Vec<&str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# HELP ")?.split(' ').next())

@@ -13,6 +13,7 @@ use super::rates::limit;
 use super::requests::Request;
 use crate::inspect::hits::activity;
 use crate::inspect::slots::{client, progress};
+use crate::inspect::troubles::SERVERS;
 use crate::term::{Cell, Paint, Table};
 
 /// A narrow screen omits these columns of pools and hosts, in this order, before it cuts a state. SLOTS is about the sum of the
@@ -71,6 +72,7 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
                 FAILED,
                 ">MEDIAN",
                 ">P99",
+                SERVERS,
                 "STATE",
                 "LAST CRASH",
             ],
@@ -95,8 +97,11 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
             empty: unknown("no client waits"),
         },
     ];
-    let mut loads = facts.hosts.values().flat_map(|host| host.pools.values());
-    let has_failures = loads.any(|load| failure_rate(load) > 0.0);
+    let loads = || facts.hosts.values().flat_map(|host| host.pools.values());
+    let has_failures = loads().any(|load| failure_rate(load) > 0.0);
+    if loads().all(|load| load.state.servers.is_none()) {
+        all[0].remove(SERVERS);
+    }
     for section in &mut all {
         if !has_failures {
             section.remove(FAILED);
@@ -143,6 +148,7 @@ fn pools(facts: &Facts, filter: &Filter) -> Vec<Row> {
     pools.sort_by_key(|(_, load)| (load.state.trouble.is_none(), by_load(load)));
     let row = |(name, load): (&str, Load)| {
         let mut row = Row::new(name, &load);
+        row.cells.push(load.state.servers_cell());
         row.cells.extend(load.state.cells());
         row
     };

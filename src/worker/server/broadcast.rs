@@ -46,6 +46,8 @@ pub(in crate::worker) struct ServerBroadcast {
     question: Question,
     asked: Vec<Asked>,
     turned_at: Moment,
+    /// Whether servers sleep, and none has a problem. Then it is in order if no server answers.
+    has_sleepers: bool,
 }
 
 /// What each server process gets.
@@ -141,6 +143,7 @@ impl ServerBroadcast {
         Self {
             asked: asked.collect(),
             turned_at: now,
+            has_sleepers: servers.asleep().is_some_and(|asleep| asleep > 0) && servers.readiness().trouble.is_empty(),
             question: Question {
                 id,
                 slot: context.slot,
@@ -162,7 +165,7 @@ impl ServerBroadcast {
             self.refuse_longest_answers();
         }
         let (mut worst, mut notes) = (Status::Ok, Vec::new());
-        if self.asked.is_empty() {
+        if self.asked.is_empty() && !self.has_sleepers {
             let trouble = self.question.servers.readiness().trouble;
             let trouble = Some(trouble).filter(|trouble| !trouble.is_empty());
             notes.push(trouble.unwrap_or_else(|| "the worker's server does not run".to_owned()));

@@ -43,6 +43,9 @@ impl Connecting {
         let state = &mut *guard;
         let now = clock::now();
         state.free_places(now);
+        if left.is_some() {
+            state.fleet.wake_if_all_sleep(now, &mut state.actions);
+        }
         let entry = state.entries.get_mut(&state.fleet.vacant(left)?)?;
         let due_at = state.fleet.next_deadline();
         let id = state.fleet.claim(now, left, &mut state.actions)?;

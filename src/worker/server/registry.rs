@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use zhit_core::diagnosis::{Facts, Level, Symptom, diagnose};
 use zhit_core::dialogue::with_report;
 use zhit_core::fleet::{Action, Event, Fleet, ServerId};
-use zhit_core::protocol::message::ServerState;
+use zhit_core::protocol::message::{Demand, ServerState};
 use zhit_core::protocol::{Moment, Timing, WorkerId};
 
 use super::attempt::Attempt;
@@ -38,6 +38,8 @@ pub(super) struct Context {
     /// Number of positions in the fleet.
     pub(super) processes: u32,
     pub(super) timing: Timing,
+    /// How long clients wait for a sleeping server; `None`: long enough.
+    pub(super) client_wait: Option<Duration>,
     /// Whether the worker waits for its servers without a limit, as if a debugger held them (`--no-deadlines`).
     pub(super) has_no_deadlines: bool,
     pub(super) foreground: Option<Arc<Foreground>>,
@@ -107,6 +109,13 @@ impl State {
     /// How many processes have not worked yet.
     pub(super) fn unstarted(&self) -> u32 {
         self.wanted.as_ref().map_or(0, |_| self.fleet.unstarted())
+    }
+
+    /// `None`: no server sleeps, or each Hit must reach a slot to learn why no server starts.
+    pub(super) fn demand(&self) -> Option<Demand> {
+        self.fleet
+            .demand()
+            .filter(|_| self.wanted.is_some() && self.attempt.failure.is_none())
     }
 
     /// Frees the places of Hits that are over, if their servers have closed the connections.
@@ -185,12 +194,20 @@ impl Registry {
         event: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T,
     ) -> T {
         let state = &mut *state;
-        let outline = |state: &State| (state.fleet.places(), state.fleet.next_deadline(), state.troubles.len());
+        let outline = |state: &State| {
+            (
+                state.fleet.places(),
+                state.fleet.next_deadline(),
+                state.troubles.len(),
+                state.demand(),
+            )
+        };
         let (before, trouble) = (outline(state), state.fleet.trouble());
         let result = event(&mut state.fleet, clock::now(), &mut state.actions);
-        state
-            .troubles
-            .retain(|_, trouble| !state.fleet.position(trouble.id).is_settled());
+        state.troubles.retain(|_, trouble| {
+            let position = state.fleet.position(trouble.id);
+            !position.is_settled() && !position.is_asleep()
+        });
         let trouble = state.fleet.trouble().filter(|new| Some(new) != trouble.as_ref());
         if let Some(text) = &trouble {
             warn!("{text}");

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::fleet::{Fleet, Policy};
-use zhit_core::protocol::message::{Outcome, ServerState};
+use zhit_core::fleet::{Fleet, Policy, Shrinking};
+use zhit_core::protocol::limits::SHRINK_AFTER;
+use zhit_core::protocol::message::{Demand, Outcome, ServerState};
 use zhit_core::protocol::{SocketFraming, WorkerId};
 use zhit_core::text::human::count;
 
@@ -32,6 +33,8 @@ pub struct Readiness {
     pub unstarted: u32,
     /// Whether `zhit serve` exits.
     pub is_exiting: bool,
+    /// `None`: they never sleep.
+    pub demand: Option<Demand>,
 }
 
 /// The servers of a worker.
@@ -59,6 +62,7 @@ impl Servers {
             slots: options.slots,
             processes: options.processes(),
             timing: options.timing,
+            client_wait: options.client_wait,
             has_no_deadlines: options.has_no_deadlines,
             foreground,
             sandbox,
@@ -91,6 +95,10 @@ impl Servers {
             belongs_to_hit: upkeep.processes.is_some() && slots == 1,
             grace,
             has_keeper: kept::is_kept(),
+            shrinking: upkeep.min_processes.map(|minimum| Shrinking {
+                minimum,
+                after: upkeep.shrink_after.unwrap_or(SHRINK_AFTER),
+            }),
         };
         if server.address().is_none() && self.0.has_one_attempt() {
             return self.0.restart(state, policy, Duration::ZERO);
@@ -102,6 +110,17 @@ impl Servers {
     pub fn connect(&self, slot: u32) -> Option<Connecting> {
         self.0.check_files();
         Connecting::begin(&self.0, slot, None)
+    }
+
+    /// The broker has ordered so many wakes; `None`: it has an older release.
+    pub fn on_wakes(&self, wakes: Option<u32>) {
+        self.0
+            .tell(self.0.lock(), |fleet, now, out| fleet.on_wakes(now, wakes, out));
+    }
+
+    /// How many of them sleep; `None`: they never do.
+    pub fn asleep(&self) -> Option<u32> {
+        self.0.lock().demand().map(|demand| demand.asleep)
     }
 
     /// Why no server will start until its files change; `None`: one runs, or will start.
@@ -184,6 +203,8 @@ impl Servers {
         let state = self.0.lock();
         // After a failure, Hits must still reach the slots: each one looks for a change, and else gets the reason at once.
         let is_working = state.wanted.is_none() || state.fleet.current().is_some() || state.attempt.failure.is_some();
+        let demand = state.demand();
+        let is_dormant = demand.is_some_and(|demand| demand.waking + demand.wakeable > 0) && state.fleet.has_worked();
         // A quiet pool needs no alarm until the next Hit. But with `raw`, an address takes connections even if its server hangs.
         let is_ready = |trouble: &Trouble| {
             let untried = state
@@ -208,11 +229,16 @@ impl Servers {
             .find(|text| !text.is_empty())
             .unwrap_or_default();
         Readiness {
-            state: if is_working { ServerState::Working } else { found },
+            state: if is_working || is_dormant {
+                ServerState::Working
+            } else {
+                found
+            },
             trouble,
             places: state.fleet.places(),
             unstarted: state.unstarted(),
             is_exiting: self.0.context.is_ending(),
+            demand,
         }
     }
 }

@@ -16,7 +16,7 @@ use zhit_core::fleet::{Action, Event, Fleet, ServerId};
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
 use zhit_core::protocol::message::{Processes, ServerProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
-use zhit_core::text::human::size;
+use zhit_core::text::human::{size, span};
 
 use super::crashes::{Ending, cause_of_kill, signal_name};
 use super::debugger::LOOK_EVERY;
@@ -75,6 +75,7 @@ pub(in crate::worker) struct Supervisor {
     has_logged_old_header: bool,
     /// Whether the last new server has said that it works.
     expects_ready: bool,
+    has_logged_slow_wake: bool,
 }
 
 impl Supervisor {
@@ -90,6 +91,7 @@ impl Supervisor {
             paths_at: Moment::ZERO,
             has_logged_old_header: false,
             expects_ready: false,
+            has_logged_slow_wake: false,
         }
     }
 
@@ -189,6 +191,7 @@ impl Supervisor {
             is_exiting: self.servers.context.is_ending(),
             is_sandboxed: self.servers.context.sandbox.is_some(),
             history: Some(Box::new(history)),
+            demand: state.demand().map(Box::new),
         }
     }
 
@@ -625,12 +628,34 @@ impl Supervisor {
         drop(guard);
         if self.servers.on(id, Event::Works) {
             info!("{name} works");
+            self.warn_of_slow_wake(id);
             self.servers.report_restarted();
         }
         if has_old_header && !std::mem::replace(&mut self.has_logged_old_header, true) {
             warn!(
                 "{name} was compiled with the zhit.h of release 0.2.0, so its requests pass the worker; to make it faster, \
                  compile it again with the zhit.h of this release"
+            );
+        }
+    }
+
+    /// Warns once if the first page for a sleeping pool would give up before its server works.
+    fn warn_of_slow_wake(&mut self, id: ServerId) {
+        let state = self.servers.lock();
+        let took = state.fleet.position(id).start_time();
+        let may_lack_server = state.demand().is_some_and(|demand| demand.minimum == 0);
+        if let Some(wait) = self
+            .servers
+            .context
+            .client_wait
+            .filter(|wait| may_lack_server && took > *wait)
+            && !std::mem::replace(&mut self.has_logged_slow_wake, true)
+        {
+            warn!(
+                "the server needs {} to start, and clients wait only {}, so the first page for a sleeping pool gets no slot; raise --wait, \
+                 or use --min-processes 1",
+                span(took),
+                span(wait)
             );
         }
     }

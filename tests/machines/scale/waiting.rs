@@ -97,6 +97,7 @@ impl Bench {
                 pool,
                 waits: true,
                 waited_ms: 0,
+                wakes_enough: false,
             });
             self.machine.on_public_message(self.now, from, want, &mut self.out);
         }

@@ -17,6 +17,7 @@ mod wire;
 
 use std::time::Duration;
 
+use rustix::process::Signal;
 use zhit::os::clock;
 
 use crate::support::host::{NEVER, while_changing};
@@ -29,6 +30,11 @@ const OVERTIME_PAGES: u64 = 10_000;
 
 /// The shortest run without faults.
 const CALM: Duration = Duration::from_secs(2);
+
+/// A new version gets its first page after a second.
+const RELOAD_EVERY: Duration = Duration::from_millis(1500);
+
+const ON_DEMAND: [&str; 6] = ["--processes", "8", "--min-processes", "0", "--shrink-after", "50ms"];
 
 /// How many pages are served at the same time, and how many faults disturb them.
 fn scale() -> (u64, u64) {
@@ -47,6 +53,11 @@ fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
 #[test(alone, wide("long storms"))]
 fn pages_learn_the_truth_when_each_slot_is_a_process() {
     storm(8, &["--processes", "8", "--max-hits", "15"]);
+}
+
+#[test(alone, wide("long storms"))]
+fn pages_learn_the_truth_when_servers_sleep_and_wake() {
+    storm(8, &ON_DEMAND);
 }
 
 #[test(alone, wide("a sandbox"))]
@@ -105,8 +116,17 @@ fn storm(slots: u32, flags: &[&str]) {
 /// The storm accepts any loss that is reported truthfully. So only this test notices if zhit loses Hits needlessly.
 #[test(alone)]
 fn pages_keep_their_hits_when_no_process_fails() {
+    calm(SLOTS, &[], None);
+}
+
+#[test(alone)]
+fn pages_keep_their_hits_when_servers_sleep_wake_and_reload() {
+    calm(8, &ON_DEMAND, Some(RELOAD_EVERY));
+}
+
+fn calm(slots: u32, flags: &[&str], reload_every: Option<Duration>) {
     let servers = Server::all();
-    let (all, addresses) = Processes::start(&servers, SLOTS, &["--grace", NEVER], "honest");
+    let (mut all, addresses) = Processes::start(&servers, slots, &[&["--grace", NEVER], flags].concat(), "honest");
     let crowd = Crowd {
         addresses: &addresses,
         room: &all.host.room(),
@@ -114,10 +134,17 @@ fn pages_keep_their_hits_when_no_process_fails() {
         deadline: None,
         ttl: NEVER,
     };
-    let until = clock::now() + CALM;
+    let until = clock::now() + CALM + reload_every.unwrap_or_default() * 2;
+    let mut reloaded_at = clock::now();
     let records = crowd.run(scale().0, |progress| {
         let pages = || progress.kinds().pages.min(OVERTIME_PAGES);
         while_changing("each kind of page", pages, || {
+            if reload_every.is_some_and(|pause| clock::now() >= reloaded_at + pause) {
+                reloaded_at = clock::now();
+                all.workers
+                    .iter_mut()
+                    .for_each(|worker| worker.process.signal(Signal::HUP));
+            }
             (progress.is_over() || (clock::now() >= until && progress.kinds().missing().is_empty())).then_some(())
         });
     });

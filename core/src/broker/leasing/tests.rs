@@ -15,6 +15,7 @@ use crate::state::{LeaseRecord, SlotState, WorkerState};
 
 mod causes;
 mod waiting;
+mod waking;
 
 const TTL: Duration = Duration::from_secs(10);
 const WORKER: Member = Member::new(WorkerId(1), Incarnation(1));

@@ -37,11 +37,13 @@ impl Leasing {
         }
         let has_workers = shared.registry.count(&open.pool).0 > 0 || shared.excludes(&open);
         let may_lag = open.was_queued && !shared.excludes(&open);
+        // A client that another broker has sent here waits for a sleeping server. Others first look for a host with a running one.
+        let may_wake = may_lag && shared.reserve(&open.pool).is_some_and(|reserve| reserve.wakeable > 0);
         let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
             RefusalReason::QueueFull
         } else if open.moves && has_workers && shared.leaves_to_others(&open.pool) {
             RefusalReason::NoWorker
-        } else if open.queue || (may_lag && self.lags(shared, &open.pool, open.waited_ms)) {
+        } else if open.queue || may_wake || (may_lag && self.lags(shared, &open.pool, open.waited_ms)) {
             let open = Open { queue: true, ..open };
             self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
             return self.on_queued(shared, open.hit);
@@ -88,12 +90,18 @@ impl Leasing {
     /// If this client is in the queue, tells it its place, and asks other hosts for a slot.
     pub(super) fn on_queued(&mut self, shared: &mut Shared, hit: HitKey) {
         self.queue.mark_as_queued(hit);
+        let on_demand = self.queue.get(hit).map(|pending| &pending.open.pool);
+        if let Some(pool) = on_demand.filter(|pool| shared.reserve(pool).is_some()).cloned() {
+            self.wake(shared, &pool);
+        }
         let Some(pending) = self.queue.get(hit) else { return };
         let Open { pool, listener, .. } = &pending.open;
+        let reserve = shared.reserve(pool).unwrap_or_default();
         let (slots, busy) = shared.count_for(&pending.open);
-        // Slots of other hosts make no offers.
+        // Slots of other hosts make no offers, and pages in a backlog would wake no server.
         let is_alone = *listener != 0
             && slots > 0
+            && !reserve.has_sleeper
             && self.queue.has_only(pool, *listener)
             && !self.wants.has(pool)
             && !shared.other_hosts.serve(pool);
@@ -109,13 +117,13 @@ impl Leasing {
                 String::new()
             },
             has_permit: is_alone && self.permits.grant(shared.now, pool, (*listener, pending.client)),
+            is_waking: !reserve.has_server && reserve.coming > 0,
             ..Placement::default()
         };
         shared.send(pending.client, Message::Placement(placement));
         if pending.open.moves {
-            shared
-                .other_hosts
-                .want(shared.now, pool, pending.waited(shared.now), &mut shared.actions);
+            let waiting = (pending.waited(shared.now), self.wakes_enough(shared, pool));
+            shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
     }
 
@@ -229,9 +237,8 @@ impl Leasing {
     /// Asks other hosts for their idle slots, if a waiting client would use them.
     fn want(&self, shared: &mut Shared, pool: &str) {
         if let Some(first) = self.queue.first_mover(pool) {
-            shared
-                .other_hosts
-                .want(shared.now, pool, first.waited(shared.now), &mut shared.actions);
+            let waiting = (first.waited(shared.now), self.wakes_enough(shared, pool));
+            shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
     }
 
@@ -274,21 +281,31 @@ impl Leasing {
         shared.other_hosts.forget_wants();
         for pool in self.queue.pools() {
             self.serve_queue(shared, &pool);
+            self.wake(shared, &pool);
             self.want(shared, &pool);
         }
     }
 
-    /// Stops waiting for listeners that have not answered RECALL, and for clients that have not come after ROOM.
+    /// Stops waiting for listeners that have not answered RECALL, and for clients that have not come after ROOM. Orders the wakes
+    /// that are due.
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);
         pools.extend(self.wants.expire_promises(shared.now));
         for pool in pools {
             self.serve_queue(shared, &pool);
         }
+        let due = self.wake_at.extract_if(.., |_, at| *at <= shared.now);
+        for (pool, _) in due.collect::<Vec<_>>() {
+            self.wake(shared, &pool);
+        }
     }
 
     /// When to call [`end_waits`](Self::end_waits).
     pub(in crate::broker) fn next_deadline(&self) -> Option<Moment> {
-        earliest(self.permits.next_deadline(), self.wants.next_deadline())
+        let wake_at = self.wake_at.values().min().copied();
+        earliest(
+            earliest(self.permits.next_deadline(), self.wants.next_deadline()),
+            wake_at,
+        )
     }
 }

@@ -64,6 +64,7 @@ impl Bench {
                 pool: pool(),
                 waits,
                 waited_ms: 2000,
+                wakes_enough: false,
             }),
         );
         self.machine.on_public_message(self.now, from, want, &mut self.out);

@@ -1,0 +1,98 @@
+//! The workers whose servers sleep and wake (`--min-processes`).
+
+use std::time::Duration;
+
+use super::{Registry, Worker};
+use crate::protocol::message::Demand;
+use crate::protocol::{Member, Moment, Peer};
+
+/// The slots of a pool whose servers may sleep.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::broker) struct Reserve {
+    /// Slots that will take a Hit without another wake.
+    pub(in crate::broker) coming: u32,
+    /// Slots that need a wake.
+    pub(in crate::broker) wakeable: u32,
+    /// Whether a server sleeps, even if it cannot wake now.
+    pub(in crate::broker) has_sleeper: bool,
+    /// Whether a server of the pool runs on this host.
+    pub(in crate::broker) has_server: bool,
+}
+
+impl Worker {
+    pub(super) fn demand(&self) -> Option<&Demand> {
+        self.processes.demand.as_deref()
+    }
+
+    /// How many further Hits it can take without a wake.
+    pub(super) fn room(&self) -> usize {
+        let places = self.demand().map(|demand| demand.places.saturating_sub(self.busy));
+        places.map_or(usize::MAX, |places| places as usize)
+    }
+
+    /// Whether its next Hit would keep a server awake that could sleep.
+    pub(super) fn is_above_minimum(&self) -> bool {
+        (self.demand()).is_some_and(|demand| self.busy >= demand.minimum.saturating_mul(demand.share))
+    }
+
+    /// How many servers wake, and how many more could. This includes orders that the worker has not confirmed yet.
+    fn wakes_of(&self, demand: &Demand) -> (u32, u32) {
+        let ordered = self.wakes.saturating_sub(demand.wakes).min(demand.wakeable);
+        (demand.waking.saturating_add(ordered), demand.wakeable - ordered)
+    }
+}
+
+impl Registry {
+    /// The workers of this pool that may have sleeping servers, and would follow an order.
+    fn on_demand(
+        &self,
+        now: Moment,
+        pool: &str,
+        silence_max: Duration,
+    ) -> impl Iterator<Item = (Member, &Worker, &Demand)> {
+        let ids = self.pools.get(pool).into_iter().flat_map(|pool| &pool.on_demand);
+        ids.filter_map(move |id| {
+            let worker = self.workers.get(id)?;
+            let listens = worker.stays() && worker.is_responsive(now, 0, silence_max);
+            listens.then_some((*id, worker, worker.demand()?))
+        })
+    }
+
+    /// `None`: no server of this pool ever sleeps.
+    pub(in crate::broker) fn reserve(&self, now: Moment, name: &str, silence_max: Duration) -> Option<Reserve> {
+        let pool = self.pools.get(name).filter(|pool| !pool.on_demand.is_empty())?;
+        let mut reserve = Reserve {
+            has_server: pool.busy > 0,
+            ..Reserve::default()
+        };
+        for (_, worker, demand) in self.on_demand(now, name, silence_max) {
+            let (waking, wakeable) = worker.wakes_of(demand);
+            let places = waking.saturating_mul(demand.share).saturating_add(demand.places);
+            let coming = places.min(worker.slots_count()).saturating_sub(worker.busy);
+            reserve.coming = reserve.coming.saturating_add(coming);
+            reserve.wakeable = reserve.wakeable.saturating_add(wakeable.saturating_mul(demand.share));
+            reserve.has_sleeper |= demand.asleep > 0;
+            reserve.has_server |= demand.running > 0;
+        }
+        Some(reserve)
+    }
+
+    /// Orders a wake of the first worker that can. Returns its control thread, its number of ordered wakes, and the slots of the server.
+    pub(in crate::broker) fn order_wake(
+        &mut self,
+        now: Moment,
+        pool: &str,
+        silence_max: Duration,
+    ) -> Option<(Peer, u32, u32)> {
+        let can_wake = |(_, worker, demand): &(Member, &Worker, &Demand)| worker.wakes_of(demand).1 > 0;
+        let (id, worker, demand) = self.on_demand(now, pool, silence_max).find(can_wake)?;
+        let order = (worker.control()?, worker.wakes.checked_add(1)?, demand.share.max(1));
+        self.change(id, |worker| worker.wakes = order.1);
+        Some(order)
+    }
+
+    /// The number of wakes that brokers have ordered of this worker.
+    pub(in crate::broker) fn wakes(&self, id: Member) -> u32 {
+        self.workers.get(&id).map_or(0, |worker| worker.wakes)
+    }
+}

@@ -1,0 +1,176 @@
+//! Lets positions sleep and wake (`--min-processes`). A sleeping position has no server that takes Hits, and starts none. Pure.
+//!
+//! | a position | when |
+//! |---|---|
+//! | wakes | the broker orders it for a waiting Hit; the fleet is below its minimum; a new version finds all positions asleep |
+//! | falls asleep | it has had no Hit for `--shrink-after`, and the minimum of other positions works |
+//! | stops trying to start | another position falls asleep; or it has failed for [`FAILING_MAX`], and the minimum of others works |
+//!
+//! Two things suspend these rules. While a position fails to start, no other one wakes, because it would probably fail, too. While old
+//! servers run beside a new version on trial, no position wakes, and if this version has failed a Hit, none falls asleep: each later
+//! start would run the new program.
+
+use std::time::Duration;
+
+use super::{Action, Fleet, Position, Trial};
+use crate::protocol::Moment;
+use crate::protocol::message::Demand;
+
+/// A server that has woken stays for at least this long without a Hit, so that the Hit for which it has woken can reach it.
+pub(super) const FIRST_HIT_WITHIN: Duration = Duration::from_secs(1);
+
+/// A position that cannot start stops trying after this time, or after `--shrink-after` if that is longer. It wakes again on demand.
+pub(super) const FAILING_MAX: Duration = Duration::from_secs(60);
+
+/// Shortest time between two looks for idle positions that no deadline demands.
+const LOOK_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// How far and when a fleet shrinks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shrinking {
+    /// So many positions stay awake.
+    pub minimum: u32,
+    /// A position falls asleep after this time without a Hit.
+    pub after: Duration,
+}
+
+/// What a fleet remembers for this.
+#[derive(Debug, Default)]
+pub(super) struct Orders {
+    /// Number of wakes that brokers have ordered.
+    wakes: u32,
+    /// Whether the broker orders none, because it has an older release.
+    is_broker_old: bool,
+    /// When to look for idle positions again.
+    pub(super) look_at: Option<Moment>,
+    /// Whether a server has ever worked. Until then, the fleet starts, and does not sleep.
+    pub(super) has_worked: bool,
+}
+
+impl Fleet {
+    /// How many positions stay awake.
+    pub(super) fn minimum(&self) -> usize {
+        let shrinking = self.policy.shrinking.filter(|_| !self.orders.is_broker_old);
+        let all = self.positions.len();
+        shrinking.map_or(all, |shrinking| all.min(shrinking.minimum as usize))
+    }
+
+    fn count(&self, fits: impl Fn(&Position) -> bool) -> usize {
+        self.positions.iter().filter(|position| fits(position)).count()
+    }
+
+    /// A new version begins. At least one position must start it, so that a broken one is noticed at once.
+    pub(super) fn wake_for_version(&mut self, now: Moment) {
+        let shrinks = self.policy.shrinking.is_some();
+        for position in self
+            .positions
+            .iter_mut()
+            .filter(|position| shrinks && position.is_unused())
+        {
+            position.is_asleep = true;
+        }
+        let missing = (self.minimum().max(1)).saturating_sub(self.count(|position| !position.is_asleep));
+        let sleepers = self.positions.iter_mut().filter(|position| position.is_asleep);
+        sleepers.take(missing).for_each(|position| position.begin_waking(now));
+        self.orders.look_at = shrinks.then_some(now);
+    }
+
+    /// Whether a sleeping position may start a server now.
+    fn may_wake(&self) -> bool {
+        let has_old_version = self.trial.is_some_and(|trial| !trial.is_alone);
+        !self.renewed.is_empty() && !has_old_version && !self.positions.iter().any(Position::is_failing)
+    }
+
+    /// Wakes the first sleeping position. Returns whether it could.
+    fn wake(&mut self, now: Moment, out: &mut Vec<Action>) -> bool {
+        let may_wake = self.may_wake();
+        let mut all = self.positions.iter_mut();
+        let Some(position) = all.find(|position| may_wake && position.is_asleep) else {
+            return false;
+        };
+        position.begin_waking(now);
+        position.renew(now, self.policy, out);
+        self.orders.look_at = Some(now);
+        true
+    }
+
+    /// The broker has ordered so many wakes since the worker started; `None`: it orders none, so all positions must stay awake. A repeated
+    /// order changes nothing. If an order cannot be followed, the broker learns this from the next [`demand`](Self::demand).
+    pub fn on_wakes(&mut self, now: Moment, wakes: Option<u32>, out: &mut Vec<Action>) {
+        self.orders.is_broker_old = wakes.is_none();
+        let new = wakes.map_or(0, |wakes| wakes.saturating_sub(self.orders.wakes));
+        self.orders.wakes += new;
+        for _ in 0..new {
+            if !self.wake(now, out) {
+                break;
+            }
+        }
+    }
+
+    /// A Hit has lost its server before it began, and waits in its slot. No broker knows that, so it wakes a position itself.
+    pub fn wake_if_all_sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.positions.iter().all(|position| position.is_asleep) {
+            self.wake(now, out);
+        }
+    }
+
+    /// Keeps the minimum awake, and lets idle positions fall asleep, the last one first.
+    pub(super) fn follow_demand(&mut self, now: Moment, out: &mut Vec<Action>) {
+        let Some(Shrinking { after, .. }) = self.policy.shrinking.filter(|_| !self.renewed.is_empty()) else {
+            self.orders.look_at = None;
+            return;
+        };
+        while self.count(|position| !position.is_asleep) < self.minimum() && self.wake(now, out) {}
+        if !self.trial.is_some_and(Trial::needs_old_servers) {
+            self.shrink(now, out);
+        }
+        if self.orders.look_at.is_some_and(|at| at <= now) {
+            let awake = self.positions.iter().filter(|position| !position.is_asleep);
+            let ends = awake.map(|position| Some(position.awake_until).filter(|until| *until > now));
+            self.orders.look_at = ends.map(|until| until.unwrap_or(now + after.max(LOOK_PAUSE_MIN))).min();
+        }
+    }
+
+    fn shrink(&mut self, now: Moment, out: &mut Vec<Action>) {
+        let (minimum, mut working) = (self.minimum(), self.count(|position| position.current().is_some()));
+        let mut has_shrunk = false;
+        for position in self.positions.iter_mut().rev() {
+            if working > minimum && position.awake_until <= now && position.is_idle() {
+                position.sleep(now, out);
+                (working, has_shrunk) = (working - 1, true);
+            }
+        }
+        for position in self
+            .positions
+            .iter_mut()
+            .filter(|one| one.is_failing() && one.is_unclaimed())
+        {
+            // If no server works, the pool is broken, and must not look like a sleeping one.
+            if has_shrunk || (working >= minimum.max(1) && position.awake_until + FAILING_MAX <= now) {
+                position.sleep(now, out);
+            }
+        }
+    }
+
+    /// Whether a server has ever worked.
+    pub const fn has_worked(&self) -> bool {
+        self.orders.has_worked
+    }
+
+    /// What the broker must know to wake servers; `None`: the fleet never shrinks.
+    pub fn demand(&self) -> Option<Demand> {
+        let minimum = self.policy.shrinking?.minimum;
+        let asleep = self.count(|position| position.is_asleep) as u32;
+        Some(Demand {
+            processes: self.positions.len() as u32,
+            running: self.count(Position::runs) as u32,
+            waking: self.count(|position| position.is_waking && !position.is_failing()) as u32,
+            asleep,
+            wakeable: if self.may_wake() { asleep } else { 0 },
+            minimum,
+            share: self.policy.slots,
+            places: self.positions.iter().map(Position::hits_without_waking).sum(),
+            wakes: self.orders.wakes,
+        })
+    }
+}

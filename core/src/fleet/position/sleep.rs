@@ -1,0 +1,85 @@
+//! How a position sleeps and wakes. `demand.rs` decides when. Pure.
+
+use std::time::Duration;
+
+use super::{Position, State};
+use crate::fleet::demand::FIRST_HIT_WITHIN;
+use crate::fleet::{Action, ServerId};
+use crate::protocol::Moment;
+
+impl Position {
+    /// Whether it sleeps. Its last server may still be exiting.
+    pub const fn is_asleep(&self) -> bool {
+        self.is_asleep
+    }
+
+    /// How long its last start has taken.
+    pub const fn start_time(&self) -> Duration {
+        self.start_time
+    }
+
+    /// Whether no Hit needs a server here, and none is left.
+    pub(in crate::fleet) fn is_unused(&self) -> bool {
+        !self.is_wanted && self.servers.is_empty()
+    }
+
+    /// The caller must [renew](Self::renew) it next.
+    pub(in crate::fleet) const fn begin_waking(&mut self, now: Moment) {
+        (self.is_asleep, self.is_waking, self.awake_until) = (false, true, now);
+    }
+
+    pub(super) fn end_waking(&mut self, now: Moment) {
+        self.is_waking = false;
+        self.awake_until = self.awake_until.max(now + FIRST_HIT_WITHIN);
+    }
+
+    /// `--shrink-after` begins anew.
+    pub(super) fn stay_awake(&mut self, now: Moment) {
+        if let Some(shrinking) = self.policy.shrinking {
+            self.awake_until = self.awake_until.max(now + shrinking.after);
+        }
+    }
+
+    /// Ends its servers in order.
+    pub(in crate::fleet) fn sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
+        (self.is_asleep, self.is_waking, self.is_wanted) = (true, false, false);
+        (self.served, self.doubted, self.failures) = (Some(self.newest), None, 0);
+        self.replace_older(now, ServerId::MAX, out);
+    }
+
+    /// Whether its newest server has not worked yet.
+    fn awaits_server(&self) -> bool {
+        let newest = self.servers.get(&self.newest);
+        newest.is_some_and(|server| matches!(server.state, State::Waiting { .. } | State::Starting))
+    }
+
+    /// Whether none of its servers has a Hit or a broadcast.
+    pub(in crate::fleet) fn is_unclaimed(&self) -> bool {
+        (self.servers.values()).all(|server| server.open == 0 && server.broadcasts == 0)
+    }
+
+    /// Whether a server waits for Hits, and nothing else happens.
+    pub(in crate::fleet) fn is_idle(&self) -> bool {
+        let current = self.current().and_then(|id| self.servers.get(&id));
+        current.is_some_and(|server| server.unended == 0) && self.is_unclaimed() && !self.awaits_server()
+    }
+
+    /// Whether it has no server for new Hits, because the last one has failed too soon.
+    pub(in crate::fleet) fn is_failing(&self) -> bool {
+        self.failures > 0 && self.awaits_server() && self.current().is_none()
+    }
+
+    /// Whether a server takes Hits, or will do so after an ordinary replacement.
+    pub(in crate::fleet) fn runs(&self) -> bool {
+        let is_in_order = self.is_wanted && !self.is_waking && !self.is_failing() && !self.has_hung();
+        is_in_order || self.current().is_some()
+    }
+
+    /// How many Hits it can have at a time without a wake, including those that old servers finish.
+    pub(in crate::fleet) fn hits_without_waking(&self) -> u32 {
+        let current = self.current();
+        let old = self.servers.iter().filter(|(id, _)| Some(**id) != current);
+        let finishing: u32 = old.map(|(_, server)| server.open).sum();
+        finishing + if self.runs() { self.policy.slots } else { 0 }
+    }
+}
