@@ -56,12 +56,15 @@ def own(
     start_seconds: float = START_SECONDS,
     kill_memory: int | str | None = None,
     rights: Rights | None = None,
+    min_processes: int | None = None,
+    shrink_after: Duration | None = None,
     **times: Duration | None,
 ) -> tuple[Launcher | Children, int]:
     """Checks these arguments of `Pool`. Returns the place, and how many jobs it runs at a time."""
     flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, **times)
     flags += serve_flags.size_flags("kill_memory", kill_memory)
     pool, paths, processes = serve_flags.pool_name(pool), serve_flags.paths(watch), processes or 1
+    flags += serve_flags.shrink_flags(min_processes, shrink_after, processes, start_seconds)
     seconds = {key: serve_flags.seconds(key, value) for key, value in times.items() if value is not None}
     _warning.check_variable()
     _warning.raise_pending()
@@ -72,6 +75,7 @@ def own(
         if (kill_memory is not None or rights) and not nesting.forbids(origin.name):  # A server only imports this pool.
             raise ValueError(_NEEDS_PROGRAM.format("sandbox" if rights else "kill_memory"))
         given = {"slots": (slots or 1) > processes, "max_memory": max_memory, "watch": paths, "pool": pool, "isolated": isolated is False}
+        given |= {"min_processes": min_processes is not None, "shrink_after": shrink_after is not None}
         limits = Limits(processes, max_hits, start_seconds, **seconds)
         ignored = [key for key, value in {**given, **journals}.items() if value]
         return Children(origin, setup_args, limits, ignored, sys.platform == "linux" and not os.environ.get(VARIABLE)), processes

@@ -51,6 +51,7 @@ class Executor(concurrent.futures.Executor):
             for thumbnail in executor.map(render, paths): ...
 
     - `max_workers` is the number of servers (one for each CPU). They start with the first job.
+    - `min_processes` keeps only so many servers, even 0. The others start when jobs wait, and end after `shrink_after` without one (5 min).
     - `initializer(*initargs)` runs in each server before its first job. If it fails at the start, all jobs get `BrokenProcessPool`.
     - `max_tasks_per_child` and `max_memory` replace a server after so many jobs, or when it has grown to this size, such as "500MiB".
     - `kill_memory` kills a server at once if it exceeds this size, together with its child programs. Its job gets `zhit.Lost`.
@@ -70,6 +71,8 @@ class Executor(concurrent.futures.Executor):
         initargs: Iterable[Any] = (),
         *,
         max_tasks_per_child: int | None = None,
+        min_processes: int | None = None,
+        shrink_after: Duration | None = None,
         timeout: Duration | None = None,
         max_memory: int | str | None = None,
         kill_memory: int | str | None = None,
@@ -112,6 +115,8 @@ class Executor(concurrent.futures.Executor):
             pool,
             kill_memory=kill_memory,
             rights=rights,
+            min_processes=min_processes,
+            shrink_after=shrink_after,
             timeout=timeout,
             grace=grace,
         )

@@ -51,6 +51,8 @@ _ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int,
 
 class _Arguments(TypedDict, total=False):
     processes: int | None
+    min_processes: int | None
+    shrink_after: Duration | None
     slots: int | None
     wait: Duration | None
     timeout: Duration | None
@@ -92,6 +94,7 @@ class Pool(Generic[P, T]):
     arrays of numbers as `array.array`.
 
     - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
+    - `min_processes` keeps only so many servers, even 0. The others start when pages wait, and end after `shrink_after` without one (5 min).
     - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
     - `start_wait` is how long a page waits for the start of the pool before `Busy` (600 s). For all three, `math.inf` means no limit.
     - `idle` ends a page that makes no call for so long.
@@ -127,6 +130,8 @@ class Pool(Generic[P, T]):
         target: Any = None,
         *,
         processes: int | None = None,
+        min_processes: int | None = None,
+        shrink_after: Duration | None = None,
         slots: int | None = None,
         wait: Duration | None = None,
         timeout: Duration | None = None,
@@ -227,6 +232,8 @@ class Pool(Generic[P, T]):
                 start_seconds,
                 kill_memory,
                 box._rights() if box else None,
+                min_processes=min_processes,
+                shrink_after=shrink_after,
                 **times,
             )
             self._served.sender = origin.sender
@@ -341,7 +348,7 @@ class Pool(Generic[P, T]):
         return other
 
     def start(self) -> None:
-        """Starts the servers now, and waits until all of them work, so that the first page need not. Raises the error of the import or `setup`."""
+        """Starts the servers now, and waits until they work, so that the first page need not. Raises the error of the import or `setup`."""
         self._place.start()
 
     def close(self) -> None:

@@ -18,10 +18,11 @@ from zhit._page import serve_flags
 both = pytest.mark.modes("program", "children")
 
 VALUES = {
-    **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits"], 60),
+    **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits", "shrink_after"], 60),
     **dict.fromkeys(["stop_first", "preload", "pickle", "sandbox", "logging", "record_raised"], True),
     **dict.fromkeys(["certificate", "ca"], "probe.py"),
     "processes": 1,
+    "min_processes": 0,
     "slots": 2,
     "setup_args": (),
     **dict.fromkeys(["max_memory", "kill_memory"], "1GiB"),

@@ -10,6 +10,7 @@ import os
 import random
 import signal
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -126,14 +127,38 @@ import os, time
 LOG = os.open("runs", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 class Worker:
+    @classmethod
+    def is_here(cls):
+        return True
     def work(self, number, fate):
         os.write(LOG, b"%d\\n" % number)
         if fate == "crash":
             os._exit(1)
+        if fate == "slow":
+            time.sleep(0.01)
         if fate == "hang":
             time.sleep(600)
         return number, os.getpid()
 """
+
+
+@pytest.mark.parametrize("bursts", [12, pytest.param(100, marks=LONG)])
+def test_no_job_runs_twice_or_gets_lost_while_servers_sleep_wake_and_reload(here, bursts):
+    """The pauses between the bursts are about as long as `shrink_after`, so jobs meet servers that are just ending."""
+    here.write("worker.py", WORKER)
+    Worker, rng, results = importlib.import_module("worker").Worker, random.Random(SEED), []
+    with zhit.Pool(Worker, processes=4, min_processes=0, shrink_after="50ms", timeout=PATIENCE) as pool:
+        for burst in range(bursts):
+            futures = [pool.submit(Worker.work, len(results) + number, "slow") for number in range(rng.choice([1, 3, 40]))]
+            if burst % 4 == 1:
+                os.kill(pool._place.running()["pid"], signal.SIGHUP)
+            results += [future.result(PATIENCE) for future in futures]
+            if burst % 4 == 3:
+                eventually("all servers sleep", lambda: pool.ask_all(Worker.is_here).asleep == 4)
+            else:
+                threading.Event().wait(rng.uniform(0.03, 0.07))
+    equal([number for number, _ in results], list(range(len(results))))
+    equal(sorted(map(int, Path("runs").read_text().split())), list(range(len(results))))
 
 
 @pytest.mark.parametrize(("jobs", "faults"), [(400, 2), pytest.param(JOBS, 8, marks=LONG)])

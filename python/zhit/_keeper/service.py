@@ -37,6 +37,7 @@ _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVE
 # An older program lacks these. Each has the name of its argument.
 _LATER_FLAGS = {
     "--preload": "preload",
+    "--min-processes": "min_processes",
     "--kill-memory": "kill_memory",
     "--sandbox": "sandbox",
     "--allow-home": "home",

@@ -38,6 +38,7 @@ class _Worker(TypedDict, total=False):
     verdict: str
     evidence: str
     failed_servers: list[_FailedServer]
+    asleep: int
 
 
 def ask_all(
@@ -73,6 +74,7 @@ def ask_all(
     for worker in workers:
         _add_replies(answers, worker, decode)
         _add_problems(answers, worker)
+        answers.asleep += worker.get("asleep", 0)
         if may_lie:
             _refuse_doubles(answers, worker)
     return answers

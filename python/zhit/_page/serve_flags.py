@@ -74,6 +74,28 @@ def flags(
     return found + size_flags("max_memory", max_memory)
 
 
+def shrink_flags(min_processes: int | None, shrink_after: Duration | None, processes: int, start_seconds: float) -> list[str]:
+    if min_processes is None:
+        if shrink_after is not None:
+            raise ValueError("cannot use shrink_after without min_processes: add min_processes=0, or the number of servers that stay")
+        return []
+    problem = f"cannot use min_processes={min_processes!r}: write a whole number from 0 to {processes}, the largest number of servers"
+    if not isinstance(min_processes, int) or isinstance(min_processes, bool):
+        raise TypeError(problem)
+    if not 0 <= min_processes <= processes:
+        raise ValueError(problem)
+    found = [f"--min-processes={min_processes}"]
+    if shrink_after is not None:
+        if not (after := seconds("shrink_after", shrink_after)):
+            raise ValueError(f"cannot use shrink_after={shrink_after!r}: write a time above 0; max_hits=1 ends a server after each page")
+        found.append(_time_flag("shrink-after", after))
+    return found if min_processes else [*found, _time_flag("start-wait", start_seconds)]
+
+
+def _time_flag(name: str, time: float) -> str:
+    return f"--{name}={math.ceil(min(time, seconds(name, NO_LIMIT)) * 1000)}ms"
+
+
 def size_flags(name: str, size: int | str | None) -> list[str]:
     if isinstance(size, str):
         if not re.fullmatch(r"\d[\d.]* ?[a-zA-Z]{0,3}", size):

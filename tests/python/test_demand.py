@@ -1,0 +1,92 @@
+"""`min_processes`: servers end when no page needs them, and wake again."""
+
+import importlib
+import os
+import pickle
+import threading
+
+import pytest
+import zhit
+from pools import wait_for_end
+from support import PATIENCE, equal, eventually, raises
+
+MODEL = """
+import os, time
+
+def note(text):
+    with open("events", "a") as file:
+        file.write(text + "\\n")
+
+class Model:
+    @classmethod
+    def setup(cls):
+        note("setup")
+        while os.path.exists("slow"):
+            time.sleep(0.01)
+    @classmethod
+    def teardown(cls):
+        note("teardown")
+    @classmethod
+    def pid(cls):
+        return os.getpid()
+"""
+
+
+@pytest.fixture
+def Model(here):
+    here.write("model.py", MODEL)
+    return importlib.import_module("model").Model
+
+
+def events(site):
+    return (site.folder / "events").read_text().split()
+
+
+def test_a_pool_starts_one_server_ends_it_in_order_and_wakes_one_for_a_page(here, Model):
+    with zhit.Pool(Model, processes=3, min_processes=0, shrink_after=0.05) as pool:
+        equal(events(here)[:1], ["setup"])
+        eventually("the server ends", lambda: events(here) == ["setup", "teardown"])
+        equal(repr(pool.ask_all(Model.pid)), "Answers(results={}, failed={}, hung=[], asleep=3)")
+        with pool.open() as model:
+            pid, answers = model.pid(), pool.ask_all(Model.pid)
+        equal((list(answers.results.values()), answers.asleep), ([pid], 2))
+        wait_for_end(pid)
+        equal(events(here), ["setup", "teardown"] * 2)
+
+
+def test_the_first_page_has_start_wait_instead_of_wait_and_its_deadline_begins_later(here, Model):
+    with zhit.Pool(Model, min_processes=0, shrink_after=0.05, wait=0.5, timeout=1) as pool:
+        eventually("the server ends", lambda: "teardown" in events(here))
+        here.write("slow", "")
+        timer = threading.Timer(1.5, os.unlink, ["slow"])
+        timer.start()
+        assert pool.call(Model.pid) != os.getpid()
+        timer.join()
+
+
+def test_an_executor_grows_and_shrinks(here):
+    with zhit.Executor(2, min_processes=0, shrink_after="50ms") as executor:
+        first = executor.submit(os.getpid).result(PATIENCE)
+        wait_for_end(first)
+        assert executor.submit(os.getpid).result(PATIENCE) != first
+
+
+def test_other_answers_keep_their_repr_and_old_ones_open():
+    old = zhit.Answers()
+    del old.asleep
+    equal(repr(pickle.loads(pickle.dumps(old))), "Answers(results={}, failed={}, hung=[])")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "kind", "text"),
+    [
+        ({"min_processes": 2}, ValueError, "from 0 to 1"),
+        ({"min_processes": -1}, ValueError, "from 0 to 1"),
+        ({"min_processes": True}, TypeError, "a whole number"),
+        ({"shrink_after": 1}, ValueError, "without min_processes"),
+        ({"min_processes": 0, "shrink_after": "0s"}, ValueError, "a time above 0"),
+    ],
+)
+def test_invalid_arguments_are_refused(arguments, kind, text):
+    with raises(kind, text):
+        zhit.Pool("probe:Probe", **arguments)
