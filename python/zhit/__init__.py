@@ -13,8 +13,11 @@ Below that, `zhit.Hit` and `zhit.AsyncHit` exchange bytes with one thread of any
 import importlib
 from typing import TYPE_CHECKING
 
+from zhit import _standard
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
 from zhit.server import ask_all_servers, cancelled, label, program, progress, retire, serve
+
+_standard.protect()
 
 # Without Stream, Into and Sandbox: `import *` would replace such names in programs that were written for earlier releases.
 __all__ = [

@@ -157,6 +157,42 @@ def test_a_value_of_the_standard_library_needs_no_import_without_pickle(site):
         equal(user(f"repr(call(pool, 'run', {code!r}))"), text)
 
 
+@pytest.mark.modes("program", "children", "gevent", "python39", "python314")
+def test_a_folder_that_enters_the_path_later_hides_no_standard_module(site):
+    for name in "ast", "inspect", "random", "pathlib":
+        site.write(f"app/{name}.py", "raise SystemExit(f'{__file__} was imported')")
+    site.write("app/tool.py", "import tempfile\nclass Tool:\n    def run(self): return 1")
+    source = """
+import sys, zhit
+print(zhit.Pool("app/tool.py:Tool", processes=1).call("run"))
+"""
+    equal(run(site, source), "1\n")
+    source = """
+import sys, zhit
+sys.path.insert(0, "app")
+if __name__ == "__main__":
+    with zhit.Executor(1) as executor:
+        print(executor.submit(lambda: 2).result())
+"""
+    equal(run(site, source), "2\n")
+
+
+def test_an_exception_arrives_without_a_free_file_descriptor(site):
+    source = f"""
+import resource, zhit
+with zhit.Pool("lib:Lib", processes=1, pickle=False).open() as page:
+    page.run("")
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
+    try:
+        page.run({RAISE_SSL!r})
+    except OSError as error:
+        print(error.errno, "bad" in str(error))
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+"""
+    equal(run(site, source), "1 True\n")
+
+
 def test_a_server_in_a_sandbox_imports_late_and_its_reply_imports_nothing(site):
     user = User(site, "'lib:Lib', sandbox=True")
     equal(user("call(pool, 'run', 'result = \"pathlib\" in sys.modules or \"inspect\" in sys.modules')"), False)

@@ -59,7 +59,7 @@ def find(name: str) -> Any:
     if key and (copied := BY_KEY.get(key)) is not None:
         return copied
     if module in _ON_DEMAND:
-        with _importing, contextlib.suppress(ImportError):  # Not each Python has all of them.
+        with _importing, contextlib.suppress(ImportError, OSError):  # Python may lack the module, or a free file descriptor.
             importlib.import_module(module)
     found: Any = sys.modules.get(module)
     for part in path.split("."):
