@@ -11,6 +11,7 @@ Below that, `zhit.Hit` and `zhit.AsyncHit` exchange bytes with one thread of any
 `python -m zhit` runs the program `zhit`."""
 
 import importlib
+import urllib.parse  # noqa: F401  # Needed by: programs for 0.7.0 that use it after a plain `import urllib`.
 from typing import TYPE_CHECKING
 
 from zhit import _standard

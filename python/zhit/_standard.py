@@ -11,7 +11,7 @@ from types import ModuleType
 
 _NAMES = {
     *("ast", "base64", "bisect", "bz2", "copy", "dataclasses", "dis", "fnmatch", "hashlib", "hmac", "inspect", "ipaddress", "locale"),
-    *("lzma", "opcode", "pathlib", "pkgutil", "random", "shutil", "ssl", "subprocess", "tempfile", "urllib", "zlib"),
+    *("lzma", "opcode", "pathlib", "pkgutil", "random", "shutil", "ssl", "subprocess", "tempfile", "zlib"),
 }
 _PATH = list(sys.path)
 

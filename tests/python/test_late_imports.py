@@ -301,3 +301,7 @@ def test_an_edit_of_a_module_from_the_last_batch_is_noticed(site):
     new = User(site, "'package.part:Part'", log="later", env=env)()
     assert isinstance(new, int) and new != old
     eventually("the log names the file", lambda: "part.py has changed" in site.log("later"))
+
+
+def test_urllib_has_its_module_parse_after_the_import_of_zhit(site):
+    equal(site.run(sys.executable, "-c", "import zhit, urllib; print(urllib.parse.quote('a b'))"), "a%20b\n")
