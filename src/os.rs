@@ -15,6 +15,7 @@ pub mod family;
 pub mod fault;
 pub mod flood;
 mod group;
+pub mod heritage;
 pub mod kernel;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;

@@ -7,7 +7,7 @@ mod paths;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -60,6 +60,29 @@ pub struct Cell {
     /// Its private directory.
     pub home: Arc<Home>,
     keeper: Option<OwnedFd>,
+}
+
+impl Cell {
+    /// The connection to the keeper of a Python pool.
+    pub fn keeper(&self) -> Option<BorrowedFd<'_>> {
+        self.keeper.as_ref().map(OwnedFd::as_fd)
+    }
+
+    /// The rules for files, until the process takes them.
+    pub fn ruleset(&self) -> Option<BorrowedFd<'_>> {
+        self.confinement.as_ref().map(Confinement::ruleset)
+    }
+}
+
+/// How a server is related to the processes in other private directories.
+#[derive(Clone, Copy, Debug)]
+pub enum Role<'a> {
+    /// It has nothing to do with them.
+    Alone,
+    /// It may use all private directories, because its copies can only narrow its rules.
+    Template,
+    /// It may read the directory of its template.
+    CopyOf(&'a Home),
 }
 
 impl Sandbox {
@@ -120,8 +143,30 @@ impl Sandbox {
     /// # Errors
     /// An error of the system, for people.
     pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<Cell, String> {
+        self.enclose_with(command, |_| Some((scratch?.to_owned(), Grant::Write)))
+    }
+
+    /// The same for a server.
+    ///
+    /// # Errors
+    /// An error of the system, for people.
+    pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<Cell, String> {
+        self.enclose_with(command, |home| match role {
+            Role::Alone => None,
+            Role::Template => Some((home.path.parent()?.to_owned(), Grant::Write)),
+            Role::CopyOf(template) => Some((template.path.clone(), Grant::Read)),
+        })
+    }
+
+    /// `further` gets the new private directory, and returns one more path for the process.
+    fn enclose_with(
+        &self,
+        command: &mut Command,
+        further: impl Fn(&Home) -> Option<(PathBuf, Grant)>,
+    ) -> Result<Cell, String> {
         let mut enclose = || {
-            let mut cell = self.enclose_in(self.new_home()?, command, scratch)?;
+            let home = self.new_home()?;
+            let mut cell = self.enclose_in(Arc::clone(&home), command, further(&home))?;
             if let Some(socket) = &self.allowed.keeper {
                 let keeper = rustix::io::fcntl_dupfd_cloexec(UnixStream::connect(socket)?, FIRST_OTHER_FD)?;
                 command.env(KEEPER_VARIABLE, keeper.as_raw_fd().to_string());
@@ -193,7 +238,12 @@ impl Sandbox {
         Ok(Arc::new(home))
     }
 
-    fn enclose_in(&self, home: Arc<Home>, command: &mut Command, scratch: Option<&Path>) -> io::Result<Cell> {
+    fn enclose_in(
+        &self,
+        home: Arc<Home>,
+        command: &mut Command,
+        further: Option<(PathBuf, Grant)>,
+    ) -> io::Result<Cell> {
         let dir = std::path::absolute(start_dir())?;
         if command.get_program().as_encoded_bytes().contains(&b'/') {
             let mut absolute = Command::new(dir.join(command.get_program()));
@@ -225,9 +275,10 @@ impl Sandbox {
             .chain(write.iter().map(|path| (path, Grant::Write)))
             .chain(list.iter().map(|path| (path, Grant::List)))
             .filter_map(|(path, grant)| Some((paths::resolve(&dir.join(path), &writable)?, grant)));
-        let own = [path, Path::new("/dev/null")].into_iter().chain(scratch);
+        let own = [path, Path::new("/dev/null")].into_iter();
         let grants: Vec<_> = (self.system.iter().map(|path| (path.clone(), Grant::Read)))
             .chain(own.map(|path| (path.to_owned(), Grant::Write)))
+            .chain(further)
             .chain(chosen)
             .collect();
         Ok(Cell {
@@ -278,12 +329,17 @@ impl Home {
     pub fn path(&self) -> &Path {
         &self.path
     }
+
+    /// Whether no cleaner has removed the directory that has all private ones.
+    pub fn is_in_place(&self) -> bool {
+        self.base.upgrade().is_some_and(|base| base.is_in_place())
+    }
 }
 
 impl Drop for Home {
     fn drop(&mut self) {
         // After a cleaner has removed the base, this path may lead to the files of another user.
-        if !self.base.upgrade().is_some_and(|base| base.is_in_place()) {
+        if !self.is_in_place() {
             return;
         }
         // No loop may wait for many or large files (rule A1). Dropping the base removes any files that remain.

@@ -15,7 +15,7 @@ use crate::layout::{
 use crate::worker::WorkerOptions;
 
 /// The flags that need a server that the worker starts.
-pub(super) const OF_STARTED_SERVER: [&str; 10] = [
+pub(super) const OF_STARTED_SERVER: [&str; 11] = [
     "server",
     "processes",
     "min_processes",
@@ -25,6 +25,7 @@ pub(super) const OF_STARTED_SERVER: [&str; 10] = [
     "max_hits",
     "stop_first",
     "plain_output",
+    "preload",
     "broadcast_to_server",
 ];
 

@@ -197,6 +197,8 @@ pub struct Upkeep {
     pub kill_after: Option<Duration>,
     /// The output of the processes reaches stderr unchanged, and not as lines of the log.
     pub has_plain_output: bool,
+    /// A template loads the code once, and each process is a copy of it.
+    pub preloads: bool,
 }
 
 impl Upkeep {
@@ -213,6 +215,7 @@ impl Upkeep {
             stops_first: self.stops_first || defaults.stops_first,
             kill_after: self.kill_after.or(defaults.kill_after),
             has_plain_output: self.has_plain_output || defaults.has_plain_output,
+            preloads: self.preloads || defaults.preloads,
         }
     }
 
@@ -443,6 +446,8 @@ struct Named {
     kill_after: Option<Duration>,
     #[serde(default, deserialize_with = "optional::<bool, _>")]
     plain_output: Option<bool>,
+    #[serde(default, deserialize_with = "optional::<bool, _>")]
+    preload: Option<bool>,
 }
 
 impl Kind for Handler {
@@ -489,8 +494,10 @@ impl Kind for Handler {
             stops_first: named.stop_first.unwrap_or(false),
             kill_after: named.kill_after,
             has_plain_output: named.plain_output.unwrap_or(false),
+            preloads: named.preload.unwrap_or(false),
         };
-        let has_upkeep = upkeep != Upkeep::default() || named.stop_first.or(named.plain_output).is_some();
+        let has_upkeep =
+            upkeep != Upkeep::default() || named.stop_first.or(named.plain_output).or(named.preload).is_some();
         match (named.builtin, named.server, named.connect, has_upkeep) {
             (Some(builtin), None, None, false) => Ok(Self::Builtin(builtin)),
             (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, _) => Ok(Self::started(program, upkeep)),

@@ -13,7 +13,7 @@
 mod filter;
 
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::ptr;
 use std::sync::Arc;
@@ -118,6 +118,11 @@ pub struct Confinement {
 }
 
 impl Confinement {
+    /// The ruleset of Landlock. A fork of a process in a sandbox needs nothing else to enter this narrower one.
+    pub fn ruleset(&self) -> BorrowedFd<'_> {
+        self.ruleset.as_fd()
+    }
+
     /// Runs in the child: gives up everything that the rules do not allow, for ever. Makes only bare system calls.
     pub(super) fn enter(&self) -> io::Result<()> {
         let zero = Some(0);

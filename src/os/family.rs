@@ -80,10 +80,21 @@ fn reap(pid: u32, started: u64) {
     }
 }
 
-/// The adopted processes. The kernel makes them children of the main thread, which starts no processes itself. `None`:
+/// The leaders that this process has adopted from a template. They are no orphans.
+pub fn copies() -> MutexGuard<'static, BTreeSet<u32>> {
+    static COPIES: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
+    COPIES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The adopted processes, except the [`copies`]. The kernel makes them children of the main thread, which starts no processes itself. `None`:
 /// this kernel does not tell.
 fn adopted() -> Option<BTreeSet<u32>> {
-    complete(|| listed_in(format!("/proc/self/task/{}/children", std::process::id())))
+    complete(|| {
+        let mut children = listed_in(format!("/proc/self/task/{}/children", std::process::id()))?;
+        let copies = copies();
+        children.retain(|pid| !copies.contains(pid));
+        Some(children)
+    })
 }
 
 /// The children of all threads of a process; none if it has ended.
@@ -145,7 +156,8 @@ fn adopted_by_others() -> BTreeMap<u32, Stat> {
 fn orphans() -> BTreeSet<u32> {
     let mut orphans = adopted().unwrap_or_else(|| {
         let children = all_processes().filter(|(_, stat)| stat.parent == std::process::id());
-        children.map(|(pid, _)| pid).collect()
+        let children = children.map(|(pid, _)| pid);
+        children.filter(|pid| !copies().contains(pid)).collect()
     });
     orphans.extend(adopted_by_others().into_keys());
     orphans
@@ -210,6 +222,17 @@ fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<
 /// The running processes that `leader` has started and that end with it.
 pub fn started_by(leader: u32) -> Vec<u32> {
     descendants(leader).0.into_iter().map(|(pid, _)| pid).collect()
+}
+
+/// Whether a process exists, and has not ended.
+pub fn is_alive(pid: u32) -> bool {
+    Stat::of(pid).is_some_and(|stat| !stat.has_ended())
+}
+
+/// Whether a process is in the group of one of the [`copies`]. It can have the mark of the template.
+fn is_of_copy(pid: u32) -> bool {
+    let copies = copies();
+    !copies.is_empty() && group_of(pid).is_some_and(|group| copies.contains(&group))
 }
 
 /// The variables of a process that matter here.
@@ -329,6 +352,8 @@ fn holds_one_of(pid: u32, pipes: &[BorrowedFd<'_>]) -> bool {
 pub struct Family {
     /// The value of [`OWNER`].
     mark: String,
+    /// The mark of the template, if the leader is a copy. `/proc` shows this mark until a process starts another program.
+    inherited: Option<String>,
     /// Processes that may still run: number and start time, and why the kernel does not kill the process.
     found: BTreeMap<(u32, u64), Option<String>>,
 }
@@ -345,8 +370,21 @@ impl Family {
         let mark = format!("{worker}-{started}-{}", COUNT.fetch_add(1, Ordering::Relaxed));
         // If this worker itself outlives a handler that has started it, its own handlers do not.
         command.env(OWNER, &mark).env_remove(KEEP);
-        let found = BTreeMap::new();
-        Self { mark, found }
+        Self {
+            mark,
+            inherited: None,
+            found: BTreeMap::new(),
+        }
+    }
+
+    /// The same for a copy of this family's leader, which gets the variables of `command`.
+    #[must_use]
+    pub fn of_copy(&self, command: &mut Command) -> Self {
+        let inherited = Some(self.mark.clone());
+        Self {
+            inherited,
+            ..Self::mark(command)
+        }
     }
 
     /// Sends a signal to the processes that `leader` has started, except those that outlive it. Returns `true` if the
@@ -371,7 +409,8 @@ impl Family {
         let all = adopted().into_iter().flatten().chain(adopted_by_others().into_keys());
         all.filter(move |pid| {
             let marks = Marks::of(*pid);
-            let is_its = marks.as_ref().is_some_and(|marks| marks.owner == self.mark) || group_of(*pid) == Some(leader);
+            let is_marked = marks.as_ref().is_some_and(|marks| marks.owner == self.mark);
+            let is_its = (is_marked && !is_of_copy(*pid)) || group_of(*pid) == Some(leader);
             is_its && marks.is_none_or(|marks| !marks.keep)
         })
     }
@@ -435,7 +474,9 @@ impl Family {
             let is_in_group = || leader.is_some() && group_of(*pid) == leader;
             let is_ours = || match Marks::of_started(*pid) {
                 Some(marks) if marks.keep => false,
-                Some(marks) if !marks.owner.is_empty() => marks.owner == self.mark || is_in_group(),
+                Some(marks) if !marks.owner.is_empty() && Some(&marks.owner) != self.inherited.as_ref() => {
+                    (marks.owner == self.mark && !is_of_copy(*pid)) || is_in_group()
+                }
                 // If its environment is hidden, it may be a process that outlives the handler. But programs that change their
                 // user, such as `sudo`, do not pass on the variable for that.
                 marks => {

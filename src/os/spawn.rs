@@ -43,6 +43,9 @@ pub const LENDING_VARIABLE: &str = "ZHIT_LEND";
 /// The variable with the number of the descriptor that connects a server in a sandbox to the keeper of its Python pool.
 pub const KEEPER_VARIABLE: &str = "ZHIT_KEEPER_FD";
 
+/// The variable with the number of the descriptor through which a template gets its orders.
+pub const TEMPLATE_VARIABLE: &str = "ZHIT_TEMPLATE";
+
 /// A path that starts the program of this process, even if its file has been replaced since.
 pub fn own_program() -> PathBuf {
     const LINK: &str = "/proc/self/exe";
@@ -58,7 +61,8 @@ pub fn own_program() -> PathBuf {
 /// The descriptors and settings of a new handler or server.
 #[derive(Debug)]
 pub struct Outfit {
-    /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`] and [`KEEPER_VARIABLE`] name.
+    /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`], [`KEEPER_VARIABLE`] and
+    /// [`TEMPLATE_VARIABLE`] name.
     pub files: [OwnedFd; 4],
     /// Two words into which it writes its group and start time before exec. So its processes can be found even if this process dies at
     /// once (rule L21).
@@ -96,7 +100,8 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         let (_, number) = command.get_envs().find(|(name, _)| *name == wanted)?;
         number?.to_str()?.parse::<RawFd>().ok()
     };
-    let (inherited, slots) = ([LENDING_VARIABLE, KEEPER_VARIABLE].map(number), number("ZHIT_SLOTS"));
+    let inherited = [LENDING_VARIABLE, KEEPER_VARIABLE, TEMPLATE_VARIABLE].map(number);
+    let slots = number("ZHIT_SLOTS");
     let file_limit = file_limit.map(|limit| limit_for_slots(limit, slots.unwrap_or(0).unsigned_abs()));
     let dir = command
         .get_current_dir()

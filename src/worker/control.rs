@@ -233,6 +233,11 @@ impl Control {
         self.slots.iter().all(|(_, thread)| thread.is_finished())
     }
 
+    /// Whether a template of `--preload` still runs.
+    pub(super) const fn has_templates(&self) -> bool {
+        self.servers.has_templates()
+    }
+
     fn on_message(&mut self, now: Moment, message: Message) {
         if let Some(watch) = &mut self.watch {
             // Only the broker itself sends on this connection, so each message proves that it works.

@@ -8,6 +8,7 @@
 //! | `restart`, `attempt` | start them again after a change of their files, and keep the result, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
 //! | `process`, `info`, `socket` | a server process, what all threads know about it, and its socket |
+//! | `template` | a process that has loaded the code, and forks the servers (`--preload`) |
 //! | `output` | passes on what a server process prints |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
@@ -44,6 +45,7 @@ mod servers;
 mod silence;
 mod socket;
 mod supervisor;
+mod template;
 
 pub(super) use self::broadcast::ServerBroadcast;
 pub use self::calls::Call;

@@ -94,6 +94,13 @@ struct UpkeepArgs {
     /// With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read, help_heading = SERVER)]
     kill_after: Option<Duration>,
+    /// Load the code once, and fork each process of the server from this template
+    ///
+    /// A new process then costs milliseconds, and all processes share the loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or
+    /// zhit.host. Its start fails if the template has left something that the processes cannot share, such as a connection. A reload
+    /// starts a new template.
+    #[arg(hide_short_help = true, long, help_heading = SERVER)]
+    preload: bool,
     /// End the old server before a new one starts, because two cannot run at the same time
     ///
     /// Use this if the server needs a lock, a port or a licence for itself. New Hits wait in the meantime, or use another
@@ -247,6 +254,7 @@ impl UpkeepArgs {
             ("--stop-first", self.stop_first),
             ("--kill-after", self.kill_after.is_some()),
             ("--plain-output", self.plain_output),
+            ("--preload", self.preload),
         ];
         let upkeep = Upkeep {
             processes: self.processes,
@@ -258,6 +266,7 @@ impl UpkeepArgs {
             stops_first: self.stop_first,
             kill_after: self.kill_after,
             has_plain_output: self.plain_output,
+            preloads: self.preload,
         };
         let (flag, _) = flags.into_iter().find(|(_, is_given)| *is_given)?;
         Some((flag, upkeep))

@@ -16,9 +16,9 @@ use tracing::warn;
 use zhit_core::protocol::Status;
 
 use super::guard::{Excess, Guard};
-use crate::os::family::{Family, has_orphans_in, leaders};
+use crate::os::family::{Family, copies, has_orphans_in, leaders};
 use crate::os::spawn::{self, Outfit};
-use crate::os::{Stat, Words, resident_bytes, watch_child};
+use crate::os::{Stat, Words, resident_bytes, start_ticks, watch_child};
 use crate::sandbox::{Cell, Home};
 
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
@@ -97,6 +97,35 @@ impl Leader {
                 Err(error)
             }
         }
+    }
+
+    /// Makes a leader of the copy of a template, which this process has adopted. The copy must not have started another process yet.
+    pub fn adopt(pid: Pid, family: Family, group_record: Words, home: Option<Arc<Home>>) -> io::Result<Self> {
+        // A sandbox cannot do this itself. The call fails unless the process is a child.
+        rustix::process::setpgid(Some(pid), Some(pid))?;
+        let (end, number) = (watch_child(pid)?, pid.as_raw_pid().unsigned_abs());
+        group_record.store(1, start_ticks(number).unwrap_or(0));
+        group_record.store(0, number.into());
+        leaders().insert(number);
+        copies().insert(number);
+        Ok(Self {
+            pid,
+            end,
+            is_reaped: false,
+            family: RefCell::new(family),
+            group_record: Some(group_record),
+            home,
+        })
+    }
+
+    /// The family of a new copy of this process, which gets the variables of `command`.
+    pub fn family_of_copy(&self, command: &mut Command) -> Family {
+        self.family.borrow().of_copy(command)
+    }
+
+    /// Its processes whose parents have exited.
+    pub fn orphans(&self) -> Vec<u32> {
+        self.family.borrow().orphans(self.pid()).collect()
     }
 
     /// Process id.
@@ -218,6 +247,7 @@ impl Leader {
     fn forget(&mut self) {
         self.is_reaped = true;
         leaders().remove(&self.pid());
+        copies().remove(&self.pid());
         let pid = u64::from(self.pid());
         // A later process may have written its group to the same place.
         if let Some(group_record) = self.group_record.take_if(|group_record| group_record.load(0) == pid) {

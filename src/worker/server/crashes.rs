@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use rustix::process::{Pid, Resource, prlimit};
 use tracing::warn;
 use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{HitId, Moment, SlotId, WorkerId};
@@ -93,6 +94,14 @@ impl Program {
     pub(super) fn allow_reports(&self, outfit: &mut Outfit) {
         outfit.allows_debuggers = true;
         outfit.core_files = core_file::limit(&self.dir);
+    }
+
+    /// A copy has inherited the limit for core files from its template. Since then, a file of the user may have taken their name.
+    pub(super) fn protect_from_core_file(&self, copy: Pid) {
+        if let Some(limit) = core_file::own_if_forbidden(&self.dir) {
+            // This fails if the copy has ended.
+            let _ = prlimit(Some(copy), Resource::Core, limit);
+        }
     }
 
     /// The server has printed this line.
@@ -202,7 +211,7 @@ impl CrashReports {
             Ending::TooLarge(excess) => Some(excess),
             _ => None,
         };
-        let mut rest = String::new();
+        let mut rest = end.map_or_else(|| hang_hint(process), |_| String::new());
         if !program.output.is_empty() {
             let output = String::from_utf8_lossy(&program.output);
             let _ = writeln!(rest, "Last output of the server:\n{output}");
@@ -247,7 +256,7 @@ impl CrashReports {
         if !begin_reading(&mut process.read_until(), clock::now()) {
             return Some(self.path_of(pid));
         }
-        let head = describe(pid, None, None, &self.hits_of(process), self.records.as_deref());
+        let head = describe(pid, None, None, &self.hits_of(process), self.records.as_deref()) + &hang_hint(process);
         let is_sandboxed = process.is_sandboxed;
         let add_stacks = move |mut report: &File| {
             if is_sandboxed {
@@ -351,6 +360,13 @@ impl CrashReports {
             }
         }
     }
+}
+
+/// A paragraph for the report about a hang; empty: zhit knows no possible cause.
+fn hang_hint(process: &ProcessInfo) -> String {
+    let hint = process.hang_hint.get();
+    hint.map(|hint| format!("A possible cause: {hint}.\n\n"))
+        .unwrap_or_default()
 }
 
 fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {

@@ -28,6 +28,8 @@ pub(super) struct ProcessInfo {
     left: Mutex<Vec<(u32, ServedHit)>>,
     /// Whether it has counted as hung.
     pub(super) has_hung: AtomicBool,
+    /// Why it may hang, for the report.
+    pub(super) hang_hint: OnceLock<String>,
     /// Until when its stacks are being read, or were read last.
     read_until: Mutex<Option<Moment>>,
     /// How it has ended, and the same for people.
@@ -46,6 +48,7 @@ impl ProcessInfo {
             slots: Mutex::default(),
             left: Mutex::default(),
             has_hung: AtomicBool::new(false),
+            hang_hint: OnceLock::new(),
             read_until: Mutex::default(),
             end: OnceLock::new(),
         }

@@ -14,11 +14,12 @@ use super::info::ProcessInfo;
 use super::loan::Memory;
 use super::output::ServerOutput;
 use super::probe::READY_VARIABLE;
-use super::registry::Context;
+use super::registry::{Context, Registry};
+use super::template::{Channel, Loading};
 use crate::layout::Handler;
-use crate::os::spawn::{LENDING_VARIABLE, Outfit};
+use crate::os::spawn::{LENDING_VARIABLE, Outfit, TEMPLATE_VARIABLE};
 use crate::os::{WatchedProcess, Words, family, start_dir};
-use crate::sandbox::Cell;
+use crate::sandbox::{Cell, Home, Role};
 use crate::worker::handler::{self, Exit, Leader};
 
 pub(super) struct Process {
@@ -38,6 +39,10 @@ pub(super) struct Process {
     pub(super) last_member: Option<WatchedProcess>,
     /// Since when a debugger has held it while Hits wait for it.
     pub(super) held_since: Option<Moment>,
+    /// Set if it will be a template, and no server.
+    pub(super) loading: Option<Loading>,
+    /// The private directory of its template, which must stay even if the template dies.
+    pub(super) template_home: Option<Arc<Home>>,
 }
 
 /// What a new process gets.
@@ -54,6 +59,8 @@ pub(super) struct Equipment {
     /// The number of its position, and its slots.
     pub(super) number: u32,
     pub(super) slots: u32,
+    /// Whether it must be a template.
+    pub(super) is_template: bool,
     /// Whether its output stays unchanged.
     pub(super) has_plain_output: bool,
     pub(super) max_memory: Option<u64>,
@@ -77,46 +84,68 @@ impl From<String> for StartError {
     }
 }
 
+/// The command of a server with its variables, and its sandbox.
+pub(super) fn command_of(
+    context: &Context,
+    program: &Handler,
+    equipment: &Equipment,
+    role: Role<'_>,
+) -> Result<(Command, Option<Cell>), String> {
+    let mut command = handler::command_of(program)?;
+    let dir = start_dir();
+    if !dir.is_dir() {
+        return Err(format!(
+            "cannot start the server in {}: there is no such directory; create it, or start the worker elsewhere",
+            dir.display()
+        ));
+    }
+    command.current_dir(dir);
+    let cell = context
+        .sandbox
+        .as_ref()
+        .map(|sandbox| sandbox.enclose_server(&mut command, role))
+        .transpose()?;
+    let memory_limit = equipment.max_memory.into_iter().chain(equipment.kill_memory).min();
+    command
+        .env("ZHIT_PROCESS", equipment.number.to_string())
+        .env("ZHIT_SLOTS", equipment.slots.to_string())
+        .env("ZHIT_MEMORY_LIMIT", memory_limit.unwrap_or(0).to_string())
+        .env("ZHIT_SERVER_SOCKET", &equipment.path);
+    if context
+        .foreground
+        .as_ref()
+        .is_some_and(|foreground| foreground.files.is_some())
+    {
+        // Python would take its cache for current after a second edit within a second that keeps the size.
+        command.env("PYTHONDONTWRITEBYTECODE", "1");
+    }
+    if equipment.has_frames {
+        command.env(READY_VARIABLE, "1");
+    } else {
+        command.env_remove(READY_VARIABLE);
+    }
+    if let Some((_, file)) = &equipment.memory {
+        command.env(LENDING_VARIABLE, file.as_raw_fd().to_string());
+    }
+    command
+        .env("LISTEN_FDS", "1")
+        .env("ZHIT_POOL", &context.pool)
+        .env("ZHIT_HOST", &context.host)
+        .env_remove(TEMPLATE_VARIABLE)
+        .env_remove("NOTIFY_SOCKET")
+        .env_remove("LISTEN_FDNAMES");
+    Ok((command, cell))
+}
+
 impl Process {
-    /// Starts a server.
+    /// Starts a server, or a template.
     pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, StartError> {
-        let mut command = handler::command_of(program)?;
-        let dir = start_dir();
-        if !dir.is_dir() {
-            return Err(format!(
-                "cannot start the server in {}: there is no such directory; create it, or start the worker elsewhere",
-                dir.display()
-            )
-            .into());
-        }
-        command.current_dir(dir);
-        let cell = context
-            .sandbox
-            .as_ref()
-            .map(|sandbox| sandbox.enclose(&mut command, None))
-            .transpose()?;
-        let memory_limit = equipment.max_memory.into_iter().chain(equipment.kill_memory).min();
-        command
-            .env("ZHIT_PROCESS", equipment.number.to_string())
-            .env("ZHIT_SLOTS", equipment.slots.to_string())
-            .env("ZHIT_MEMORY_LIMIT", memory_limit.unwrap_or(0).to_string())
-            .env("ZHIT_SERVER_SOCKET", &equipment.path);
-        if context
-            .foreground
-            .as_ref()
-            .is_some_and(|foreground| foreground.files.is_some())
-        {
-            // Python would take its cache for current after a second edit within a second that keeps the size.
-            command.env("PYTHONDONTWRITEBYTECODE", "1");
-        }
-        if equipment.has_frames {
-            command.env(READY_VARIABLE, "1");
+        let role = if equipment.is_template {
+            Role::Template
         } else {
-            command.env_remove(READY_VARIABLE);
-        }
-        if let Some((_, file)) = &equipment.memory {
-            command.env(LENDING_VARIABLE, file.as_raw_fd().to_string());
-        }
+            Role::Alone
+        };
+        let (mut command, cell) = command_of(context, program, &equipment, role)?;
         Self::spawn(context, &mut command, equipment, cell).map_err(|error| StartError {
             why: handler::start_error(command.get_program(), &context.host, &error),
             is_being_written: error.kind() == io::ErrorKind::ExecutableFileBusy,
@@ -125,25 +154,40 @@ impl Process {
 
     fn spawn(context: &Context, command: &mut Command, equipment: Equipment, cell: Option<Cell>) -> io::Result<Self> {
         let (listener, (memory, _file)) = (equipment.listener, equipment.memory.unzip());
-        let (mut output, theirs) = ServerOutput::new(equipment.has_plain_output)?;
-        command
-            .env("LISTEN_FDS", "1")
-            .env("ZHIT_POOL", &context.pool)
-            .env("ZHIT_HOST", &context.host)
-            .env_remove("NOTIFY_SOCKET")
-            .env_remove("LISTEN_FDNAMES");
+        let (output, theirs) = ServerOutput::new(equipment.has_plain_output)?;
+        let (channel, their_channel) = equipment.is_template.then(Channel::new).transpose()?.unzip();
+        let number = their_channel.as_ref().map(OwnedFd::as_raw_fd);
+        if let Some(number) = number {
+            // No import may choose one port for all copies.
+            command.env_remove("ZHIT_PROCESS").env_remove(LENDING_VARIABLE);
+            command.env(TEMPLATE_VARIABLE, number.to_string());
+        }
         // Java's System.inheritedChannel() uses descriptor 0.
         let mut outfit = Outfit::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
         outfit.group_record = Some(equipment.group_record);
-        let mut program = Program::of(command);
+        let program = Program::of(command);
         program.allow_reports(&mut outfit);
         let leader = Leader::start(command, outfit, cell)?;
+        let mut process = Self::of(context, leader, output, program, memory, equipment.kill_memory)?;
+        process.loading = number.map(|number| Loading { channel, number });
+        Ok(process)
+    }
+
+    /// A process that has just started.
+    pub(super) fn of(
+        context: &Context,
+        leader: Leader,
+        mut output: ServerOutput,
+        mut program: Program,
+        memory: Option<Memory>,
+        kill_memory: Option<u64>,
+    ) -> io::Result<Self> {
         program.sandbox = context.sandbox.clone().zip(leader.home().cloned());
         program.update(leader.pid());
         output.pid = leader.pid();
         let mut info = ProcessInfo::new(leader.pid(), memory);
         info.is_sandboxed = leader.home().is_some();
-        info.guard = leader.guard(equipment.kill_memory)?;
+        info.guard = leader.guard(kill_memory)?;
         Ok(Self {
             info: Arc::new(info),
             lingers: false,
@@ -155,7 +199,19 @@ impl Process {
             program,
             ending: Ending::No,
             memory_bytes: 0,
+            loading: None,
+            template_home: None,
         })
+    }
+
+    /// Passes on its new output; if it `has_ended`, all of it.
+    pub(super) fn pass_on_output(&mut self, has_ended: bool, servers: &Registry) {
+        self.output.pass_on(has_ended, |line| {
+            let is_new = (self.start_lines).is_none_or(|index| servers.lock().attempt.is_new_line(index, line));
+            self.start_lines = self.start_lines.map(|count| count + 1);
+            self.program.on_line(line);
+            is_new
+        });
     }
 
     /// How it has ended; `None`: it runs, or [lingers](Self::lingers).

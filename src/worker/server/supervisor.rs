@@ -1,10 +1,11 @@
 //! Starts and watches the servers, as the fleet decides. Runs on the worker's control thread, because the kernel ends the
 //! processes with this thread.
 
+mod preload;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use zhit_core::protocol::message::{Processes, ServerProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::text::human::{size, span};
 
+use self::preload::Awaited;
 use super::crashes::{Ending, cause_of_kill, signal_name};
 use super::debugger::LOOK_EVERY;
 use super::dial;
@@ -31,9 +33,10 @@ use super::restart::SETTLED_AFTER;
 use super::servers::Servers;
 use super::silence::Silence;
 use super::socket::ServerSocket;
+use super::template::Template;
 use crate::layout::{Handler, ServerAddress, ServerSource, Upkeep};
 use crate::net::{Interest, Poll};
-use crate::os::{Debugged, clock, is_dumping_core, start_dir};
+use crate::os::{Debugged, Words, clock, is_dumping_core, start_dir};
 use crate::runtime::state::WorkerFile;
 use crate::sandbox::explain;
 use crate::worker::{handler, kept};
@@ -59,6 +62,8 @@ const GROUP_EVERY: Duration = Duration::from_millis(10);
 struct Watched {
     process: Option<Process>,
     probe: Option<Probe>,
+    /// With `--preload`, why it has no process yet. The probe rests meanwhile.
+    awaited: Option<Awaited>,
 }
 
 pub(in crate::worker) struct Supervisor {
@@ -76,6 +81,9 @@ pub(in crate::worker) struct Supervisor {
     /// Whether the last new server has said that it works.
     expects_ready: bool,
     has_logged_slow_wake: bool,
+    templates: Vec<Template>,
+    /// The warnings about templates that the log has already.
+    warnings: BTreeSet<String>,
 }
 
 impl Supervisor {
@@ -92,6 +100,8 @@ impl Supervisor {
             has_logged_old_header: false,
             expects_ready: false,
             has_logged_slow_wake: false,
+            templates: Vec::new(),
+            warnings: BTreeSet::new(),
         }
     }
 
@@ -111,6 +121,7 @@ impl Supervisor {
         self.check_memory(now);
         self.servers.check_retirements();
         loop {
+            self.turn_templates(now);
             let servers = &self.servers;
             servers.tell(servers.lock(), Fleet::on_tick);
             let actions = std::mem::take(&mut servers.lock().actions);
@@ -147,6 +158,7 @@ impl Supervisor {
         for connection in self.watched.values().filter_map(|one| one.probe.as_ref()?.awaited()) {
             poll.fd(connection, Interest::READ);
         }
+        self.wait_for_templates(poll);
     }
 
     /// When the next turn is due without an event.
@@ -154,6 +166,7 @@ impl Supervisor {
         let probes = self
             .watched
             .values()
+            .filter(|one| one.awaited.is_none())
             .flat_map(|one| &one.probe)
             .map(Probe::next_deadline);
         let groups = self
@@ -162,7 +175,9 @@ impl Supervisor {
             .then(|| clock::now() + GROUP_EVERY);
         let memory = self.processes().next().map(|_| self.measure_at);
         let fleet = self.servers.lock().fleet.next_deadline();
-        probes.chain([groups, memory, fleet].into_iter().flatten()).min()
+        probes
+            .chain([groups, memory, fleet, self.templates_deadline()].into_iter().flatten())
+            .min()
     }
 
     /// The processes, for `zhit ping`.
@@ -305,20 +320,24 @@ impl Supervisor {
                 }
                 self.watched.entry(id).or_default().probe = Some(probe);
             }
-            Err(error) if error.is_being_written && self.servers.lock().fleet.is_only_attempt(id) => {
-                // The last write is no change if it goes through a mapping, so try again without one.
-                let state = self.servers.lock();
-                let policy = state.fleet.policy();
-                self.servers.restart(state, policy, SETTLED_AFTER);
-            }
-            Err(StartError { why, .. }) => {
-                self.watched.remove(&id);
-                self.servers.treat(id, None, Symptom::NotStarted(why));
-            }
+            Err(error) => self.on_start_error(id, error),
         }
     }
 
-    /// Starts a process, and returns a connection to probe it. `has_frames`: it speaks the protocol of zhit.
+    fn on_start_error(&mut self, id: ServerId, error: StartError) {
+        self.watched.remove(&id);
+        let state = self.servers.lock();
+        if error.is_being_written && state.fleet.is_only_attempt(id) {
+            // The last write is no change if it goes through a mapping, so try again without one.
+            let policy = state.fleet.policy();
+            self.servers.restart(state, policy, SETTLED_AFTER);
+        } else {
+            drop(state);
+            self.servers.treat(id, None, Symptom::NotStarted(error.why));
+        }
+    }
+
+    /// Starts the process of a server, or lets the server wait for a copy. Returns a connection to it.
     fn start_process(
         &mut self,
         now: Moment,
@@ -327,53 +346,86 @@ impl Supervisor {
         has_frames: bool,
         upkeep: &Upkeep,
     ) -> Result<OwnedFd, StartError> {
-        let sockets = self.prepare_socket(id);
-        let (listener, path, connection) =
-            sockets.map_err(|error| format!("cannot create the socket of the server: {error}"))?;
+        let connection = self.prepare_socket(id).map_err(|error| socket_error(&error))?;
+        if upkeep.preloads {
+            self.watched.entry(id).or_default().awaited = Some(Awaited::Template);
+        } else {
+            let equipment = self.equipment(id, has_frames, upkeep)?;
+            let process = Process::start(&self.servers.context, program, equipment)?;
+            self.on_started(now, id, program, process);
+        }
+        Ok(connection)
+    }
+
+    /// What the next process of a server gets.
+    fn equipment(&self, id: ServerId, has_frames: bool, upkeep: &Upkeep) -> Result<Equipment, String> {
+        let state = self.servers.lock();
+        let socket = state.entries.get(&id).and_then(|entry| entry.socket.as_ref());
+        let socket = socket.ok_or_else(|| socket_error(&io::ErrorKind::NotFound.into()))?;
+        let (listener, path) = (
+            socket.inherit().map_err(|error| socket_error(&error))?,
+            socket.path().to_owned(),
+        );
+        let (number, slots) = (state.fleet.number_of(id), state.fleet.policy().slots);
+        drop(state);
         // Without the memory, the requests pass the worker.
         let memory = has_frames
             .then(|| Memory::new(self.servers.context.slots).ok())
             .flatten();
-        let (number, slots) = {
-            let state = self.servers.lock();
-            (state.fleet.number_of(id), state.fleet.policy().slots)
-        };
-        // The places for servers do not suffice for many processes, and a slot of a server has no spare processes of its own.
-        let ahead = (number > 1).then(|| self.file.slot(number).group_ahead());
-        let equipment = Equipment {
+        Ok(Equipment {
             listener,
             path,
             memory,
             has_frames,
-            group_record: ahead.flatten().unwrap_or_else(|| self.file.server_group(id)),
+            group_record: self.group_record(id),
             number,
             slots,
+            is_template: false,
             has_plain_output: upkeep.has_plain_output,
             max_memory: upkeep.max_memory,
             kill_memory: upkeep.kill_memory,
+        })
+    }
+
+    /// The place for the group of the next process of a server.
+    fn group_record(&self, id: ServerId) -> Words {
+        let number = self.servers.lock().fleet.number_of(id);
+        // The places for servers do not suffice for many processes, and a slot of a server has no spare processes of its own.
+        let ahead = (number > 1).then(|| self.file.slot(number).group_ahead());
+        ahead.flatten().unwrap_or_else(|| self.file.server_group(id))
+    }
+
+    /// Begins to watch the new process of a server.
+    fn on_started(&mut self, now: Moment, id: ServerId, program: &Handler, mut process: Process) {
+        let kind = if process.loading.is_some() {
+            "template"
+        } else {
+            "server"
         };
-        let mut process = Process::start(&self.servers.context, program, equipment)?;
         info!(
-            "server {} started (pid {})",
+            "{kind} {} started (pid {})",
             handler::name_of(program),
             process.info.pid
         );
         let mut state = self.servers.lock();
-        process.start_lines = state.fleet.is_only_attempt(id).then_some(0);
+        let earlier_lines = process.start_lines.unwrap_or(0);
+        process.start_lines = state.fleet.is_only_attempt(id).then_some(earlier_lines);
         state.attempt.on_start();
-        state.history.on_start();
+        if process.loading.is_none() {
+            state.history.on_start();
+        }
         if let Some(entry) = state.entries.get_mut(&id) {
             entry.process = Some(Arc::clone(&process.info));
             entry.waiting_since = (now, entry.connected);
             entry.silence = Silence::default();
             entry.unended.clear();
         }
-        self.watched.entry(id).or_default().process = Some(process);
-        Ok(connection)
+        let watched = self.watched.entry(id).or_default();
+        (watched.process, watched.awaited) = (Some(process), None);
     }
 
-    /// Returns the socket for a new process, its path, and a connection to it.
-    fn prepare_socket(&self, id: ServerId) -> io::Result<(OwnedFd, PathBuf, OwnedFd)> {
+    /// Creates the socket of a server if it has none. Returns a connection to it.
+    fn prepare_socket(&self, id: ServerId) -> io::Result<OwnedFd> {
         let servers = &self.servers;
         let mut state = servers.lock();
         let entry = state.entries.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
@@ -384,8 +436,7 @@ impl Supervisor {
                 .join(format!("{}.s{}", servers.context.worker, entry.name));
             entry.socket = Some(ServerSocket::create(&path)?);
         }
-        let socket = entry.socket.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        Ok((socket.inherit()?, socket.path().to_owned(), entry.connect()?))
+        entry.connect()
     }
 
     /// Logs the output of the processes, and removes ended ones.
@@ -396,9 +447,10 @@ impl Supervisor {
         if is_due {
             self.paths_at = now + PATHS_EVERY;
         }
-        for (&id, Watched { process, probe }) in &mut self.watched {
+        for (&id, Watched { process, probe, .. }) in &mut self.watched {
             let Some(process) = process else { continue };
             let exit = process.exit();
+            process.pass_on_output(exit.is_some(), servers);
             let Process {
                 leader,
                 output,
@@ -411,12 +463,6 @@ impl Supervisor {
             if is_due || probe.is_some() {
                 program.update(pid);
             }
-            output.pass_on(exit.is_some(), |line| {
-                let is_new = start_lines.is_none_or(|index| servers.lock().attempt.is_new_line(index, line));
-                *start_lines = start_lines.map(|count| count + 1);
-                program.on_line(line);
-                is_new
-            });
             if let Some(exit) = exit {
                 let is_killed = signal_name(exit.status) == Some("SIGKILL") && process.ending == Ending::No;
                 let cause = is_killed.then(|| cause_of_kill(process.memory_bytes));
@@ -528,6 +574,7 @@ impl Supervisor {
         let probes = self
             .watched
             .iter_mut()
+            .filter(|(_, one)| one.awaited.is_none())
             .filter_map(|(id, one)| Some((*id, one.probe.take()?)));
         for (id, probe) in probes.collect::<Vec<_>>() {
             let (server, has_waiting) = {
@@ -558,6 +605,10 @@ impl Supervisor {
                         .and_then(|one| one.info.guard.as_ref())
                         .is_some_and(|guard| guard.look().is_none()) =>
                 {
+                    continue;
+                }
+                Err(Finding::Works { .. }) if self.process(id).is_some_and(|one| one.loading.is_some()) => {
+                    self.refuse_program(id);
                     continue;
                 }
                 Err(Finding::Works {
@@ -693,4 +744,8 @@ impl Supervisor {
 fn processes(watched: &mut BTreeMap<ServerId, Watched>) -> impl Iterator<Item = (ServerId, &mut Process)> {
     let all = watched.iter_mut();
     all.filter_map(|(id, one)| Some((*id, one.process.as_mut()?)))
+}
+
+fn socket_error(error: &io::Error) -> String {
+    format!("cannot create the socket of the server: {error}")
 }

@@ -66,6 +66,11 @@ pub(super) fn limit(dir: &Path) -> Option<Rlimit> {
     may_raise.then_some(Rlimit { current, ..limit })
 }
 
+/// The limit of this process, if it forbids core files and a new server in `dir` would keep it.
+pub(super) fn own_if_forbidden(dir: &Path) -> Option<Rlimit> {
+    Some(getrlimit(Resource::Core)).filter(|own| is_default(own) && limit(dir).is_none())
+}
+
 /// Finds the core file of a server that has just crashed, or returns the reason why there is none. If zhit has allowed the core
 /// file, this renames it, so that each worker keeps only the last one. `dir`: the working directory of the server.
 pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> Result<PathBuf, String> {

@@ -1,0 +1,70 @@
+"""Each copy has its own sandbox. Each probe succeeds if the copy skips it, and keeps only that of the template."""
+# needs: landlock
+
+import os
+import platform
+import re
+import signal
+
+from preloaded import SANDBOX, Served
+from support import Site, equal, eventually
+
+CODE = """
+HOME = os.getcwd()
+open('model', 'w').close()
+def succeeds(probe):
+    try:
+        return eval(probe) and False or True
+    except PermissionError:
+        return False
+"""
+SKIP = """
+apply = server._Template._apply
+server._Template._apply = lambda self, entry, files: os.chdir(os.environ['HOME']) if entry == 'sandbox' else apply(self, entry, files)
+"""
+ALLOWED = ["open('own', 'w')", "open(HOME + '/model')"]
+REFUSED = [
+    "open('{home}/upload')",
+    "open('{home}/new', 'w')",
+    "os.listdir('..')",
+    "open(HOME + '/model', 'w')",
+    "open(HOME + '/new', 'w')",
+    "open('/proc/{pid}/mem', 'rb')",
+    "os.readlink('/proc/{pid}/fd/1')",
+    "open(f'/proc/{{TEMPLATE}}/mem', 'rb')",
+    "os.readlink(f'/proc/{{TEMPLATE}}/fd/1')",
+]
+if tuple(map(int, re.findall(r"\d+", platform.release())[:2])) >= (6, 12):
+    REFUSED += ["os.kill({pid}, 0)", "os.kill(TEMPLATE, 0)"]
+FLAGS = (*SANDBOX, "--allow-read", "/proc", "--max-hits", "1")
+
+with Site() as site:
+    site.env["TMPDIR"] = str(site.write("tmp/file", "").parent)
+    for code, expected in (CODE + SKIP, ALLOWED + REFUSED), (CODE, ALLOWED):
+        served = Served(site, code, *FLAGS, "--processes", "2")
+        victim, hit = served.hit(), served.hit()
+        pid, home = victim("open('upload', 'w') and os.getpid(), os.getcwd()")
+        equal([probe for probe in ALLOWED + REFUSED if hit(f"succeeds({probe.format(pid=pid, home=home)!r})")], expected)
+        equal(hit("succeeds('os.setpgid(0, 0)'), os.getpgid(0) == os.getpid()"), (False, True))
+        victim.socket.close()
+        eventually("the private directory is gone", lambda home=home: not os.path.exists(home))
+        os.kill(template := hit("TEMPLATE"), signal.SIGKILL)
+        eventually("another template works", lambda served=served, template=template: served("TEMPLATE") != template)
+        equal(hit("open(HOME + '/model').read()"), "")
+        hit.socket.close()
+        served.stop()
+        assert "does not separate" not in served.log()
+    equal(os.listdir(site.folder / "tmp"), ["file"])
+
+    served = Served(site, "", *FLAGS, "--processes", "1", "--slots", "2")
+    equal(served("1"), 1)
+    assert "the sandbox does not separate them" in served.log()
+
+    assert "could overwrite what others have appended" in Served(site, "log = open('log', 'a')", *SANDBOX).failure()
+    # A copy could make this mapping writable.
+    code = """
+import ctypes, mmap
+with open('file', 'w+') as file:
+    ctypes.CDLL(None).mmap(None, ctypes.c_size_t(1), mmap.PROT_READ, mmap.MAP_SHARED, file.fileno(), ctypes.c_long(0))
+"""
+    assert "has writable shared memory" in Served(site, code, *SANDBOX).failure()
