@@ -8,7 +8,7 @@
 //! | `restart`, `attempt` | start them again after a change of their files, and keep the result, for `zhit serve` |
 //! | `probe` | finds out whether a server takes connections |
 //! | `process`, `info`, `socket` | a server process, what all threads know about it, and its socket |
-//! | `template` | a process that has loaded the code, and forks the servers (`--preload`) |
+//! | `template`, `channel` | a process that has loaded the code and forks the servers (`--preload`), and the socket to it |
 //! | `output` | passes on what a server process prints |
 //! | `debugger`, `silence` | remember what debuggers do with a server, and how long it has not answered |
 //! | `claim`, `dial` | the share of a Hit in a server, and how it connects |
@@ -26,6 +26,7 @@
 mod attempt;
 mod broadcast;
 mod calls;
+mod channel;
 mod claim;
 mod connection;
 pub(super) mod crashes;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use rustix::process::Signal;
 use zhit_core::protocol::Moment;
 
+use super::channel::{Channel, Loading};
 use super::crashes::{Ending, Program};
 use super::info::ProcessInfo;
 use super::loan::Memory;
 use super::output::ServerOutput;
 use super::probe::READY_VARIABLE;
 use super::registry::{Context, Registry};
-use super::template::{Channel, Loading};
 use crate::layout::Handler;
 use crate::os::spawn::{LENDING_VARIABLE, Outfit, TEMPLATE_VARIABLE};
 use crate::os::{WatchedProcess, Words, family, start_dir};

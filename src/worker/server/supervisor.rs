@@ -19,7 +19,6 @@ use zhit_core::protocol::message::{Processes, ServerProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::text::human::{size, span};
 
-use self::preload::Awaited;
 use super::crashes::{Ending, cause_of_kill, signal_name};
 use super::debugger::LOOK_EVERY;
 use super::dial;
@@ -33,7 +32,7 @@ use super::restart::SETTLED_AFTER;
 use super::servers::Servers;
 use super::silence::Silence;
 use super::socket::ServerSocket;
-use super::template::Template;
+use super::template::{Awaited, Template};
 use crate::layout::{Handler, ServerAddress, ServerSource, Upkeep};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, Words, clock, is_dumping_core, start_dir};

@@ -14,17 +14,10 @@ use crate::os::Debugged;
 use crate::worker::kept;
 use crate::worker::server::crashes::Ending;
 use crate::worker::server::process::{Process, StartError};
-use crate::worker::server::template::{Order, Template};
+use crate::worker::server::template::{Awaited, Order, Template};
 
 /// Most orders that wait for templates. Each must be done within the patience.
 const ORDERS_MAX: usize = 4;
-
-/// What a server waits for until it has a process.
-pub(super) enum Awaited {
-    /// A template that can take its order.
-    Template,
-    Copy(Box<Order>),
-}
 
 impl Watched {
     fn order(&self) -> Option<&Order> {

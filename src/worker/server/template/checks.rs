@@ -4,9 +4,9 @@ use std::io;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 
-use super::channel::FILES_MAX;
 use crate::os::heritage::{Descriptor, Usage, shared_memory};
 use crate::os::{family, program_name};
+use crate::worker::server::channel::FILES_MAX;
 use crate::worker::server::process::Process;
 
 /// The descriptor with the listening socket, and those for the output.

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use rustix::process::Pid;
 use zhit_core::protocol::Moment;
 
-use super::Template;
-use super::channel::Channel;
 use super::checks::Substitute;
+use super::loaded::Template;
 use crate::layout::Handler;
 use crate::os::Words;
 use crate::os::family::Family;
 use crate::os::spawn::{KEEPER_VARIABLE, LENDING_VARIABLE};
 use crate::sandbox::{Cell, Home, Role};
 use crate::worker::handler::Leader;
+use crate::worker::server::channel::Channel;
 use crate::worker::server::crashes::Program;
 use crate::worker::server::loan::Memory;
 use crate::worker::server::output::ServerOutput;
@@ -33,6 +33,13 @@ const SANDBOX_ENTRY: &str = "sandbox";
 const FROM_COPY: &str = "c";
 const FROM_TEMPLATE: &str = "t";
 const GO: &[u8] = b"g";
+
+/// What a server waits for until it has a process.
+pub(in crate::worker::server) enum Awaited {
+    /// A template that can take its order.
+    Template,
+    Copy(Box<Order>),
+}
 
 pub(in crate::worker::server) struct Order {
     /// The [pid](Template::pid) of the template.

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 
 use rustix::io::Errno;
 use rustix::net::sockopt::set_socket_passcred;
@@ -21,12 +21,15 @@ pub(super) const FILES_MAX: usize = 253;
 const SENT_BYTES_MAX: usize = 65_536;
 const RECEIVED_BYTES_MAX: usize = 1024;
 
+/// The first word of the message with which a template says that it has loaded its code.
+const LOADED: &str = "template";
+
 /// The worker's end. It never waits.
-pub(in crate::worker::server) struct Channel(OwnedFd);
+pub(super) struct Channel(OwnedFd);
 
 impl Channel {
     /// Also returns the other end.
-    pub(in crate::worker::server) fn new() -> io::Result<(Self, OwnedFd)> {
+    pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         set_socket_passcred(&ours, true)?;
         Ok((Self(ours), rustix::io::fcntl_dupfd_cloexec(theirs, FIRST_OTHER_FD)?))
@@ -45,7 +48,7 @@ impl Channel {
     }
 
     /// The next message and its sender; `None`: none has come yet. The end of the socket is an error.
-    pub(in crate::worker::server) fn receive(&self) -> io::Result<Option<(String, Pid)>> {
+    pub(super) fn receive(&self) -> io::Result<Option<(String, Pid)>> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
         let (mut control, mut bytes) = (RecvAncillaryBuffer::new(&mut space), [0; RECEIVED_BYTES_MAX]);
         let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
@@ -67,5 +70,27 @@ impl Channel {
 impl AsFd for Channel {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
+    }
+}
+
+/// A process that has been started as a template, and still loads its code.
+pub(super) struct Loading {
+    /// `None`: the process has closed its end.
+    pub(super) channel: Option<Channel>,
+    /// The number of that end.
+    pub(super) number: RawFd,
+}
+
+impl Loading {
+    /// Whether the template has loaded its code. Then returns its pid, and the descriptors that it closes in each copy.
+    pub(super) fn loaded(&mut self) -> Option<(u32, Vec<RawFd>)> {
+        let Ok(received) = self.channel.as_ref()?.receive() else {
+            self.channel = None;
+            return None;
+        };
+        let (message, sender) = received?;
+        let numbers = message.strip_prefix(LOADED)?.split_ascii_whitespace();
+        let closed = numbers.flat_map(str::parse).chain([self.number]).collect();
+        Some((sender.as_raw_pid().unsigned_abs(), closed))
     }
 }
