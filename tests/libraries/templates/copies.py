@@ -29,7 +29,9 @@ with Site() as site:
     equal({second("TEMPLATE"), served("TEMPLATE")}, templates)
 
     # Running Hits and their processes outlive a template that dies or hangs.
-    orphan = second("(lambda r, w: (os.fork() or os.fork() and os._exit(0) or os.write(w, b'%9d' % os.getpid()) and signal.pause()) and int(os.read(r, 9)))(*os.pipe())")  # noqa: E501
+    orphan = second(
+        "(lambda r, w: (os.fork() or os.fork() and os._exit(0) or os.write(w, b'%9d' % os.getpid()) and signal.pause()) and int(os.read(r, 9)))(*os.pipe())"
+    )
     os.kill(template := templates.pop(), signal.SIGKILL)
     eventually("another template works", lambda: served("TEMPLATE") != template)
     equal((second("TEMPLATE"), runs(orphan)), (template, True))
