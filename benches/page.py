@@ -184,6 +184,35 @@ def starts_section(rows: dict[starts.Row, Figures], in_c: Figures, sizes: Sizes)
     )
 
 
+def preload_section(results: starts.Preloaded, sizes: Sizes) -> Iterator[str]:
+    job, crash, memory = results
+    yield paragraph(
+        "With [`preload`](preload.md), each job gets a new process, and renders a PDF. All peers have preloaded numpy and pypdfium2, and "
+        "only zhit has a sandbox. The others use `multiprocessing.Pool`."
+    )
+    yield table(
+        ("zhit", "forkserver", "fork", "zhit / forkserver", "zhit / fork"),
+        [
+            [
+                "jobs a second",
+                *(f"{1 / job[peer]:.0f}" for peer in starts.FORKING),
+                *(ratio(job[peer], job["zhit"]) for peer in starts.FORKING[1:]),
+            ]
+        ],
+    )
+    subjects = "zhit", starts.WITHOUT
+    yield table(
+        ("with `preload`", "without it"),
+        [
+            ["the delay of the first page after a crash, with pandas", *(duration(crash[subject]) for subject in subjects)],
+            [
+                f"the memory of eight servers with an array of {megabytes(sizes.model_bytes)}",
+                *(megabytes(memory[subject]) if subject in memory else "–" for subject in subjects),
+            ],
+        ],
+    )
+
+
 def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
     """The ratio compares zhit with the first subject."""
 

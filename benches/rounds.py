@@ -58,6 +58,8 @@ class Sizes:
     most_pages: int = 64  # At a time, in a full pool.
     sleepers: int = 1500  # Processes of a busy host.
     heavy_modules: tuple[str, ...] = ("numpy", "pypdfium2")
+    slow_modules: tuple[str, ...] = ("pandas",)
+    model_bytes: int = 500_000_000
     has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
 
 
@@ -77,6 +79,8 @@ TINY = Sizes(
     most_pages=8,
     sleepers=10,
     heavy_modules=("colorsys",),
+    slow_modules=("colorsys",),
+    model_bytes=1_000_000,
     has_all_starts=False,
 )
 

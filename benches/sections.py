@@ -143,7 +143,13 @@ def report_starts(plan: Plan) -> Report:
     ]
     aims.append(aim("C, --max-hits 1, pages a second", in_c[starts.ALONE], "at least", 600))
     aims.append(aim("the same beside sleeping processes / alone", Ratio.of(in_c[starts.BESIDE], in_c[starts.ALONE]), "at least", 0.8))
-    return Report(python_peers(python, "loky", "Pebble"), page.starts_section(rows, in_c, plan.sizes), aims)
+    job, crash, memory = preloaded = starts.measure_preload(plan, python)
+    aims.append(aim("preload, jobs a second, zhit / forkserver", Ratio.of(job["forkserver"], job["zhit"]), "above", 1))
+    aims.append(aim("preload, jobs a second, zhit / fork", Ratio.of(job["fork"], job["zhit"]), "at least", 0.8))
+    aims.append(aim("preload, ms more for the page after a crash", crash["zhit"] * 1000, "below", 20))
+    aims.append(aim("preload, MB of eight servers", memory["zhit"] / 1e6, "below", 800))
+    blocks = [*page.starts_section(rows, in_c, plan.sizes), *page.preload_section(preloaded, plan.sizes)]
+    return Report(python_peers(python, "loky", "Pebble"), blocks, aims)
 
 
 def report_roundtrip(plan: Plan) -> Report:

@@ -27,6 +27,7 @@ PEERS = ("zhit", "spawn", "forkserver", "loky", "pebble")
 RENEWING = tuple(peer for peer in PEERS if peer != "loky")  # These can replace a process after each job.
 SHORT_JOBS = 100  # Of a short program.
 TURN_SECONDS = 0.5  # Of the server in C.
+FORKING, WITHOUT = ("zhit", "forkserver", "fork"), "without"  # The peers of preload, and zhit without it.
 ALONE, BESIDE = "alone", "beside"
 
 
@@ -40,6 +41,13 @@ class Row(NamedTuple):
     modules: tuple[str, ...] = ()  # Each job imports these.
     is_whole: bool = False  # Whether the time lasts from the start of Python until its exit.
     sleepers: int = 0  # So many other processes exist meanwhile.
+    program: str = "program.py"
+
+
+class Preloaded(NamedTuple):
+    job: Figures
+    crash: Figures
+    memory: dict[str, float]  # In bytes.
 
 
 def rows(sizes: Sizes) -> list[Row]:
@@ -61,7 +69,7 @@ def installed(program: str) -> Iterator[Path]:
     """Returns a folder with the program, the package and the jobs. As after `pip install`, they have their bytecode."""
     with tempfile.TemporaryDirectory(prefix="zhit") as top:
         folder = Path(top, "site-packages")
-        for package in (HERE.parents[1] / "python/zhit", HERE):
+        for package in (HERE.parents[1] / "python/zhit", HERE, HERE.parent / "pool"):
             shutil.copytree(package, folder / package.name, ignore=shutil.ignore_patterns("__pycache__"))
         compileall.compile_dir(folder, quiet=1)
         (folder / "bin").mkdir()
@@ -84,8 +92,8 @@ def sleeping(count: int) -> Iterator[None]:
 
 
 def turn(plan: Plan, python: Path, packages: Path, row: Row, peer: str) -> float:
-    jobs = math.ceil(row.jobs * plan.scale) if row.measure == "new process" else row.jobs
-    command = [str(python), str(packages / "starts/program.py"), peer, row.measure, str(jobs), *row.modules]
+    jobs = math.ceil(row.jobs * plan.scale) if row.measure in ("new process", "job", "crash") else row.jobs
+    command = [str(python), str(packages / "starts" / row.program), peer, row.measure, str(jobs), *row.modules]
     with tempfile.TemporaryDirectory(prefix="zhit") as folder:
         env = {**processes.environment(folder), "PATH": f"{packages / 'bin'}:{os.environ['PATH']}", "PYTHONPATH": str(packages)}
         result, log = Path(folder, "result"), Path(folder, "log")
@@ -110,6 +118,20 @@ def measure(plan: Plan, python: Path) -> dict[Row, Figures]:
             with sleeping(row.sleepers):
                 results[row] = plan.medians(row.title, row.peers, partial(turn, plan, python, packages, row), [("zhit", row.rival)])
     return results
+
+
+def measure_preload(plan: Plan, python: Path) -> Preloaded:
+    sizes = plan.sizes
+    job = Row("a copy for each job", "job", 100, "fork", peers=FORKING, modules=sizes.heavy_modules, program="preloaded.py")
+    crash = job._replace(title="the first page after a crash", measure="crash", jobs=2, peers=("zhit", WITHOUT), modules=sizes.slow_modules)
+    memory = crash._replace(title="servers with an array", measure="memory", jobs=sizes.model_bytes)
+    with installed(plan.program) as packages:
+        play = partial(turn, plan, python, packages)
+        return Preloaded(
+            plan.medians(job.title, job.peers, partial(play, job), [("zhit", peer) for peer in FORKING[1:]]),
+            plan.medians(crash.title, crash.peers, partial(play, crash), []),
+            {peer: play(memory, peer) for peer in memory.peers if peer == "zhit" or sizes.has_all_starts},
+        )
 
 
 def measure_c(plan: Plan) -> Figures:
