@@ -1,4 +1,5 @@
 """Web processes start, fork and are killed, also during the start of their pool, and so are keepers, `zhit serve` and servers.
+With preload, templates are killed and stopped, too.
 
 Each page gets its own result from servers with its own settings, or one of zhit's errors. No call runs twice, no job gets lost, and nothing stays."""
 
@@ -20,6 +21,7 @@ from support import PATIENCE, equal, eventually
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS, JOBS = (200, 20_000) if os.environ.get("ZHIT_STORM") == "full" else (30, 5000)
 LONG = pytest.mark.wide("long storms")
+STOP_AT, STOP_EVERY = 7, 30  # These faults stop the templates. The worker needs seconds to notice that, so short storms have none.
 
 LIBRARY = """
 import os, time
@@ -27,6 +29,9 @@ import os, time
 MODEL = os.environ["MODEL"]
 
 class Counter:
+    @classmethod
+    def preload(cls):
+        open(f"template-{os.getpid()}", "w").close()
     @classmethod
     def setup(cls):
         time.sleep(0.1)
@@ -41,7 +46,8 @@ class Counter:
 WEB = """
 import itertools, os, random, signal, sys, threading, traceback, zhit
 
-pool, rng = zhit.Pool("counter:Counter", processes=2, wait=60), random.Random(sys.argv[1])
+arguments = {"preload": True, "max_hits": 2} if sys.argv[2] == "True" else {}
+pool, rng = zhit.Pool("counter:Counter", processes=2, wait=60, **arguments), random.Random(sys.argv[1])
 
 def note(text):
     with open("pages", "a") as file:
@@ -87,15 +93,27 @@ def pages(site):
     return [line.split(" ", 1) for line in (site.folder / "pages").read_text().splitlines()]
 
 
+def harm_templates(site, number):
+    """Returns whether there was one."""
+    templates = [pid for pid in processes(site, b"boot.py") if (site.folder / f"template-{pid}").exists()]
+    for pid in templates:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+    return bool(templates)
+
+
+@pytest.mark.parametrize("preload", [False, True], ids=["plain", "preload"])
 @pytest.mark.parametrize("faults", [5, pytest.param(FAULTS, marks=LONG)])
-def test_pages_survive_a_storm_of_kills(site, faults):
+def test_pages_survive_a_storm_of_kills(site, faults, preload):
     site.write("counter.py", LIBRARY)
     site.write("web.py", WEB)
     site.write("pages", "")
     rng = random.Random(SEED)
     for step in range(faults):
         while len(processes(site, b"web.py")) < 3:
-            process = site.start(sys.executable, "web.py", f"{SEED}-{step}-{rng.random()}", log="web", env={"MODEL": rng.choice("ab")})
+            process = site.start(
+                sys.executable, "web.py", f"{SEED}-{step}-{rng.random()}", str(preload), log="web", env={"MODEL": rng.choice("ab")}
+            )
             eventually("the process runs", lambda: process.pid in processes(site, b"web.py"))  # noqa: B023
         # Half of the faults hit a start, and the others a pool that serves.
         if rng.random() < 0.5:
@@ -103,6 +121,10 @@ def test_pages_survive_a_storm_of_kills(site, faults):
             eventually("a page is served", lambda: "served" in [text for _, text in pages(site)[before:]])  # noqa: B023
         else:
             eventually("a keeper runs", lambda: processes(site, b"keeper.py"))
+        if preload and step % 2:
+            number = signal.SIGSTOP if step % STOP_EVERY == STOP_AT else signal.SIGKILL
+            eventually("a template runs", lambda: harm_templates(site, number))  # noqa: B023
+            continue
         victims = processes(site, rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"]))
         for pid in victims if rng.random() < 0.3 else rng.sample(victims, len(victims[:1])):
             with contextlib.suppress(ProcessLookupError):
@@ -130,6 +152,9 @@ class Worker:
     @classmethod
     def is_here(cls):
         return True
+    @classmethod
+    def preload(cls):
+        open(f"template-{os.getpid()}", "w").close()
     def work(self, number, fate):
         os.write(LOG, b"%d\\n" % number)
         if fate == "crash":
@@ -161,15 +186,19 @@ def test_no_job_runs_twice_or_gets_lost_while_servers_sleep_wake_and_reload(here
     equal(sorted(map(int, Path("runs").read_text().split())), list(range(len(results))))
 
 
-@pytest.mark.parametrize(("jobs", "faults"), [(400, 2), pytest.param(JOBS, 8, marks=LONG)])
-def test_no_job_runs_twice_or_gets_lost(here, jobs, faults):
+@pytest.mark.parametrize(
+    ("jobs", "faults", "preload"),
+    [(400, 2, False), (200, 2, True), pytest.param(JOBS, 8, False, marks=LONG), pytest.param(JOBS // 5, 8, True, marks=LONG)],
+)
+def test_no_job_runs_twice_or_gets_lost(here, jobs, faults, preload):
     """Some jobs crash, hang or are cancelled, while servers are killed."""
     here.write("worker.py", WORKER)
     Worker = importlib.import_module("worker").Worker
 
     kinds = ["crash"] * faults + ["hang"] * 2 + ["cancel"] * (jobs // 40) + ["kill"] * faults
+    kinds += (["kill template"] * faults + ["stop template"] * (faults > STOP_AT)) * preload
     fates = dict(zip(random.Random(73).sample(range(jobs), len(kinds)), kinds))
-    with zhit.Pool(Worker, processes=3, timeout=PATIENCE, grace=0.1) as pool:
+    with zhit.Pool(Worker, processes=3, timeout=PATIENCE, grace=0.1, preload=preload, max_hits=20 if preload else None) as pool:
         impatient, futures = pool.options(timeout=0.5), []
         for number in range(jobs):
             fate = fates.get(number)
@@ -181,6 +210,8 @@ def test_no_job_runs_twice_or_gets_lost(here, jobs, faults):
             if fates.get(number) == "kill":
                 with contextlib.suppress(zhit.Lost, ProcessLookupError):
                     os.kill(future.result()[1], signal.SIGKILL)
+            if fates.get(number) in ("kill template", "stop template"):
+                harm_templates(here, signal.SIGKILL if fates[number] == "kill template" else signal.SIGSTOP)
 
     runs = collections.Counter(map(int, Path("runs").read_text().split()))
     equal([number for number, count in runs.items() if count > 1], [])

@@ -1,0 +1,419 @@
+"""`preload=`: each server is a copy of a template, and behaves like any other server. Where a plain fork goes wrong, a copy does not."""
+
+import ast
+import gzip
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import zhit
+from pools import IN_PROCESS, User, host, pool_of, wait_for_end
+from support import PATIENCE, equal, eventually, raises
+
+LIB = """
+import atexit, ctypes, gzip, logging, mmap, os, random, socket, subprocess, sys, tempfile, threading, weakref
+
+TEMPLATE, steps = os.getpid(), []
+
+class Lib:
+    @classmethod
+    def preload(cls, code=""):
+        steps.append("preload")
+        exec(code, globals())
+    @classmethod
+    def setup(cls, code=""):
+        steps.append("setup")
+    def pool(self):
+        return os.getppid()
+    def run(self, code):
+        return eval(code, globals())
+    @classmethod
+    def ask(cls, code):
+        return eval(code, globals())
+"""
+
+# The peer: it preloads, and runs each expression in a fork.
+FORKS = """
+import os, sys, lib
+lib.Lib.preload(sys.argv[1])
+for code in sys.argv[2:]:
+    if not os.fork():
+        os.write(1, b"%a\\n" % (lib.Lib().run(code),))
+        sys.exit()
+    os.wait()
+"""
+
+SCRIPT = """
+import os, sys, multiprocessing, zhit
+
+TEMPLATE = os.getpid()
+
+def job():
+    print("printed")
+    is_named = multiprocessing.current_process().name == f"ZhitProcess-{os.getpid()}"
+    return TEMPLATE, os.getpid(), os.environ["INITIALIZED"] == str(os.getpid()) and is_named and "colorsys" in sys.modules
+
+def initialize():
+    os.environ["INITIALIZED"] = str(os.getpid())
+
+if __name__ == "__main__":
+    with zhit.Executor(1, None, initialize, max_tasks_per_child=1, import_script=True, preload=["colorsys"]) as executor:
+        templates, pids, checks = zip(*(executor.submit(job).result() for _ in range(3)))
+    print(len({*templates}), len({*templates, *pids}), all(checks))
+"""
+
+IDS = "TEMPLATE, os.getpid()"
+
+
+@pytest.fixture(autouse=True)
+def lib(site):
+    site.write("lib.py", LIB)
+
+
+def pool_with(code="", **arguments):
+    return zhit.Pool("lib:Lib", **{"preload": True, "setup_args": [code], "max_hits": 1, "wait": PATIENCE, **arguments})
+
+
+def in_copies(code, *expressions, **arguments):
+    """Each copy has ended before the next one gets its expression."""
+    results = []
+    with pool_with(code, **arguments) as pool:
+        for expression in expressions:
+            result, pid = pool.call("run", f"({expression}), os.getpid()")
+            results.append(result)
+            wait_for_end(pid)
+    return results
+
+
+def in_forks(site, code, *expressions):
+    return list(map(ast.literal_eval, site.run(sys.executable, "-c", FORKS, code, *expressions).splitlines()))
+
+
+# The steps
+
+
+@pytest.mark.modes("program", "in_process", "children", "python39", "python314")
+def test_preload_runs_once_before_setup_and_no_page_can_call_it(here, mode):
+    here.write("further.py", "")
+    with pool_with("word = 'loaded'", preload=["further"], max_hits=None, in_process=mode == "in_process") as pool:
+        for _ in range(2):
+            equal(pool.call("run", "steps, word, 'further' in sys.modules"), (["preload", "setup"], "loaded", True))
+        with raises(AttributeError, "zhit calls it when a server starts"):
+            pool.call("preload")
+
+
+@pytest.mark.modes("program", "in_process")
+def test_without_the_argument_preload_is_an_ordinary_method(here, mode):
+    with pool_with(preload=False, max_hits=None, in_process=mode in IN_PROCESS) as pool:
+        pool.call("preload")
+        equal(pool.call("run", "steps, 'zhit._serve.template' in sys.modules"), (["setup", "preload"], False))
+
+
+def test_a_class_with_preload_needs_no_setup(here):
+    here.write(
+        "model.py", "class Model:\n    @classmethod\n    def preload(cls, size): cls.size = size\n    def get(self): return self.size"
+    )
+    with zhit.Pool("model:Model", preload=True, setup_args=[3], in_process=True) as pool:
+        equal(pool.call("get"), 3)
+
+
+@pytest.mark.parametrize(
+    ("line", "text"), [("def preload(cls): pass", "add @classmethod"), ("@classmethod\n    async def preload(cls): pass", "async")]
+)
+def test_a_wrong_hook_is_refused(here, line, text):
+    here.write("model.py", f"class Model:\n    {line}")
+    with raises(TypeError, text):
+        zhit.Pool("model:Model", preload=True, in_process=True).start()
+
+
+@pytest.mark.parametrize("value", ["numpy", 1, [os], [""], [".sibling"], ["__main__"]])
+def test_a_wrong_argument_is_refused(value):
+    for make in zhit.Executor, lambda **arguments: zhit.Pool("lib:Lib", **arguments):
+        with pytest.raises((TypeError, ValueError), match="cannot (use )?preload"):
+            make(preload=value)
+
+
+def test_the_page_gets_the_error_of_the_template_or_of_a_copy(here):
+    with raises(ModuleNotFoundError, "missing"):
+        pool_with(preload=["missing"]).start()
+    with raises(ZeroDivisionError):
+        pool_with("1 / 0").start()
+    for sandbox in False, True:
+        with raises(KeyError, "licence"):
+            pool_with("Lib.setup = classmethod(lambda *_: {}['licence'])", sandbox=sandbox).start()
+
+
+def test_an_old_program_is_refused(here):
+    (program := here.write("old/zhit", "#!/bin/sh\necho --kill-memory --sandbox")).chmod(0o755)
+    user = User(here, "'lib:Lib', preload=True", env={"PATH": f"{program.parent}:{os.environ['PATH']}"})
+    assert re.search("cannot use preload: .* is too old", user())
+
+
+def test_an_executor_preloads_its_script_and_modules(site):
+    equal(site.run(sys.executable, site.write("script.py", SCRIPT)), "printed\n" * 3 + "1 4 True\n")
+
+
+def test_zhit_serve_preloads_a_class(here):
+    here.write("starts.py", "import zhit\nfrom lib import Lib\nzhit.Pool('probe:Probe').start()")  # A server starts no pool.
+    pool = zhit.Pool("lib:Lib", address=host(here, "serve", "starts:Lib", "word = 'loaded'", flags=["--preload", "--max-hits=1"]))
+    first, second = (pool.call("run", f"[steps, word, {IDS}]") for _ in range(2))
+    equal((first[:3], first[:2]), (second[:3], [["preload", "setup"], "loaded"]))
+    equal(len({*first[2:], second[3]}), 3)
+
+
+# A copy is an ordinary server
+
+
+def test_a_crash_is_reported_and_replayed_and_leaves_the_template(site):
+    site.write("further.py", "")
+    user = User(site, "'lib:Lib', preload=['further'], record_failed='records'")
+    template, first = user(f"pool.call('run', {IDS!r})")
+    crash = "steps == ['preload', 'setup'] and sys.modules['further'] and ctypes.string_at(0)"
+    lost = user(f"pool.call('run', {crash!r})")
+    assert re.match("Lost: .*signal 11", lost)
+    again, second = user(f"pool.call('run', {IDS!r})")
+    equal((again, len({template, first, second})), (template, 3))
+    report = Path(re.search(r"see the report (\S+);", lost)[1])
+    command = eventually("the report has the command", lambda: re.search(r"\S+ -m zhit\.replay .*\.zhit", report.read_text()))[0]
+    assert re.search(r'lib.py", line \d+ in run', report.read_text())
+    site.run(*shlex.split(command), code=-signal.SIGSEGV)
+
+
+def test_deadlines_broadcasts_and_logs_work(here, caplog):
+    with pool_with("seen = []", processes=2, max_hits=None, logging=True) as pool:
+        answers = pool.ask_all("ask", f"seen.append(1) or ({IDS})").results.values()
+        equal((len({template for template, _ in answers}), len({pid for _, pid in answers})), (1, 2))
+        pool.call("run", "logging.getLogger('lib').warning('from a copy')")
+        assert "from a copy" in caplog.messages
+        with raises(zhit.Timeout):
+            pool.options(timeout=0.2).call("run", "threading.Event().wait()")
+        eventually("a new copy lacks the broadcast", lambda: [] in pool.ask_all("ask", "seen").results.values())
+
+
+def test_teardown_runs_in_each_copy_and_nothing_outlives_the_pool(here):
+    code = "Lib.teardown = classmethod(lambda _: open(f'end-{os.getpid()}', 'w').close())"
+    with pool_with(code, processes=2, max_hits=None) as pool:
+        templates, pids = zip(*pool.ask_all("ask", IDS).results.values())
+    equal({path.name for path in Path().glob("end-*")}, {f"end-{pid}" for pid in pids})
+    for pid in (*templates, *pids):
+        wait_for_end(pid)
+
+
+def test_a_warning_of_the_template_is_an_error_in_a_copy(site):
+    code = "from zhit import _warning; _warning.warn('early', 'of the template')"
+    user = User(site, f"'lib:Lib', preload=True, setup_args=[{code!r}]", env={"ZHIT_WARNINGS": "error"})
+    assert "of the template" in user()
+
+
+def test_sharing_follows_what_the_template_and_the_copies_have_read(site):
+    site.write("lib.py", LIB + "os.environ.get('MODEL')")
+    further, late = site.write("further.py", ""), site.write("late.py", "")
+    arguments = "'lib:Lib', preload=['further']"
+    pools = [pool_of(site, arguments)]
+    equal(pool_of(site, arguments), pools[0])
+    pools += [pool_of(site, arguments, MODEL="other"), pool_of(site, "'lib:Lib', preload=True")]
+    further.write_text("edited = True")
+    user = User(site, arguments)
+    pools.append(user("pool.call('run', '__import__(\"late\") and os.getppid()')"))
+    late.write_text("edited = True")
+    pools.append(pool_of(site, arguments))
+    equal(len(set(pools)), 5)
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
+def test_a_template_is_replaced_and_open_pages_go_on(here, number):
+    with pool_with(processes=2) as pool, pool.open() as page:
+        template, pid = page.run(IDS)
+        os.kill(template, number)
+        eventually("a copy of another template serves", lambda: pool.call("run", "TEMPLATE") != template)
+        wait_for_end(template)
+        equal(page.run(IDS), (template, pid))
+
+
+def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site):
+    """This test plays the worker."""
+    (ours, theirs), (closed, link) = socket.socketpair(type=socket.SOCK_SEQPACKET), socket.socketpair()
+    with ours, theirs, link:
+        closed.close()
+        socket.send_fds(ours, [b"ZHIT_PARENT=1\0"], [link.fileno()])
+        ours.shutdown(socket.SHUT_WR)
+        command = sys.executable, "-m", "zhit.host", "lib:Lib"
+        template = site.start(*command, env={"ZHIT_TEMPLATE": str(theirs.fileno())}, pass_fds=[theirs.fileno()], stderr=subprocess.PIPE)
+        equal((template.communicate(timeout=PATIENCE)[1], template.returncode), (b"", 0))
+
+
+# What the template leaves behind
+
+
+def test_a_thread_causes_one_warning(site):
+    code = "lock = threading.Lock(); threading.Thread(target=lambda: (lock.acquire(), threading.Event().wait()), daemon=True).start()\n"
+    code += "while not lock.locked(): pass"
+    equal(in_forks(site, code, "lock.locked() and threading.active_count()"), [1])  # No thread is left that could free the lock.
+    user = User(site, f"'lib:Lib', preload=True, max_hits=1, setup_args=[{code!r}]")
+    equal([user("pool.call('run', 'lock.locked()')") for _ in range(3)], [True] * 3)
+    user("pool.close()")
+    equal(len(re.findall("template.* thread", site.log("user"))), 1)
+
+
+@pytest.mark.parametrize("sandbox", [False, zhit.Sandbox(read=["letters"])], ids=["plain", "sandbox"])
+def test_each_copy_has_its_own_position_in_a_file(here, sandbox):
+    here.write("letters", "abcdef")
+    code, read = (
+        "file = open('letters', 'rb', 0); file.read(1); devices = open('/dev/urandom', 'rb'), open('/dev/null', 'w')",
+        "file.read(2)",
+    )
+    equal(in_forks(here, code, read, read), [b"bc", b"de"])
+    equal(in_copies(code, read, read, sandbox=sandbox), [b"bc", b"bc"])
+
+
+def test_buffered_output_is_written_once(here):
+    code = """
+libc = ctypes.CDLL(None)
+libc.fopen.restype = ctypes.c_void_p
+of_c, of_python = ctypes.c_void_p(libc.fopen(b"c.txt", b"a")), open("python.txt", "a")
+import logging.handlers
+logging.root.addHandler(logging.handlers.MemoryHandler(100, target=logging.FileHandler("logging.txt")))
+def write(word):
+    libc.fputs(b"%s\\n" % word.encode(), of_c), print(word, file=of_python), logging.warning(word)
+write("template")
+"""
+
+    def written():
+        texts = [(path.read_text().split(), path.unlink())[0] for path in here.folder.glob("*.txt")]
+        equal(texts, texts[:1] * 3)
+        return texts[0]
+
+    in_forks(here, code, "write('one')", "write('two')")
+    equal(written().count("template"), 3)
+    in_copies(code, "write('one')", "write('two')")
+    equal(written(), ["template", "one", "two"])
+
+
+def test_a_copy_closes_the_files_that_it_has_opened(here):
+    in_copies("", "(plain := open('plain', 'w')).write('text'), (archive := gzip.open('archive', 'wt')).write('text')")
+    equal((Path("plain").read_text(), gzip.decompress(Path("archive").read_bytes())), ("text", b"text"))
+
+
+@pytest.mark.parametrize(
+    ("code", "thing", "sandbox"),
+    [
+        ("ours, theirs = socket.socketpair()", "socket", False),
+        ("file = open('data/shared', 'w')", "data/shared", False),
+        ("file = open('data/shared', 'a')", "data/shared", True),
+        ("memory = mmap.mmap(-1, 4096)", "shared memory", False),
+        ("child = subprocess.Popen(['sleep', '600'])", "sleep", False),
+    ],
+    ids=["socket", "file", "append in a sandbox", "memory", "child"],
+)
+def test_what_copies_cannot_share_fails_the_start(here, code, thing, sandbox):
+    here.write("data/shared", "")
+    with pytest.raises(RuntimeError, match=f"{thing}.*setup"):
+        pool_with(code, sandbox=sandbox and zhit.Sandbox(write=["data"])).start()
+
+
+def test_plain_forks_share_those_things(site):
+    code = "ours, theirs = socket.socketpair(); file = open('shared', 'w+b', 0); memory = mmap.mmap(-1, 4096)\n"
+    code += "child = subprocess.Popen('cat', stdin=-1, stdout=-1, bufsize=0)"
+    write = "ours.send(b'a'), file.write(b'a'), memory.write(b'a'), child.stdin.write(b'a')"
+    read = "theirs.recv(1), os.pread(file.fileno(), 1, 0), memory[:1], child.stdout.read(1)"
+    equal(in_forks(site, code, write, read)[1], (b"a",) * 4)
+
+
+def test_copies_draw_different_numbers(here):
+    code, draw = "import numpy.random", "(numpy.random.random(), random.random())"
+    first, second = in_forks(here, code, draw, draw)
+    equal(first[0], second[0])
+    first, second = in_copies(code, draw, draw)
+    equal(len({*first, *second}), 4)
+
+
+@pytest.mark.modes("program", "python39", "python314")
+def test_a_copy_runs_only_its_own_exit_handlers(here):
+    code = """
+class Folder:
+    def __init__(self): self.name = tempfile.mkdtemp(dir=".")
+    def __del__(self, remove=os.rmdir): remove(self.name)
+finalized, deleted, dropped = tempfile.TemporaryDirectory(dir="."), Folder(), tempfile.TemporaryDirectory(dir=".")
+atexit.register(os.rmdir, handled := tempfile.mkdtemp(dir="."))
+paths = [finalized.name, deleted.name, dropped.name, handled]
+"""
+    first = "globals().update(dropped=None, own=tempfile.TemporaryDirectory(dir='.'), handler=atexit.register(open, 'ended', 'w'))"
+    exist = "[*map(os.path.exists, paths)]"
+    equal(in_forks(here, code, first, exist)[1], [False] * 4)
+    Path("ended").unlink()
+    equal(in_copies(code, first, exist)[1], [True] * 4)
+    equal(([*Path().glob("tmp*")], Path("ended").exists()), ([], True))
+
+
+def test_multiprocessing_cleans_up_in_a_copy(here):
+    in_copies("from multiprocessing.util import Finalize", "bool(Finalize(None, open, ('ended', 'w'), exitpriority=0))")
+    assert Path("ended").exists()
+
+
+def test_a_copy_keeps_its_exit_code(here):
+    with pool_with("import signal; signal.signal(signal.SIGUSR1, lambda *_: sys.exit(42))") as pool, pool.open() as page:
+        os.kill(pid := page.run("os.getpid()"), signal.SIGUSR1)
+        wait_for_end(pid)
+        with raises(zhit.Lost, "42"):
+            page.run("1")
+
+
+# In a sandbox
+
+PROBES = """
+HOME = tempfile.gettempdir()
+with open("model", "w") as file:
+    file.write("of the template")
+
+def succeeding(pid, folder):
+    probes = {
+        "read the template's memory": lambda: open(f"/proc/{TEMPLATE}/mem", "rb"),
+        "list the template's descriptors": lambda: os.readlink(f"/proc/{TEMPLATE}/fd/1"),
+        "change the template's file": lambda: open(f"{HOME}/model", "a"),
+        "add a file to the template": lambda: open(f"{HOME}/new", "w"),
+        "read a page's memory": lambda: open(f"/proc/{pid}/mem", "rb"),
+        "list a page's descriptors": lambda: os.readlink(f"/proc/{pid}/fd/1"),
+        "read a page's file": lambda: open(f"{folder}/upload"),
+        "change a page's file": lambda: open(f"{folder}/upload", "a"),
+    }
+    def succeeds(probe):
+        try:
+            return bool(probe())
+        except PermissionError:
+            return False
+    return {name: succeeds(probe) for name, probe in probes.items()}
+"""
+SKIP_SECOND_SANDBOX = """
+from zhit.server import _Template
+apply = _Template._apply
+_Template._apply = lambda self, entry, files: os.chdir(os.environ["HOME"]) if entry == "sandbox" else apply(self, entry, files)
+"""
+
+
+@pytest.mark.parametrize("is_narrowed", [True, False], ids=["second sandbox", "only the first"])
+def test_a_page_reaches_neither_another_page_nor_the_template(here, is_narrowed):
+    with pool_with(PROBES if is_narrowed else PROBES + SKIP_SECOND_SANDBOX, sandbox=True, processes=2) as pool, pool.open() as other:
+        victim = other.run("open('upload', 'w').close() or (os.getpid(), os.getcwd())")
+        results = pool.call("run", f"succeeding{victim}")
+    scope = Path("/proc/sys/kernel/yama/ptrace_scope")
+    has_yama = scope.exists() and scope.read_text().strip() != "0"  # Then no sibling can open the memory anyway.
+    equal(results, {name: not is_narrowed and not (has_yama and "memory" in name) for name in results})
+
+
+def test_a_copy_in_a_sandbox_has_its_own_folder_and_reads_that_of_the_template(here):
+    folders = "(os.getcwd(), os.path.dirname(tempfile.mkdtemp()), os.path.expanduser('~'), open(f'{HOME}/model').read())"
+    first, second = in_copies(PROBES, folders, folders, sandbox=True)
+    equal((first, second), tuple((*[each[0]] * 3, "of the template") for each in (first, second)))
+    assert first[0] != second[0]
+
+
+def test_a_sandbox_with_more_slots_warns(site):
+    user = User(site, "'lib:Lib', preload=True, sandbox=True, max_hits=1, slots=2")
+    assert isinstance(user(), int)
+    eventually("the log has the warning", lambda: re.search("WARN.*slot", site.log("user")))
