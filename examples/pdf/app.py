@@ -10,9 +10,14 @@ import io
 import pypdfium2 as pdfium
 import zhit
 from flask import Flask, request
+from PIL import Image
 
 
 class Pdf:
+    @classmethod
+    def preload(cls):
+        Image.preinit()  # Otherwise each page would import the formats of Pillow.
+
     def __init__(self, data: bytes):
         self.doc = pdfium.PdfDocument(data)
 
@@ -25,9 +30,10 @@ class Pdf:
         self.doc.close()
 
 
-# All processes of gunicorn share these two servers. On macOS and Windows, leave out kill_memory and sandbox.
+# All processes of gunicorn share these two servers. Each upload gets a new one, which is a copy of a process that has done the imports.
+# On macOS and Windows, leave out the last four arguments.
 sandbox = zhit.Sandbox(types=[pdfium.PdfiumError])  # pdfium gets none of the application's files and variables, and no network.
-pdfs = zhit.Pool(Pdf, processes=2, timeout=10, start_wait=20, kill_memory="500MiB", sandbox=sandbox)
+pdfs = zhit.Pool(Pdf, processes=2, timeout=10, start_wait=20, kill_memory="500MiB", sandbox=sandbox, preload=True, max_hits=1)
 app = Flask(__name__)
 app.register_error_handler(pdfium.PdfiumError, lambda error: (f"{error}\n", 400))
 app.register_error_handler(zhit.Lost, lambda _: ("pdfium has crashed, or needs too much memory.\n", 502))

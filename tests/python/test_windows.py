@@ -64,7 +64,8 @@ def test_the_checks_of_all_pools_pass(site):
 
 
 def test_the_pdf_example_renders(site):
-    site.write("app.py", (ROOT / "examples/pdf/app.py").read_text().replace('20, kill_memory="500MiB", sandbox=sandbox', "120"))
+    of_linux = 'kill_memory="500MiB", sandbox=sandbox, preload=True, max_hits=1'
+    site.write("app.py", (ROOT / "examples/pdf/app.py").read_text().replace(f"20, {of_linux}", "120"))
     equal(python(site, site.write("pdf.py", PDF).name), "PNG 123 400")
 
 

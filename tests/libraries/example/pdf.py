@@ -1,4 +1,4 @@
-"""examples/pdf: the processes of gunicorn share two servers, each page gets its own picture, and a crash costs one page."""
+"""examples/pdf: the processes of gunicorn share one template, each page gets its own server and picture, and a crash costs one page."""
 
 import contextlib
 import http.client
@@ -11,10 +11,12 @@ from support import PATIENCE, ROOT, Site, equal
 FAULTS = """
 import os
 
+TEMPLATE = os.getpid()
+
 def render_or_crash(self, page, render=Pdf.render):
     if page == 666:
         os.kill(os.getpid(), 9)
-    return render(self, page) + b"%10d" % os.getpid()
+    return render(self, page) + b"%10d%10d" % (TEMPLATE, os.getpid())
 
 Pdf.render = render_or_crash
 """
@@ -38,12 +40,13 @@ def post(page, body):
 def width_of_picture(width):
     status, png = post(0, PDF % width)
     equal((status, png[1:4]), (200, b"PNG"))
+    templates.add(int(png[-20:-10]))
     servers.add(int(png[-10:]))
     return struct.unpack(">I", png[16:20])[0]
 
 
 for flags in ([], ["--preload"]):
-    servers = set()
+    templates, servers = set(), set()
     with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(4) as threads:
         site.write(
             "app.py",
@@ -53,7 +56,7 @@ for flags in ([], ["--preload"]):
         command = ["gunicorn", "-w", "4", "--timeout", "0", *flags, "--bind", f"fd://{listener.fileno()}", "app:app"]
         site.start(*command, env={"PYTHONPATH": str(ROOT / "python"), "HOME": str(site.folder)}, pass_fds=[listener.fileno()])
         equal(list(threads.map(width_of_picture, WIDTHS)), list(WIDTHS))
-        assert len(servers) <= 2
         equal(post(0, "no PDF")[0], 400)
         equal(post(666, PDF % 1)[0], 502)
         equal(list(threads.map(width_of_picture, WIDTHS)), list(WIDTHS))
+        equal((len(templates), len(servers)), (1, 2 * len(WIDTHS)))
