@@ -205,6 +205,13 @@ def test_teardown_runs_in_each_copy_and_nothing_outlives_the_pool(here):
         wait_for_end(pid)
 
 
+def test_a_sleeping_server_wakes_as_a_copy_of_the_same_template(here):
+    with pool_with(max_hits=None, min_processes=0, shrink_after="50ms") as pool:
+        template, pid = pool.call("run", IDS)
+        wait_for_end(pid)
+        equal(pool.call("run", "TEMPLATE"), template)
+
+
 def test_a_warning_of_the_template_is_an_error_in_a_copy(site):
     code = "from zhit import _warning; _warning.warn('early', 'of the template')"
     user = User(site, f"'lib:Lib', preload=True, setup_args=[{code!r}]", env={"ZHIT_WARNINGS": "error"})
@@ -248,7 +255,7 @@ def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site):
         equal((template.communicate(timeout=PATIENCE)[1], template.returncode), (b"", 0))
 
 
-# What the template leaves behind
+# The remains of the imports
 
 
 def test_a_thread_causes_one_warning(site):
