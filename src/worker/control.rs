@@ -87,6 +87,8 @@ struct Report {
     layout: LayoutState,
     is_quiet: bool,
     demand: Option<Demand>,
+    /// Otherwise `zhit ping` would show a server that has fallen asleep as an old one that still runs.
+    existing: usize,
 }
 
 /// The state of the control thread.
@@ -330,6 +332,7 @@ impl Control {
             layout: self.reloads.state(),
             is_quiet: self.worker.host_drain.is_quiet(),
             demand: servers.demand,
+            existing: servers.existing,
         };
         let is_news = report != self.report;
         if is_news {

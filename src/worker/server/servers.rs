@@ -35,6 +35,8 @@ pub struct Readiness {
     pub is_exiting: bool,
     /// `None`: they never sleep.
     pub demand: Option<Demand>,
+    /// If they may sleep: how many exist, including those that exit. Otherwise 0.
+    pub existing: usize,
 }
 
 /// The servers of a worker.
@@ -239,6 +241,7 @@ impl Servers {
             unstarted: state.unstarted(),
             is_exiting: self.0.context.is_ending(),
             demand,
+            existing: demand.map_or(0, |_| state.entries.len()),
         }
     }
 }
