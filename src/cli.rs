@@ -64,7 +64,7 @@ pub enum Command {
     /// `zhit worker`.
     Worker(WorkerOptions),
     /// `zhit client`.
-    Client(ClientOptions),
+    Client(Box<ClientOptions>),
     /// `zhit listen`.
     Listen(ListenOptions),
     /// `zhit broadcast`.

@@ -226,7 +226,7 @@ pub(super) fn options(
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, None, None)?,
         (None, None) => Handler::default(),
     };
-    Ok(Command::Client(ClientOptions {
+    Ok(Command::Client(Box::new(ClientOptions {
         timing,
         hit,
         input,
@@ -239,7 +239,7 @@ pub(super) fn options(
         hit_use,
         expected,
         place,
-    }))
+    })))
 }
 
 /// The host of `--on`, if the client can run its Hit there.

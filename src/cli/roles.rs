@@ -83,7 +83,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Broker(options) => broker(&options, &stop),
             Command::StopBroker(place) => stop_broker(&place, &stop),
             Command::Worker(options) => worker(&options, &stop),
-            Command::Client(options) => client(options, &stop),
+            Command::Client(options) => client(*options, &stop),
             Command::Listen(options) => listen(&options, &stop),
             Command::Broadcast(options) => broadcast(&options, &stop),
             Command::Ping(options) => ping(&options, &stop),

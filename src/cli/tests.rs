@@ -26,7 +26,7 @@ fn error_of(line: &str) -> String {
 
 fn client(line: &str) -> ClientOptions {
     match read(line).expect(line) {
-        Command::Client(options) => options,
+        Command::Client(options) => *options,
         other => panic!("{line}: {other:?}"),
     }
 }

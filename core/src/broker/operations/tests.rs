@@ -124,7 +124,7 @@ fn a_host_with_a_worker_of_an_older_release_cannot_be_drained() {
 fn a_reload_waits_for_a_silent_listener_until_it_disconnects() {
     let mut broker = Broker::new();
     broker.receive("listener", Message::Listens(Listens::default()));
-    broker.now = broker.now + INTERVAL * 10;
+    broker.now += INTERVAL * 10;
     assert_eq!(broker.order(Order::Reload).0.processes.len(), 2);
     broker.machine.on_order_undelivered(peer("listener"));
     assert_eq!(broker.order(Order::Reload).0.processes.len(), 1);

@@ -72,7 +72,9 @@ fn the_first_server_gets_all_hits_that_it_can_take() {
     let second = bench.wakes(1).unwrap();
     bench.works(2, second);
     assert_eq!([3; 3].map(|now| bench.claim(now)), [Some(3), Some(3), Some(second)]);
-    [3, 3, second].iter().for_each(|id| _ = bench.releases(4, *id));
+    for id in [3, 3, second] {
+        bench.releases(4, id);
+    }
     assert_eq!(bench.tick(5004), [Action::Stop(second)]);
     assert_eq!(bench.tick(999_999), [Action::Kill(second)], "the minimum stays");
 }

@@ -65,9 +65,9 @@ impl World {
                 Happening::Works(id) => self.on(id, Event::Works),
                 Happening::HitEnds(id) => {
                     *self.processes.get_mut(&id).unwrap() -= 1;
-                    [Event::Replied, Event::Succeeded, Event::Released]
-                        .into_iter()
-                        .for_each(|event| self.on(id, event));
+                    for event in [Event::Replied, Event::Succeeded, Event::Released] {
+                        self.on(id, event);
+                    }
                 }
                 Happening::Exits(id) => self.exit(id),
                 Happening::Order(wakes) => self.fleet.on_wakes(at(now), Some(wakes), &mut self.out),
