@@ -38,6 +38,7 @@ pub fn run(
     if options.is_kept {
         worker::kept::announce(options.replay_with.take());
         notify(&[b"X_ZHIT_HOME=", dir.path().as_os_str().as_encoded_bytes(), b"\n"].concat());
+        crate::sockets::stops::enable();
     }
     let files = watch(&options, &dir)?;
     // This comes before the worker: if the socket is in use, no server must start. Early pages wait in it.

@@ -3,7 +3,7 @@
 //! docs/sockets.md has the frames and their rules. [`frame`](zhit_core::frame) reads and writes frames, and is pure. [`Stream`] reads and
 //! writes a socket without waiting. [`Listening`] is the socket to which clients connect, and [`Acceptor`] accepts them. [`Caller`] connects a client to its
 //! Hit, and [`handover`] passes the client's connection to the slot. [`pump`] forwards the bytes of busy connections. [`recording`] reads and
-//! writes files with the frames of a Hit.
+//! writes files with the frames of a Hit. [`stops`] lets a Python pool stop a job.
 
 mod accepting;
 mod caller;
@@ -12,6 +12,7 @@ mod leaving;
 mod listen;
 pub mod pump;
 pub mod recording;
+pub mod stops;
 mod stream;
 
 pub use accepting::Acceptor;

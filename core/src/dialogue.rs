@@ -13,7 +13,8 @@
 //! | `Finished` | nothing | |
 //!
 //! A request cannot be killed alone. So the server also counts as hung if it owes a late reply, or the end of a cancelled request, for
-//! longer than the grace. A process that belongs to its Hit has until shortly after the deadline instead.
+//! longer than the grace. A process that belongs to its Hit has until shortly after the deadline instead. If the client has
+//! [stopped](Dialogue::kill_unless_ended) its request, the process is killed, and does not count as hung.
 
 pub mod first_request;
 mod request;
@@ -112,6 +113,8 @@ pub enum News {
     LostRequest,
     /// It has closed the line without any reply.
     LostLine,
+    /// It has not ended a stopped request in time, so the worker must kill it.
+    MustDie,
 }
 
 /// The requests of one Hit at its server.
@@ -149,7 +152,7 @@ enum Phase {
     ReadingRest(Reply),
     /// The Hit is over.
     Retiring,
-    /// The server has ended a loan and its Hit in order.
+    /// The server has ended a loan and its Hit in order, or was killed for a stopped request.
     Finished,
 }
 
@@ -361,6 +364,15 @@ impl Dialogue {
         }
     }
 
+    /// The client has stopped the request that it has cancelled. Unless the request ends by this time, the server's process is killed.
+    pub fn kill_unless_ended(&mut self, by: Moment, line: &impl Line) {
+        if let Phase::Replying(request) = &mut self.phase
+            && line.is_own_process()
+        {
+            request.kill_at.get_or_insert(by);
+        }
+    }
+
     /// Cancels the request, because its client has left or has given it up.
     pub fn cancel_now(&mut self, now: Moment, line: &mut impl Line) {
         let allowed = match &self.phase {
@@ -477,7 +489,8 @@ impl Dialogue {
 
     /// When the next turn is due without an event.
     pub fn next_deadline(&self) -> Option<Moment> {
-        earliest(self.wanted().and_then(|request| request.timeout_at), self.give_up_at)
+        let kill_at = self.request().and_then(|request| self.kill_at(request));
+        kill_at.or_else(|| earliest(self.wanted().and_then(|request| request.timeout_at), self.give_up_at))
     }
 
     /// Whether a request runs.

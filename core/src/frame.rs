@@ -17,6 +17,7 @@ pub const BODY: u8 = b'D';
 /// `E`.
 pub const LAST: u8 = b'E';
 const CANCEL: u8 = b'C';
+const STOP: u8 = b'S';
 /// `F`.
 pub const FAILED: u8 = b'F';
 const PROGRESS: u8 = b'P';
@@ -51,6 +52,8 @@ pub enum Frame {
     },
     /// `C`: cancel the request with this number.
     Cancel(u64),
+    /// `S`: cancel the request with this number, and kill its server unless the request ends soon.
+    Stop(u64),
     /// `F`: the request has failed.
     Failed {
         /// The handler's code.
@@ -214,7 +217,7 @@ fn begin(kind: u8, length: u32) -> Result<State, String> {
     }
     let length = length as usize;
     Ok(match kind {
-        CANCEL | FAILED | PROGRESS | KEY | OVER | LENT | METHOD | RAISED => State::Whole {
+        CANCEL | STOP | FAILED | PROGRESS | KEY | OVER | LENT | METHOD | RAISED => State::Whole {
             kind,
             length,
             payload: BytesMut::new(),
@@ -268,6 +271,7 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
     let text = |rest: &[u8]| String::from_utf8_lossy(rest).into_owned();
     Ok(match kind {
         CANCEL => Frame::Cancel(rest.try_get_u64().map_err(short)?),
+        STOP => Frame::Stop(rest.try_get_u64().map_err(short)?),
         FAILED => Frame::Failed {
             code: rest.try_get_u32().map_err(short)?,
             text: text(rest),
@@ -306,6 +310,11 @@ pub fn head_of_body(length: usize, last: bool) -> Bytes {
 /// `C`.
 pub fn cancel(request: u64) -> Bytes {
     frame(CANCEL, &request.to_be_bytes(), "")
+}
+
+/// `S`.
+pub fn stop(request: u64) -> Bytes {
+    frame(STOP, &request.to_be_bytes(), "")
 }
 
 /// `H`.

@@ -181,6 +181,13 @@ class Executor(concurrent.futures.Executor):
             self.__prepare(fn)
         return _keeping(self, results) if buffersize else results
 
+    def stop_job(self, future: Future[Any]) -> bool:
+        """Ends the job of this future. Returns false if it has ended before.
+
+        A waiting job is cancelled. A running job can notice `zhit.cancelled()`; otherwise zhit kills its server after 0.5 s. Its future
+        then has `zhit.Failed` with code 125, unless the job has ended first."""
+        return self.__jobs.stop(future)
+
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Takes no more jobs, and ends the servers after the last one. `cancel_futures` cancels the jobs that have not begun."""
         self._stop_accepting()

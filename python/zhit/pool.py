@@ -280,6 +280,13 @@ class Pool(Generic[P, T]):
         """Like `call`, but returns a future. The job waits in this process for as long as it takes, unless no server works."""
         return self._jobs.submit(self._options, self._name_of(method), args, kwargs)
 
+    def stop_job(self, future: Future[Any]) -> bool:
+        """Ends the job of this future. Returns false if it has ended before.
+
+        A waiting job is cancelled. A running job can notice `zhit.cancelled()`; otherwise zhit kills its server after 0.5 s. Its future
+        then has `zhit.Failed` with code 125, unless the job has ended first."""
+        return self._jobs.stop(future)
+
     @overload
     def map(
         self,

@@ -91,7 +91,7 @@ pub(super) fn activity(state: &State) -> Cell {
     match state.state {
         WorkState::Idle => "idle".into(),
         WorkState::Running => "runs".into(),
-        WorkState::Ending => Cell::painted("ends", Paint::Warn),
+        WorkState::Ending | WorkState::Killing => Cell::painted("ends", Paint::Warn),
         WorkState::Held => Cell::painted("debugged", Paint::Warn),
         WorkState::Stopped | WorkState::Stalled => Cell::painted("hung", Paint::Bad),
     }

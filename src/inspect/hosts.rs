@@ -109,6 +109,7 @@ fn worker_object(worker: &PongWorker) -> Value {
         "last_crash_report": crash.as_ref().map(|crash| &crash.report).filter(|path| !path.is_empty()),
         "sandbox": worker.processes.is_sandboxed,
         "memory_kills": worker.work.as_ref().map_or(0, |work| work.memory_kills),
+        "peak_memory": peak_memory(worker),
         "processes": worker.processes.list.iter().map(process_object).collect::<Vec<_>>(),
     });
     if let Some(demand) = &worker.processes.demand {
@@ -117,6 +118,11 @@ fn worker_object(worker: &PongWorker) -> Value {
         });
     }
     object
+}
+
+/// The largest peak of the worker's processes, in bytes; `None`: it has no `--kill-memory`, or has measured nothing yet.
+pub(super) fn peak_memory(worker: &PongWorker) -> Option<u64> {
+    Some(worker.work.as_ref()?.peak_memory).filter(|bytes| *bytes > 0)
 }
 
 fn process_object(process: &ServerProcess) -> Value {

@@ -13,7 +13,7 @@ use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
 use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
-use super::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, problem};
+use super::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, peak_memory, problem};
 use super::inquiry::Answer;
 use super::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
 use crate::leadership::incident::Incident;
@@ -213,8 +213,10 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     pools.sort_by_key(|(_, pool)| (pool.trouble.is_none(), pool.idle > 0));
     let has_sandbox = pong.workers.iter().any(|worker| worker.processes.is_sandboxed);
     let has_demand = pools.iter().any(|(_, pool)| pool.servers.is_some());
+    let has_peak = pong.workers.iter().any(|worker| peak_memory(worker).is_some());
     let mut headings = vec!["POOL", ">SLOTS", ">IDLE", ">BUSY"];
     headings.extend(has_demand.then_some(SERVERS));
+    headings.extend(has_peak.then_some(">PEAK MEMORY"));
     headings.extend(
         has_sandbox
             .then_some("SANDBOX")
@@ -231,6 +233,7 @@ fn pools(pong: &Pong, screen: Screen) -> String {
                 .into_iter()
                 .chain(numbers)
                 .chain(has_demand.then(|| pool.servers_cell()))
+                .chain(has_peak.then(|| peak_of(name, pong)))
                 .chain(sandbox)
                 .chain(pool.cells())
                 .collect(),
@@ -247,6 +250,15 @@ fn pools(pong: &Pong, screen: Screen) -> String {
         }
     }
     table.render_with_reasons(screen) + &reports
+}
+
+/// The largest peak of memory in this pool.
+fn peak_of(pool: &str, pong: &Pong) -> Cell {
+    let workers = pong.workers.iter().filter(|worker| worker.pool == pool);
+    workers
+        .filter_map(peak_memory)
+        .max()
+        .map_or_else(|| "-".into(), |bytes| size(bytes).into())
 }
 
 /// Whether the workers of this pool have a sandbox.

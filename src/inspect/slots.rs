@@ -200,7 +200,7 @@ fn state_name(state: &State) -> &'static str {
         WorkState::Idle => "waits for a request",
         WorkState::Running => "runs",
         WorkState::Stopped => "hung: handler stopped",
-        WorkState::Ending => "ends",
+        WorkState::Ending | WorkState::Killing => "ends",
         WorkState::Stalled => "hung: no progress",
         WorkState::Held => "held by a debugger",
     }
@@ -209,7 +209,7 @@ fn state_name(state: &State) -> &'static str {
 fn state_cell(state: &State) -> Cell {
     let paint = match state.state {
         WorkState::Stopped | WorkState::Stalled => Paint::Bad,
-        WorkState::Ending | WorkState::Held => Paint::Warn,
+        WorkState::Ending | WorkState::Killing | WorkState::Held => Paint::Warn,
         WorkState::Idle | WorkState::Running => Paint::Plain,
     };
     Cell::painted(state_name(state), paint)

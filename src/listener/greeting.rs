@@ -15,6 +15,7 @@ use zhit_core::text;
 use zhit_core::text::quoted;
 
 use crate::layout::{Kind as _, Name, Span, SpanOrZero};
+use crate::sockets::stops;
 
 /// The first bytes of a header of the PROXY protocol, in its two versions. No valid frame begins like this.
 const PROXY_HEADERS: [&[u8; HEAD_BYTES]; 2] = [b"PROXY", b"\r\n\r\n\0"];
@@ -30,6 +31,9 @@ pub(super) fn is_proxy_header(first: &[u8]) -> bool {
 /// Listeners up to 0.4.0 refuse the option `trace`. So clients send it as a label with this start, and replace that label in the next line.
 /// Needed by: today's clients for Python and .NET, and each copy of them that users have made. They send every trace in this way.
 const TRACE_AS_LABEL: &str = "label=\ttrace=";
+
+/// The only option of a connection that [announces a stop](stops). It begins no Hit.
+const STOP: &str = "stop=";
 
 /// Options of a Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -131,6 +135,9 @@ impl Greeting {
             let missing = HEAD_BYTES + length as usize - self.bytes.len();
             if missing == 0 {
                 let text = String::from_utf8_lossy(&self.bytes[HEAD_BYTES..]);
+                if text == STOP && stops::announce() {
+                    return Greeted::Gone;
+                }
                 return Options::read(&text).map_or_else(Greeted::Wrong, Greeted::Begins);
             }
             let mut bytes = vec![0; missing];

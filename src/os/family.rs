@@ -75,6 +75,7 @@ pub fn reap_orphans() {
 fn reap(pid: u32, started: u64) {
     // The number may belong to another handler by now, whose exit status its slot needs.
     if start_ticks(pid).is_none_or(|now| now == started) {
+        super::memory::note_end(pid);
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
         let _ = number(pid).map(|pid| waitid(WaitId::Pid(pid), options));
     }

@@ -2,9 +2,12 @@
 //!
 //! The kernel's counters are cheap, but count a page in each fork. The exact size takes about 10 ms for each GiB. So a
 //! [`Meter`] reads it only if the counters allow that the limit is exceeded.
+//!
+//! It also keeps the [`peak`] of all these processes. That comes from the kernel's own marks, because a measurement misses short peaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use nix::libc;
 
@@ -19,6 +22,40 @@ const THREADS_MAX: usize = 1024;
 /// So many measurements may use the same list of processes. A process whose fork has not finished is not in it yet.
 const TREE_USES_MAX: u32 = 16;
 
+static KEEPS_PEAK: AtomicBool = AtomicBool::new(false);
+static PEAK_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// From now on, [`note_end`] has an effect.
+pub fn keep_peak() {
+    KEEPS_PEAK.store(true, Ordering::Relaxed);
+}
+
+/// The most resident bytes that a measured family or an ended child has had; 0: unknown.
+pub fn peak() -> u64 {
+    PEAK_BYTES.load(Ordering::Relaxed)
+}
+
+/// A process or a family has had so many bytes.
+pub fn note_peak(bytes: u64) {
+    PEAK_BYTES.fetch_max(bytes, Ordering::Relaxed);
+}
+
+/// Notes the peak of a child that has exited, and of the largest descendant that it has waited for. Call this before the child is reaped.
+#[expect(unsafe_code, reason = "no crate passes the fifth argument of waitid(2)")]
+pub fn note_end(pid: u32) {
+    if !KEEPS_PEAK.load(Ordering::Relaxed) {
+        return;
+    }
+    let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
+    // SAFETY: zeros are a valid `rusage`, and the call writes only into it. Linux allows a null pointer instead of a `siginfo_t`.
+    let usage = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        libc::syscall(libc::SYS_waitid, libc::P_PID, pid, 0_usize, options, &raw mut usage);
+        usage
+    };
+    note_peak(u64::try_from(usage.ru_maxrss).unwrap_or(0) * 1024);
+}
+
 /// The counters of a process.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counters {
@@ -27,16 +64,20 @@ struct Counters {
     /// The same without shared memory, which may be a mapped file.
     anonymous_bytes: u64,
     file_bytes: u64,
+    /// The most resident bytes since its last `exec`, and the swapped bytes.
+    peak_bytes: u64,
 }
 
 impl Counters {
     fn of(pid: u32) -> Option<Self> {
         let status = read(pid, "status");
-        let anonymous_bytes = bytes_of(&status, "RssAnon:")? + bytes_of(&status, "VmSwap:").unwrap_or(0);
+        let swapped_bytes = bytes_of(&status, "VmSwap:").unwrap_or(0);
+        let anonymous_bytes = bytes_of(&status, "RssAnon:")? + swapped_bytes;
         Some(Self {
             bytes: anonymous_bytes + bytes_of(&status, "RssShmem:")?,
             anonymous_bytes,
             file_bytes: bytes_of(&status, "RssFile:")?,
+            peak_bytes: bytes_of(&status, "VmHWM:").unwrap_or(0) + swapped_bytes,
         })
     }
 
@@ -124,6 +165,8 @@ impl Meter {
             let is_own = |own: &Counters| !is_same.unwrap_or_else(|| seems_same(own));
             all.extend(Counters::of(*pid).filter(is_own).map(|counters| (*pid, counters)));
         }
+        // The limit holds for the family, and its peaks may have been at the same time.
+        note_peak(all.values().map(|counters| counters.peak_bytes).sum());
         let sum = all.values().map(|counters| counters.bytes).sum();
         if sum <= limit {
             self.last = None;

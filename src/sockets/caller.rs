@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use rustix::io::Errno;
 use zhit_core::frame::{Decoder, Frame, Over};
 use zhit_core::protocol::limits::{CALLER_BYTES_MAX, GRACE, NOTE_BYTES_MAX, SOCKET_FRAME_BYTES_MAX, WINDOW_BYTES};
-use zhit_core::protocol::message::{Channel, Progress};
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming, Status};
@@ -46,6 +46,7 @@ pub struct Caller {
     wrong: Option<String>,
     /// The last progress that was sent, and its request.
     told: Option<(u64, Progress)>,
+    stops: Stops,
     /// When the last request or reply moved.
     active_at: Moment,
     /// End the Hit after this long without a request.
@@ -63,6 +64,17 @@ pub struct Caller {
     upload: Option<Upload>,
     /// Whether the current reply is the error of a method. `None`: its body has not begun.
     has_raised: Option<bool>,
+}
+
+/// The requests that the client has stopped.
+#[derive(Debug, Default)]
+struct Stops {
+    watch: super::stops::Watch,
+    /// The numbers of the last stopped request, and of the last request whose stop the slot has confirmed.
+    asked: u64,
+    confirmed: u64,
+    /// Whether a stopped request has been cut short. Its server may be dead, so the Hit ends.
+    has_ended_hit: bool,
 }
 
 /// A request that has not ended yet. The slot enforces its deadline until the reply, and the caller after a failure.
@@ -104,6 +116,7 @@ impl Caller {
             remarks: Default::default(),
             wrong: None,
             told: None,
+            stops: Stops::default(),
             active_at: now,
             idle_max,
             first_idle_max: idle_max,
@@ -146,6 +159,7 @@ impl Caller {
             self.has_raised.get_or_insert_with(|| piece.bytes.starts_with(RAISED));
         }
         let Some(status) = piece.end else { return };
+        self.stops.has_ended_hit |= status == Status::Cancelled && self.stops.asked > 0;
         let has_raised = self.has_raised.take() == Some(true);
         if let Some(upload) = self.upload.as_mut().filter(|_| session.is_answered_early()) {
             // At its own deadline, the slot ends the Hit, and names the method.
@@ -198,6 +212,9 @@ impl Caller {
     /// Moves bytes between the connection and the session, passes the time to both, and tells the client when the Hit is
     /// over.
     pub fn turn(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
+        if self.stops.watch.is_stopped(&self.stream) {
+            self.stop(session, out);
+        }
         let asked = self.take_requests(now, session, out);
         session.flush(now, out);
         self.follow_upload(now, session);
@@ -217,7 +234,8 @@ impl Caller {
             session.abandon(out);
             self.end(&over(session, Exit::Deadline, text));
         }
-        if !self.is_over() && (self.has_whole_reply(session) || self.last_bytes_until().is_some_and(|at| at <= now)) {
+        let is_complete = self.has_whole_reply(session) || self.stops.has_ended_hit;
+        if !self.is_over() && (is_complete || self.last_bytes_until().is_some_and(|at| at <= now)) {
             session.abandon(out);
             self.close();
         }
@@ -293,6 +311,17 @@ impl Caller {
         }
     }
 
+    /// The client has [stopped](super::stops) its job. If the job has only waited so far, it never begins.
+    fn stop(&mut self, session: &mut Session, out: &mut Outbox) {
+        if session.seq() > 1 || session.is_mid_request() {
+            self.stops.asked = session.answered() + 1;
+            session.stop_request(self.stops.asked);
+        } else if !self.is_over() {
+            session.abandon(out);
+            self.end(&Over::new(Exit::Lost, "the client has stopped its job; nothing ran"));
+        }
+    }
+
     /// Reads requests and gives them to the session. Returns whether there were any.
     fn take_requests(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) -> bool {
         let mut moved = false;
@@ -319,6 +348,11 @@ impl Caller {
                 Ok(Some(Frame::Body { bytes, last })) => self.piece = Some((bytes, last)),
                 Ok(Some(Frame::Cancel(request))) => {
                     session.cancel(request.saturating_add(session.number_offset()));
+                    session.flush(now, out);
+                }
+                Ok(Some(Frame::Stop(request))) => {
+                    self.stops.asked = request.saturating_add(session.number_offset());
+                    session.stop_request(self.stops.asked);
                     session.flush(now, out);
                 }
                 // The listener has read the options. Other frames are for clients.
@@ -382,6 +416,7 @@ impl Caller {
             moved = true;
         }
         self.tell_progress(session);
+        self.confirm_stop(session);
         self.stream.flush();
         moved || self.stream.unwritten() < before
     }
@@ -425,6 +460,18 @@ impl Caller {
         let text = format!("the Hit was lost: {why}; {}", describe::ledger(session));
         self.end(&over(session, Exit::Lost, text.clone()));
         text
+    }
+
+    /// Returns a frame `S` to the client once the slot has accepted it. A listener or slot of an older release ignores this frame.
+    fn confirm_stop(&mut self, session: &Session) {
+        if let Some(work) = session.work().filter(|work| work.state == WorkState::Killing)
+            && self.framing == SocketFraming::Zhit
+            && work.seq > session.answered()
+            && std::mem::replace(&mut self.stops.confirmed, work.seq) != work.seq
+        {
+            self.stream
+                .write(frame::stop(work.seq.saturating_sub(session.number_offset())));
+        }
     }
 
     /// Sends the progress, or drops it if it would have to wait.

@@ -292,6 +292,7 @@ impl Entry {
         {
             let number = control.slots.len() as u32 + 1;
             let waker = Waker::new()?;
+            crate::sockets::stops::register(&waker);
             let me = control.worker.registration_of(number);
             let socket = self.dir.slot_socket(me.slot);
             let slot = SlotThread::new(me, Arc::clone(&control.worker), socket, waker.clone(), ticket)?;

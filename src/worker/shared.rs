@@ -163,6 +163,10 @@ impl Worker {
         Work {
             hits,
             memory_kills: memory_kills().0,
+            peak_memory: self
+                .latest_options()
+                .kill_memory
+                .map_or(0, |_| crate::os::memory::peak()),
             ..self.journals.work().clone()
         }
     }

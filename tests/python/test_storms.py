@@ -229,3 +229,50 @@ def test_no_job_runs_twice_or_gets_lost(here, jobs, faults, preload):
             outcomes[fate if fate in ("crash", "hang") else "killed"] += 1
     print(dict(outcomes))
     assert outcomes["cancelled"] and outcomes["killed"] <= faults, outcomes
+
+
+STOPPED = """
+import os, time, zhit
+
+LOG = os.open("runs", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+def work(number, fate):
+    os.write(LOG, b"%d\\n" % number)
+    while fate == "hang" or (fate == "notice" and not zhit.cancelled()):
+        time.sleep(0.001)
+    time.sleep(number % 3 / 1000)
+    return number
+"""
+
+
+@pytest.mark.modes("program", "children")
+@pytest.mark.parametrize("jobs", [400, pytest.param(JOBS, marks=LONG)])
+def test_a_stop_ends_no_other_job(here, jobs):
+    """Jobs are stopped while they wait, begin, run or end. Stopped jobs and others share their Hits."""
+    here.write("stopped.py", STOPPED)
+    work, rng = importlib.import_module("stopped").work, random.Random(SEED)
+    kinds = ["hang"] * (jobs // 100) + ["notice"] * (jobs // 20) + ["race"] * (jobs // 4)
+    fates = dict(zip(rng.sample(range(jobs), len(kinds)), kinds))
+    with zhit.Executor(3) as executor:
+        futures = [executor.submit(work, number, fates.get(number)) for number in range(jobs)]
+        for number in sorted(fates):
+            # The lead decides how far the job has come.
+            lead = rng.randrange(6)
+            assert concurrent.futures.wait(futures[: max(0, number - lead)][-1:], PATIENCE).not_done == set(), number
+            executor.stop_job(futures[number])
+        assert not concurrent.futures.wait(futures, PATIENCE).not_done
+
+    runs = collections.Counter(map(int, Path("runs").read_text().split()))
+    equal([number for number, count in runs.items() if count > 1], [])
+    outcomes = collections.Counter()
+    for number, future in enumerate(futures):
+        if future.cancelled():
+            assert number in fates and number not in runs, number
+            outcomes["cancelled"] += 1
+        elif (error := future.exception()) is None:
+            assert fates.get(number) in (None, "race") and future.result() == number and number in runs, number
+            outcomes["done first" if number in fates else "done"] += 1
+        else:
+            assert number in fates and type(error) is zhit.Failed and error.code == 125, (number, error)
+            outcomes["killed" if "killed" in error.reason else "noticed" if number in runs else "not begun"] += 1
+    print(dict(outcomes))

@@ -753,6 +753,7 @@ fn work() -> Work {
         lost: 2,
         deadlines: 3,
         memory_kills: 4,
+        peak_memory: 0,
         methods: vec![MethodWork {
             name: "Doc.render".to_owned(),
             calls: 50,

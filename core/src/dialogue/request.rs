@@ -24,6 +24,8 @@ pub(super) struct Request {
     pub(super) has_reply_begun: bool,
     pub(super) progress: Option<Progress>,
     pub(super) cancel: Cancel,
+    /// If the client has stopped it: when its server is killed.
+    pub(super) kill_at: Option<Moment>,
     /// How many more bytes of it the recording takes.
     pub(super) recording_room: u64,
     /// After the server's end: until when the rest of it may arrive, for the recording.
@@ -71,7 +73,11 @@ impl Dialogue {
         if end.is_none() && line.has_ended() {
             end = self.on_closed(now, &mut request, line);
         }
-        match end.or_else(|| self.give_up_if_due(now, line).map(lost)) {
+        let end = end.or_else(|| match self.kill_at(&request) {
+            Some(at) => (now >= at).then(|| self.kill(line)),
+            None => self.give_up_if_due(now, line).map(lost),
+        });
+        match end {
             None => {
                 self.phase = Phase::Replying(request);
                 None
@@ -88,6 +94,22 @@ impl Dialogue {
             }
             end_of_hit => end_of_hit,
         }
+    }
+
+    /// When to kill the server for this request. This time replaces the grace, unless the worker exits at once.
+    pub(super) fn kill_at(&self, request: &Request) -> Option<Moment> {
+        request.kill_at.filter(|_| !self.is_cut_off)
+    }
+
+    /// Ends a stopped request and its Hit. The client has asked for this, so the Hit is not lost.
+    fn kill(&mut self, line: &mut impl Line) -> End {
+        let note = during(
+            &line.method(),
+            line.describe("was killed, because the client has stopped the request"),
+        );
+        line.notify(News::MustDie);
+        (self.phase, self.late, self.give_up_at) = (Phase::Finished, None, None);
+        replied((Status::Cancelled, note), Next::Done)
     }
 
     /// Ends the request at its deadline. The client learns it at once. If the server replies later, that reply is dropped.

@@ -230,6 +230,28 @@ fn the_process_of_one_hit_has_until_after_its_deadline() {
 }
 
 #[test]
+fn a_stopped_request_loses_its_process_unless_it_ends_first() {
+    let stopped = || {
+        let mut bench = Bench::asked(true);
+        bench.dialogue.cancel_now(at(0), &mut bench.line);
+        bench.dialogue.kill_unless_ended(at(100), &bench.line);
+        assert_eq!(bench.dialogue.next_deadline(), Some(at(100)));
+        assert_eq!(bench.turn(99), None, "neither the deadline nor the grace counts");
+        bench
+    };
+    let mut bench = stopped();
+    assert_eq!(bench.turn(100), Some((Some(Status::Cancelled), Next::Done)));
+    assert_eq!(bench.line.news, [News::MustDie]);
+    assert_eq!(bench.dialogue.busy_until(at(100), &bench.line), None);
+    assert_eq!(bench.dialogue.next_deadline(), None);
+
+    let mut bench = stopped();
+    bench.reply(b"done");
+    assert_eq!([bench.turn(100), bench.turn(200)], [OK, None]);
+    assert_eq!(bench.line.news, [News::Succeeded]);
+}
+
+#[test]
 fn an_early_reply_counts_when_the_server_has_read_the_rest() {
     for (unwritten, end) in [(0, OK), (1, Some((Some(Status::Ok), nothing(HUNG))))] {
         let mut bench = Bench::asked(false);

@@ -326,6 +326,8 @@ wire_enum! {
         Stalled = 4,
         /// A debugger has stopped the handler, so all times for the request stand still.
         Held = 5,
+        /// Only in WORKING: the client has [stopped](CloseReason::StopRequest) the request.
+        Killing = 6,
     } or Running
 }
 
@@ -374,6 +376,9 @@ wire_enum! {
         Detached = 3,
         /// It cancels the request whose reply `ack` names. The Hit continues.
         CancelRequest = 4,
+        /// The same, and the slot kills the server unless the request ends soon. The slot answers with WORKING. Releases up to 0.7.0
+        /// drop this message.
+        StopRequest = 5,
     }
 }
 

@@ -235,6 +235,9 @@ pub struct Work {
     /// Number of servers and handlers that were killed, because they exceeded `--kill-memory`.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub memory_kills: u64,
+    /// The largest peak of memory of its servers and handlers, in bytes; 0: unknown, or it has no `--kill-memory`.
+    #[cbor(n(11), skip_if = "fields::is_default")]
+    pub peak_memory: u64,
 }
 
 impl Work {

@@ -22,6 +22,8 @@ pub(super) struct Exchange {
     pub(super) is_complete: bool,
     /// Number of the request to cancel; 0: none. And when to send the next CLOSE for it.
     pub(super) cancelled: (u64, Moment),
+    /// Number of the last request that was not only cancelled, but stopped.
+    pub(super) stopped: u64,
 }
 
 impl Exchange {
@@ -36,6 +38,7 @@ impl Exchange {
             resumed: 0,
             is_complete: false,
             cancelled: (0, Moment::ZERO),
+            stopped: 0,
         }
     }
 }
@@ -155,6 +158,14 @@ impl Session {
     /// Hit continues.
     pub const fn cancel(&mut self, request: u64) {
         self.exchange.cancelled = (request, Moment::ZERO);
+    }
+
+    /// Like [`cancel`](Self::cancel), and the slot kills the server unless the request ends soon. The request may be incomplete.
+    pub const fn stop_request(&mut self, request: u64) {
+        if self.exchange.stopped != request {
+            self.cancel(request);
+            self.exchange.stopped = request;
+        }
     }
 
     /// The buffered data: pieces and bytes of replies that were not read, and bytes of requests without an

@@ -224,9 +224,15 @@ impl Session {
         let (request, at) = self.exchange.cancelled;
         // Otherwise the server could run an incomplete request.
         let is_complete = self.seq() > request;
-        if request == self.answered() + 1 && is_complete && at <= now {
+        let is_stopped = request == self.exchange.stopped;
+        if request == self.answered() + 1 && (is_complete || (is_stopped && self.is_mid_request())) && at <= now {
             self.exchange.cancelled.1 = now + self.config.interval;
-            out.push(self.close(CloseReason::CancelRequest));
+            let reason = if is_stopped {
+                CloseReason::StopRequest
+            } else {
+                CloseReason::CancelRequest
+            };
+            out.push(self.close(reason));
         }
     }
 

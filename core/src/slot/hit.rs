@@ -126,12 +126,22 @@ struct Request {
     report: State,
     /// The rest of the input, after the client has left (rule O8) or the Hit has ended. From then on, the reply is dropped.
     left_input: Option<Receiver>,
+    /// Whether the client has asked to kill the server, unless the request ends soon.
+    may_kill: bool,
 }
 
 impl Request {
     /// Ends the request. Only the first call has an effect.
     fn stop(&mut self, out: &mut Vec<Action>) {
         if self.report.state != WorkState::Ending {
+            self.report.state = WorkState::Ending;
+            out.push(Action::Stop);
+        }
+    }
+
+    /// The same, and [allows a kill](Hit::may_kill). The request may have been cancelled before.
+    fn kill(&mut self, out: &mut Vec<Action>) {
+        if !std::mem::replace(&mut self.may_kill, true) {
             self.report.state = WorkState::Ending;
             out.push(Action::Stop);
         }
@@ -293,6 +303,11 @@ impl Hit {
         matches!(&self.phase, Phase::Running(request) if request.left_input.is_none())
     }
 
+    /// Whether the client has stopped the running request. Its server then has only `--kill-after` to end it.
+    pub fn may_kill(&self) -> bool {
+        self.phase.request().is_some_and(|request| request.may_kill)
+    }
+
     /// The number of the running request, when it began, and the bytes of it and of its reply so far.
     pub fn running(&self) -> Option<(u64, Moment, [u64; 2])> {
         let Request { started_at, report, .. } = self.phase.request()?;
@@ -328,6 +343,7 @@ impl Hit {
         self.started = seq;
         self.phase = Phase::Running(Request {
             started_at,
+            may_kill: false,
             report: State {
                 state: WorkState::Running,
                 bytes_in,

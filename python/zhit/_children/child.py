@@ -16,10 +16,11 @@ from zhit._children.frames import BEGIN, END, QUIT, READY
 from zhit._children.leases import WAKE_SECONDS, Call, Lease
 from zhit._children.processes import Process
 from zhit.client import _NUMBERS, _PART, _TIMED_OUT, LONG_PIECE, Failed, Lost, Timeout, _frame, _Parser, _without_sigpipe
+from zhit.server import CANCELLED
 
 TICK_SECONDS = 0.05  # During a call, the thread looks this often for a deadline, a cancellation and the server's exit.
 EXIT_SECONDS = 5  # A server that has closed its socket gets this time to exit. One without a page also gets it to answer.
-KILL_SECONDS = 0.5  # A call may go on for so long after its deadline, as with `zhit serve`.
+KILL_SECONDS = 0.5  # A call may go on for so long after its deadline or a stop, as with `zhit serve`.
 INTERRUPT_SECONDS = 2  # The same after Ctrl-C.
 ASK_SECONDS = 5  # After this time, `ask_all` counts a server as hung.
 
@@ -163,7 +164,7 @@ class Child:
 
     def _run(self, lease: Lease, call: Call, is_sending: Callable[[], bool] = lambda: False) -> None:
         self.requests += 1
-        deadline, ended_at = time.monotonic() + lease.timeout, math.inf
+        deadline, ended_at, kill_at = time.monotonic() + lease.timeout, math.inf, math.inf
         has_arrived = has_cancelled = False
         for kind, payload in self._pages.exchange(call.frames, call.flow):
             has_arrived |= bool(kind)
@@ -184,7 +185,14 @@ class Child:
             if self._must_interrupt and self.method:
                 self._must_interrupt, self._grace = False, min(self._grace, INTERRUPT_SECONDS)
                 self.process.interrupt()
-            if (now := time.monotonic()) > deadline and not call.is_done:
+            now = time.monotonic()
+            if lease.is_stopped:
+                call.is_cancelled, deadline, kill_at = True, math.inf, min(kill_at, now + KILL_SECONDS)
+            if now > kill_at:
+                self.process.kill()
+                call.finish(Failed(CANCELLED, f"the server (pid {self.pid}) was killed, because its job was stopped{self._during()}"))
+                raise Gone("was killed, because its job was stopped")
+            if now > deadline and not call.is_done:
                 lease.answered = lease.begun
                 call.finish(Timeout(_TIMED_OUT, f"the call has taken longer than {lease.timeout:g} s (timeout){self._during()}"))
             if call.is_done or lease.end_reason:

@@ -79,7 +79,7 @@ class Lease:
     def __init__(self, label: str, timeout: float, wake: Wake) -> None:
         self.label, self.timeout, self.wake = label, timeout, wake
         self.calls: queue.SimpleQueue[Call | None] = queue.SimpleQueue()
-        self.is_granted = False
+        self.is_granted = self.is_stopped = False
         self.answered = self.begun = 0
         self.end_reason = ""
 
@@ -161,6 +161,10 @@ class ChildLink(_Link):
 
     def expect_end(self) -> None:
         pass
+
+    def stop(self) -> bool:
+        self._lease.is_stopped = True
+        return True
 
     def close(self) -> None:
         self._lease.end()

@@ -16,7 +16,10 @@ from zhit._launch.seat import Seat
 from zhit._page import serve_flags
 from zhit._page.links import AsyncHitLink, HitLink
 from zhit._page.places import Options
-from zhit.client import Lost, _Connection
+from zhit.client import Lost, _Connection, _frame, _without_sigpipe
+
+STOP_OPTION = b"stop="
+STOP_SECONDS = 10  # The listener answers a stop within this time.
 
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Serves
@@ -68,6 +71,25 @@ class _Watched(_Connection):
 class WatchedLink(_Watched, HitLink):
     def expect_end(self) -> None:
         self._is_ending = True
+
+    def stop(self) -> bool:
+        """After `expect_end`, this connection takes no more frames. src/sockets/stops.rs describes the other way."""
+        try:
+            with self._lock:
+                if not self._is_open:
+                    return True
+                if not self.socket.getsockname():
+                    self.socket.bind(b"\0zhit-stop-" + os.urandom(16).hex().encode())
+            with socket.socket(socket.AF_UNIX) as other:
+                other.settimeout(STOP_SECONDS)
+                other.connect(self._serves["address"])
+                _without_sigpipe(other.sendall, _frame(b"H", STOP_OPTION))
+                is_refused = other.recv(1)
+        except OSError as error:
+            raise RuntimeError(f"cannot stop the job: cannot tell zhit serve (pid {self._serves['pid']}): {error}") from error
+        if is_refused:
+            raise RuntimeError(f"cannot stop the job: the program zhit of this pool (pid {self._serves['pid']}) is too old; upgrade it")
+        return True
 
     def close(self) -> None:
         self._end_page()

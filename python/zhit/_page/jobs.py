@@ -22,16 +22,17 @@ import threading
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError, Future
 from typing import Any
 
-from zhit._page import spans
+from zhit._page import spans, stops
 from zhit._page.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, observe
 from zhit._page.forks import PerProcess, daemon
 from zhit._page.places import Options, Place
 from zhit._serve import functions
-from zhit.client import Busy, Lost
+from zhit.client import Busy, Failed, Lost
+from zhit.server import CANCELLED
 
 JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slots` or `processes` names another number.
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
@@ -52,12 +53,14 @@ _OLD_CAUSES = {
 
 
 class _Job:
-    __slots__ = ("args", "context", "future", "is_claimed", "kwargs", "method", "options", "since", "submitted_at")
+    __slots__ = ("args", "caller", "context", "future", "is_claimed", "is_stopped", "kwargs", "method", "options", "since", "submitted_at")
 
     def __init__(self, options: Options, method: str, args: tuple[Any, ...], kwargs: dict[str, Any] | None, is_observed: bool) -> None:
         self.future: Future[Any] = Future()
         self.options, self.method, self.args, self.kwargs = options, method, args, kwargs
-        self.submitted_at, self.is_claimed = time.monotonic(), False
+        self.submitted_at, self.is_claimed, self.is_stopped = time.monotonic(), False, False
+        # While it has a request. `stop` and the runner each set one of `is_stopped` and `caller`, and then read the other one.
+        self.caller: Caller | None = None
         self.context = contextvars.copy_context() if is_observed else None  # Filters and spans need the caller's context variables.
         self.since = time.time_ns() if is_observed else None
 
@@ -84,7 +87,8 @@ class Jobs(PerProcess):
 
     def _reset(self) -> None:
         self.waiting: deque[_Job] = deque()
-        self._threads: dict[threading.Thread, Future[Any] | None] = {}  # With the future of each thread's job.
+        self._threads: dict[threading.Thread, _Job | None] = {}  # With the job of each thread.
+        self._dropping = 0  # So many threads have taken waiting jobs in order to end them.
         self._idle = self._finishers = 0  # So many threads wait for a job, and so many for the end of all jobs.
         self.unserved: set[Runner] = set()  # Their Hits have no reply yet, so they may wait for a slot.
         self._unread: dict[Callable[[], None], None] = {}  # A function for each map that must still submit its items.
@@ -133,7 +137,7 @@ class Jobs(PerProcess):
                 if pid != self._pid:  # Unlike a thread, a greenlet goes on in a forked child.
                     return
                 job = self.waiting.popleft() if self.waiting else None
-                self._threads[thread] = job.future if job else None
+                self._threads[thread] = job
                 if not job and not runner.caller:
                     if self._finishers or not may_wait:
                         del self._threads[thread]
@@ -161,9 +165,44 @@ class Jobs(PerProcess):
                 if not self.waiting or self.waiting[0].submitted_at > before:
                     return
                 job = self.waiting.popleft()
-            job.args, job.kwargs = (), None
-            if job.claim():
-                job.future.set_exception(error)
+                self._dropping += 1
+            with self._dropped():
+                job.args, job.kwargs = (), None
+                if job.claim():
+                    job.future.set_exception(error)
+
+    @contextlib.contextmanager
+    def _dropped(self) -> Iterator[None]:
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._dropping -= 1
+
+    def stop(self, future: Future[Any]) -> bool:
+        """Ends one job. Returns false if it has ended before."""
+        if not isinstance(future, Future):
+            raise TypeError(f"cannot stop {future!r:.100}: pass the future that submit has returned")
+        with self._own():
+            if future.done():
+                return False
+            thread, job = next(((thread, job) for thread, job in self._threads.items() if job and job.future is future), (None, None))
+            if not job and (job := next((job for job in self.waiting if job.future is future), None)):
+                self.waiting.remove(job)
+                self._dropping += 1
+            elif not job and not self._dropping:
+                raise ValueError("cannot stop the job: its future belongs to another pool or process; call stop_job where you submitted it")
+        if not job:
+            return future.cancel()
+        if not thread:
+            with self._dropped():
+                future.cancel()
+                job.claim()  # Only then does `as_completed` notice it.
+        elif not future.cancel():
+            job.is_stopped = True
+            if (caller := job.caller) and (link := caller.link):
+                stops.stop(link, future, job.options, self.served.is_classless, may_wait=thread is not threading.current_thread())
+        return True
 
     def add_unread(self, finish: Callable[[], None]) -> None:
         """`wait` calls this function first."""
@@ -183,11 +222,13 @@ class Jobs(PerProcess):
             taken = list(filter(None, self._threads.values()))
             self._unread.clear()
             self._note_idle()
-        for future in taken:
-            future.cancel()
-        for job in jobs:
-            job.future.cancel()
-            job.claim()  # Only then does `as_completed` notice it.
+            self._dropping += 1
+        with self._dropped():
+            for job in taken:
+                job.future.cancel()
+            for job in jobs:
+                job.future.cancel()
+                job.claim()  # Only then does `as_completed` notice it.
 
     def refuse(self, error: Callable[[], BaseException]) -> None:
         """From now on, `submit` raises such an error."""
@@ -221,7 +262,7 @@ class Jobs(PerProcess):
         """Does nothing while a job or its callback runs."""
         with self._own():
             threads, end = self._threads.copy(), time.monotonic() + FORK_SECONDS
-            if self.waiting or not all(future is None or (future.done() and _is_quick_to_finish(future)) for future in threads.values()):
+            if self.waiting or not all(not job or (job.future.done() and _is_quick_to_finish(job.future)) for job in threads.values()):
                 return
             self._finishers += 1
             self._arrived.notify_all()
@@ -326,16 +367,22 @@ class Runner:
         jobs, losses = self._jobs, 0
         hopeful_at = began_at = time.monotonic()
         while True:
+            if job.is_stopped:
+                raise _stopped()
             caller = None
             try:
-                caller = self._caller_for(job)
+                job.caller = caller = self._caller_for(job)
                 if jobs.aborted or self._pid != jobs._pid or not job.claim():
                     raise jobs.aborted or CancelledError()
+                if job.is_stopped:
+                    raise _stopped()
                 return caller.ask_job(jobs.may_share and bool(jobs.waiting), job.method, args, kwargs)
             except BaseException as error:
                 if caller:
                     caller.end_spans(error)
                 cause = _cause_of(error) if isinstance(error, Busy) else None  # With a cause, nothing has run.
+                if job.is_stopped and (cause or (isinstance(error, Lost) and caller and caller.has_not_run)):
+                    raise _stopped() from None
                 if isinstance(error, Lost):
                     losses += 1
                     if losses > LOST_HITS or not (caller and caller.has_not_run) or error.code not in _MAY_REPEAT:
@@ -349,7 +396,8 @@ class Runner:
                     raise
             finally:
                 jobs.unserved.discard(self)
-                if caller and not caller.takes_more:
+                job.caller = None
+                if caller and (job.is_stopped or not caller.takes_more):  # A stop holds for the rest of the Hit.
                     self.end_hit()
                 elif caller and caller.observer:
                     caller.end_spans(None)
@@ -371,6 +419,10 @@ class Runner:
         self.caller = connect(jobs.served, jobs.place, observer, options)
         self._options, self._hit_at = options.text, time.monotonic()
         return self.caller
+
+
+def _stopped() -> Failed:
+    return Failed(CANCELLED, "the job was stopped before it began")
 
 
 def _is_quick_to_finish(future: Any) -> bool:

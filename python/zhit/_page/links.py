@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, Union
 
 from zhit._wire.messages import ANY_KEY, Packed, Reader, collect
 from zhit._wire.notes import Notes
-from zhit.client import PIECE, AsyncHit, Failed, Hit, Progress, _closing, _importing
+from zhit.client import PIECE, AsyncHit, Failed, Hit, Progress, _closing, _frame, _importing
 from zhit.server import CANCELLED, Disconnected, thread
 
 if TYPE_CHECKING:
@@ -26,6 +26,9 @@ class Link(Protocol):
         """Yields the reply while it sends the request. If the parts fail, or the caller stops early, the stream is cut."""
 
     def expect_end(self) -> None: ...
+    def stop(self) -> bool:
+        """Stops the current request and all later ones, from any thread. Returns whether they are sure to end; if not, call it again."""
+
     def cancel(self) -> None: ...
     def close(self) -> None: ...
 
@@ -41,6 +44,7 @@ class AsyncLink(Protocol):
 
 class HitLink(Hit):
     pool_key = ANY_KEY
+    _confirmed_stop = 0  # The request whose frame S the slot has confirmed.
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
         """Empties a list of parts, so that no traceback keeps the page from resizing its buffers."""
@@ -58,6 +62,24 @@ class HitLink(Hit):
 
     def expect_end(self) -> None:
         """The next request is the last one. A listener is not told, because over TCP that would end the Hit at once."""
+
+    def stop(self) -> bool:
+        """Each call sends the frame again, because a C server that has borrowed the connection may read it instead of the worker."""
+        with self._lock:
+            if self._confirmed_stop == self.asked > 0:
+                return True
+            self._cancelled = self._cancelled or -1  # From now on, each request takes the lock for its writes.
+            is_between_frames = self._is_last or (self._frames is not Hit._frames and self._has_sent)
+            if self._is_asking and self._is_open and is_between_frames:
+                if not self._unsent:
+                    self._unsent.append(_frame(b"S", self.asked.to_bytes(8, "big")))
+                self._write()
+        return False
+
+    def _handle(self, kind: bytes, payload: bytes, progress: Progress | None) -> Failed | None:
+        if kind == b"S":
+            self._confirmed_stop = self.asked
+        return super()._handle(kind, payload, progress)
 
 
 class AsyncHitLink(AsyncHit):
@@ -79,6 +101,7 @@ class LocalLink:
     """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
 
     pool_key = ANY_KEY
+    _is_stopped = False
 
     def __init__(self, label: str, session: Session) -> None:
         self._session, self.label = session, label
@@ -116,12 +139,16 @@ class LocalLink:
     def cancel(self) -> None:
         self._is_cancelled = True
 
+    def stop(self) -> bool:
+        self._is_stopped = True
+        return False
+
     def report(self, done: int, total: int, text: str) -> None:
         if self._progress:
             self._progress(done, total, text)
 
     def is_cancelled(self) -> bool:
-        self._has_noticed = self._is_cancelled
+        self._has_noticed = self._is_cancelled or self._is_stopped
         return self._has_noticed
 
     def expect_end(self) -> None:

@@ -19,6 +19,7 @@ fn each_metric_has_its_help_before_all_its_samples() {
         busy: 1,
         work: Some(Work {
             memory_kills: 0,
+            peak_memory: 0,
             methods: Vec::new(),
             hits: 5,
             requests: 6,

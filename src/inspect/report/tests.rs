@@ -303,7 +303,7 @@ fn json_has_one_object_in_each_line() {
         r#""queued":0,"workers_total":1,"slots":{"slots":4,"idle":3,"busy":1,"draining":0,"silent":0,"without_server":0,"drained":0},"#,
         r#""workers":[{"worker":"w1","pool":"default","pid":815,"slots":4,"idle":3,"busy":1,"silent_ms":412,"#,
         r#""draining":false,"hung":0,"still_ms":0,"silent":false,"server":"working","trouble":null,"sandbox":false,"processes":[],"#,
-        r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null,"memory_kills":0}]}"#,
+        r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null,"memory_kills":0,"peak_memory":null}]}"#,
         "\n"
     );
     assert_same(

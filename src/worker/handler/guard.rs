@@ -12,7 +12,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::text::human::size;
 
 use crate::os::family::Family;
-use crate::os::memory::{Meter, Usage, can_add_up};
+use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
 use crate::worker::kept;
 
@@ -105,6 +105,7 @@ impl Guard {
         if !schedule.has_thread {
             signals::spawn("memory", watch)?;
             schedule.has_thread = true;
+            keep_peak();
             warn_of_old_kernel();
         }
         let due = clock::now() + pause(limit);

@@ -18,7 +18,7 @@ use zhit_core::protocol::Status;
 use super::guard::{Excess, Guard};
 use crate::os::family::{Family, copies, has_orphans_in, leaders};
 use crate::os::spawn::{self, Outfit};
-use crate::os::{Stat, Words, resident_bytes, start_ticks, watch_child};
+use crate::os::{Stat, Words, memory, resident_bytes, start_ticks, watch_child};
 use crate::sandbox::{Cell, Home};
 
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
@@ -227,6 +227,7 @@ impl Leader {
             // This has an effect only if `/proc` is not readable.
             self.signal_group(Signal::KILL);
         }
+        memory::note_end(pid);
         let _ = self.wait(WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
         self.forget();
     }

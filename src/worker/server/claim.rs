@@ -5,9 +5,11 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rustix::net::Shutdown;
+use rustix::process::Signal;
 use zhit_core::diagnosis::{self, Symptom};
 use zhit_core::fleet::{Event, ServerId};
 use zhit_core::protocol::limits::KILL_AFTER;
@@ -23,7 +25,7 @@ use super::{dial, probe};
 #[cfg(test)]
 use crate::layout::Handler;
 use crate::layout::{Server, ServerAddress};
-use crate::os::{Debugged, Stat, clock};
+use crate::os::{Debugged, Stat, clock, signal_process};
 use crate::sockets::Stream;
 
 /// A connection of a Hit to its server, which may not stand yet.
@@ -388,6 +390,15 @@ impl Claim {
                 .entry(self.id)
                 .and_modify(|entry| entry.is_doubted = true);
             servers.waker.wake();
+        }
+    }
+
+    /// Kills the process, because it has not ended a stopped request. The server has not failed, so its successor starts at once.
+    pub fn kill(&self) {
+        if let Some((servers, process)) = self.of_hit().zip(self.info.as_ref()).filter(|_| !self.has_ended()) {
+            process.is_killed_for_client.store(true, Ordering::Release);
+            servers.on(self.id, Event::Retired);
+            signal_process(process.pid, process.start_ticks, Signal::KILL);
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zhit_core::dialogue::{Asker, Dialogue, Late, Line as _};
 use zhit_core::frame;
+use zhit_core::protocol::limits::KILL_AFTER;
 use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
@@ -79,6 +80,12 @@ impl ServerConnection {
     /// See [`Dialogue::cancel_now`].
     pub fn cancel_now(&mut self, now: Moment) {
         self.dialogue.cancel_now(now, &mut self.line);
+    }
+
+    /// See [`Dialogue::kill_unless_ended`].
+    pub fn kill_unless_ended(&mut self, now: Moment) {
+        let by = now + self.line.claim.kill_after.unwrap_or(KILL_AFTER);
+        self.dialogue.kill_unless_ended(by, &self.line);
     }
 
     /// See [`Dialogue::cut_off`].

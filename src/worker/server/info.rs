@@ -30,6 +30,8 @@ pub(super) struct ProcessInfo {
     pub(super) has_hung: AtomicBool,
     /// Why it may hang, for the report.
     pub(super) hang_hint: OnceLock<String>,
+    /// Whether zhit has killed it, because a client has stopped its request.
+    pub(super) is_killed_for_client: AtomicBool,
     /// Until when its stacks are being read, or were read last.
     read_until: Mutex<Option<Moment>>,
     /// How it has ended, and the same for people.
@@ -49,6 +51,7 @@ impl ProcessInfo {
             left: Mutex::default(),
             has_hung: AtomicBool::new(false),
             hang_hint: OnceLock::new(),
+            is_killed_for_client: AtomicBool::new(false),
             read_until: Mutex::default(),
             end: OnceLock::new(),
         }

@@ -327,6 +327,7 @@ impl Line for SocketLine {
             News::Late(at, grace) => self.claim.report_late(at, grace),
             News::LostRequest => self.claim.report_lost_request(),
             News::LostLine => self.claim.report_lost(),
+            News::MustDie => self.claim.kill(),
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -463,6 +464,10 @@ impl Supervisor {
                 program.update(pid);
             }
             if let Some(exit) = exit {
+                let is_for_client = info.is_killed_for_client.load(Ordering::Acquire);
+                if is_for_client {
+                    process.ending = process.ending.then(Ending::Killed);
+                }
                 let is_killed = signal_name(exit.status) == Some("SIGKILL") && process.ending == Ending::No;
                 let cause = is_killed.then(|| cause_of_kill(process.memory_bytes));
                 let report = servers
@@ -476,6 +481,9 @@ impl Supervisor {
                         format!("the server (pid {pid}) was killed, because it did not end its Hit in time")
                     }
                     Ending::TooLarge(excess) => format!("the server (pid {pid}) {excess}"),
+                    _ if is_for_client => {
+                        format!("the server (pid {pid}) was killed, because a client has stopped its request")
+                    }
                     _ => format!("the server (pid {pid}) has ended ({}){cause}", exit.status),
                 };
                 let has_failed = process.ending == Ending::No && start_lines.is_none() && cause.is_empty();

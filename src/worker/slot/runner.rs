@@ -310,6 +310,13 @@ impl Runner {
         }
     }
 
+    /// The client has stopped the request. An ordinary program needs nothing more, because it has got its signal.
+    pub(super) fn kill_unless_ended(&mut self) {
+        if let Some(connection) = self.server() {
+            connection.kill_unless_ended(clock::now());
+        }
+    }
+
     /// Lets the handler exit, because its Hit is over and no request runs.
     pub(super) fn retire(&mut self) {
         if let Some(handler) = self.handler.get_mut() {
@@ -392,6 +399,12 @@ impl Runner {
         let now = clock::now();
         self.hang_check.on_request_end(now);
         self.file.set_hung(false);
+        if let Some((status, _)) = end.reply.as_mut().filter(|_| hit.may_kill())
+            && status.code() == Status::Cancelled.code()
+        {
+            // The server has noticed the stop. The log and the records must not show a failure.
+            *status = Status::Cancelled;
+        }
         if let Some(journal) = &mut self.journal {
             let call = self
                 .handler

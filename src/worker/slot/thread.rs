@@ -230,10 +230,15 @@ impl SlotThread {
                     Action::SendToProcess(process, message) => _ = self.io.listener.tell(process.pid, &message),
                     Action::Record(step) => self.record(step),
                     Action::Start { seq, timeout } => self.start(seq, timeout),
-                    Action::Stop => self
-                        .io
-                        .runner
-                        .stop(self.slot.hit().is_some_and(|hit| hit.is_running_for_client())),
+                    Action::Stop => {
+                        let hit = self.slot.hit();
+                        self.io
+                            .runner
+                            .stop(hit.as_ref().is_some_and(|hit| hit.is_running_for_client()));
+                        if hit.is_some_and(|hit| hit.may_kill()) {
+                            self.io.runner.kill_unless_ended();
+                        }
+                    }
                     Action::Retire => {
                         if let Some(loan) = self.page.take_loan() {
                             self.io.drop_loan(loan);

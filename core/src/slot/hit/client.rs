@@ -130,6 +130,14 @@ impl Hit {
                             request.stop(out);
                         }
                     }
+                    CloseReason::StopRequest => {
+                        if let Phase::Running(request) = &mut self.phase
+                            && self.started == ack.seq
+                        {
+                            request.kill(out);
+                            out.push(Action::send_by(route, self.working(self.opened.attach)));
+                        }
+                    }
                 }
             }
             _ => {}

@@ -24,7 +24,7 @@ impl Hit {
             hit: self.opened.hit,
             attach,
             ack: self.requests.ack(),
-            state,
+            state: if self.may_kill() { WorkState::Killing } else { state },
             seq: self.started,
             progress,
         })

@@ -1,0 +1,70 @@
+//! Stops of jobs whose connections cannot carry a frame `S`, because a Python pool closes their writing side after the request.
+//!
+//! Such a client binds its connected socket to an abstract name with [`NAME`], and sends the option `stop` over a second connection. Then
+//! each [`Caller`](super::Caller) of this process reads the name of its peer. Only the owner of a socket can name it.
+//!
+//! This works only in `zhit serve --kept`, whose listener and slots share a process. `python/zhit/_launch/watched.py` is the client.
+
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use rustix::net::{SocketAddrUnix, getpeername};
+
+use crate::os::Waker;
+
+const NAME: &[u8] = b"zhit-stop-";
+
+/// The threads that must look at their connections after a stop. Unset: this process takes no such stops.
+static WAKERS: OnceLock<Mutex<Vec<Waker>>> = OnceLock::new();
+
+/// Number of stops so far.
+static COUNT: AtomicU64 = AtomicU64::new(0);
+
+/// Call this before the slots start.
+pub fn enable() {
+    WAKERS.get_or_init(Mutex::default);
+}
+
+/// Wakes this thread after each stop.
+pub fn register(waker: &Waker) {
+    if let Some(wakers) = WAKERS.get() {
+        wakers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(waker.clone());
+    }
+}
+
+/// A client has named its socket. Returns false if this process takes no such stops.
+pub fn announce() -> bool {
+    let Some(wakers) = WAKERS.get() else { return false };
+    COUNT.fetch_add(1, Ordering::Release);
+    wakers
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .iter()
+        .for_each(Waker::wake);
+    true
+}
+
+/// Notices that the client of one connection has named its socket.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// The number of stops at the last look.
+    seen: u64,
+    is_stopped: bool,
+}
+
+impl Watch {
+    /// Asks the kernel only after a new stop.
+    pub(super) fn is_stopped(&mut self, connection: impl AsFd) -> bool {
+        let count = COUNT.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.seen, count) != count && !self.is_stopped {
+            let peer = getpeername(connection).ok().flatten();
+            let peer = peer.and_then(|peer| SocketAddrUnix::try_from(peer).ok());
+            self.is_stopped = peer.is_some_and(|peer| peer.abstract_name().is_some_and(|name| name.starts_with(NAME)));
+        }
+        self.is_stopped
+    }
+}
