@@ -969,8 +969,22 @@ class _Template:
     def fork_copies(self) -> None:
         """Returns only in a copy."""
         self.flush()
+        _name_threads()
         gc.freeze()  # The collector of a copy would write to all shared pages.
         self._control.send(b"template", NO_SIGPIPE)
+        try:
+            is_copy = self._follow_orders()
+        except BaseException:  # noqa: BLE001 - a signal's handler has raised it; exit handlers could remove files that copies still use
+            try:
+                traceback.print_exc()
+            finally:
+                os._exit(1)
+        if not is_copy:
+            gc.unfreeze()  # Otherwise the exit would skip the destructors of most globals.
+            sys.exit()
+
+    def _follow_orders(self) -> bool:
+        """Returns True in each copy, and False in the template when the worker no longer needs it."""
         room = socket.CMSG_SPACE(ORDER_FILES * struct.calcsize("i"))
         while True:
             try:
@@ -978,14 +992,13 @@ class _Template:
             except ConnectionError:
                 order = b""
             if not order:
-                gc.unfreeze()  # Otherwise the exit would skip the destructors of most globals.
-                sys.exit()
+                return False
             files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
             self.flush()  # A thread may have written since.
             with contextlib.suppress(OSError):
                 if not (child := os.fork()):
                     self._become_copy(order, files)
-                    return
+                    return True
                 os.waitpid(child, 0)
             if files:
                 with contextlib.suppress(OSError), socket.socket(fileno=files.pop(0)) as link:
@@ -1069,6 +1082,14 @@ class _Copy:
             self._template.flush()
         finally:
             os._exit(self.code & 0xFF)
+
+
+def _name_threads() -> None:
+    """The worker's warning has the names that the kernel knows. Before Python 3.14, each is "python". A sandbox refuses the change."""
+    for other in threading.enumerate():
+        if other is not threading.main_thread():
+            with contextlib.suppress(OSError), open(f"/proc/self/task/{other.native_id}/comm", "wb") as name:
+                name.write(other.name.encode("ascii", "replace"))
 
 
 def _writable_files() -> list[io.IOBase]:

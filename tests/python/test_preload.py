@@ -243,6 +243,15 @@ def test_a_template_is_replaced_and_open_pages_go_on(here, number):
         equal(page.run(IDS), (template, pid))
 
 
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGUSR1], ids=["KeyboardInterrupt", "SystemExit"])
+def test_a_signal_for_the_template_leaves_the_folders_of_open_pages(here, number):
+    code = "import signal; signal.signal(signal.SIGUSR1, lambda *_: sys.exit()); folder = tempfile.TemporaryDirectory(dir='.')"
+    with pool_with(code) as pool, pool.open() as page:
+        os.kill(template := page.run("TEMPLATE"), number)
+        wait_for_end(template)
+        assert page.run("os.path.exists(folder.name)")
+
+
 def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site):
     """This test plays the worker."""
     (ours, theirs), (closed, link) = socket.socketpair(type=socket.SOCK_SEQPACKET), socket.socketpair()
@@ -259,13 +268,13 @@ def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site):
 
 
 def test_a_thread_causes_one_warning(site):
-    code = "lock = threading.Lock(); threading.Thread(target=lambda: (lock.acquire(), threading.Event().wait()), daemon=True).start()\n"
-    code += "while not lock.locked(): pass"
+    code = "lock = threading.Lock(); threading.Thread(target=lambda: (lock.acquire(), threading.Event().wait()), daemon=True,"
+    code += "name='exporter').start()\nwhile not lock.locked(): pass"
     equal(in_forks(site, code, "lock.locked() and threading.active_count()"), [1])  # No thread is left that could free the lock.
     user = User(site, f"'lib:Lib', preload=True, max_hits=1, setup_args=[{code!r}]")
     equal([user("pool.call('run', 'lock.locked()')") for _ in range(3)], [True] * 3)
     user("pool.close()")
-    equal(len(re.findall("template.* thread", site.log("user"))), 1)
+    equal(re.findall(r"template.* thread.*\((.*)\)", site.log("user")), ["exporter"])
 
 
 @pytest.mark.parametrize("sandbox", [False, zhit.Sandbox(read=["letters"])], ids=["plain", "sandbox"])
