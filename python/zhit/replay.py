@@ -98,6 +98,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--script", metavar="FILE", help="load this script, or module of python -m, as __main__ without its main block")
     parser.add_argument("--preload", action="store_true", help="call the classmethod preload before setup")
     parser.add_argument("--import", dest="modules", metavar="MODULE", action="append", default=[], help="also import this module")
+    # Needed by: commands for 0.7.0, in which this was short for --pdb.
+    parser.add_argument("--p", dest="pdb", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--pdb", action="store_true", help="start pdb at the line of each exception")
     return parser
 

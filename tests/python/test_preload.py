@@ -432,4 +432,4 @@ def test_a_copy_in_a_sandbox_has_its_own_folder_and_reads_that_of_the_template(h
 def test_a_sandbox_with_more_slots_warns(site):
     user = User(site, "'lib:Lib', preload=True, sandbox=True, max_hits=1, slots=2")
     assert isinstance(user(), int)
-    eventually("the log has the warning", lambda: re.search("WARN.*slot", site.log("user")))
+    eventually("the log has the warning", lambda: re.search("WARN.*the sandbox does not separate them", site.log("user")))

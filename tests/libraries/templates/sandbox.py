@@ -5,6 +5,7 @@ import os
 import platform
 import re
 import signal
+from pathlib import Path
 
 from preloaded import SANDBOX, Served
 from support import Site, equal, eventually
@@ -36,6 +37,9 @@ REFUSED = [
 ]
 if tuple(map(int, re.findall(r"\d+", platform.release())[:2])) >= (6, 12):
     REFUSED += ["os.kill({pid}, 0)", "os.kill(TEMPLATE, 0)"]
+SCOPE = Path("/proc/sys/kernel/yama/ptrace_scope")
+if SCOPE.exists() and SCOPE.read_text().strip() != "0":  # Then no copy can open the memory of another process anyway.
+    REFUSED = [probe for probe in REFUSED if "/mem" not in probe]
 FLAGS = (*SANDBOX, "--allow-read", "/proc", "--max-hits", "1")
 
 with Site() as site:
