@@ -112,6 +112,19 @@ def test_a_job_that_ends_first_keeps_its_result_and_its_server(patient):
     equal(patient.call("work", "last"), pid)
 
 
+def test_a_job_that_still_waits_at_an_address_can_be_stopped_again(here, patient, monkeypatch):
+    with patient.open() as page, monkeypatch.context() as short:
+        page.work("page")
+        future = patient.submit("work", "job", "notice")
+        short.setattr(stops, "USUAL_WAIT_SECONDS", 0)
+        short.setattr(stops, "CONFIRM_SECONDS", 0)
+        eventually("the job waits in zhit", lambda: "; 1 waiting" in here.run("zhit", "ping"))
+        with raises(RuntimeError, "if the job still waits for a slot, call stop_job again"):
+            patient.stop_job(future)
+    patient.stop_job(future)
+    check_stopped(future)
+
+
 @pytest.mark.parametrize("kind", ["own", "slots", "socket", "tcp"])
 def test_a_kill_is_no_crash_and_no_hang(here, lib, kind):
     if kind in ("own", "slots"):

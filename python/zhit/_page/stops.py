@@ -26,7 +26,10 @@ def stop(link: Link, future: Future[Any], options: Options, is_native: bool, may
     else:
         wait = serve_flags.seconds("wait", options.named.get("wait", USUAL_WAIT_SECONDS))
         seconds = min(wait, LONGEST_WAIT_SECONDS) + CONFIRM_SECONDS
-        problem = f"zhit has not confirmed the stop within {seconds:g} s; if its listener or worker has release 0.7.0 or older, upgrade it"
+        problem = (
+            f"zhit has not confirmed the stop within {seconds:g} s; if the job still waits for a slot, call stop_job again; "
+            "if its listener or worker has release 0.7.0 or older, upgrade it"
+        )
     end = time.monotonic() + seconds
     while not link.stop():
         if is_native:  # A C server that looks for a cancellation reads all frames before the worker does.
