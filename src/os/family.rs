@@ -81,7 +81,7 @@ fn reap(pid: u32, started: u64) {
     }
 }
 
-/// The leaders that this process has adopted from a template. They are no orphans.
+/// The leaders that this process has adopted from a template. They do not count as orphans.
 pub fn copies() -> MutexGuard<'static, BTreeSet<u32>> {
     static COPIES: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
     COPIES.lock().unwrap_or_else(PoisonError::into_inner)

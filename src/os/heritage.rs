@@ -1,4 +1,4 @@
-//! What a fork of another process would share with it, according to `/proc`: descriptors, memory and threads.
+//! Reads from `/proc` the descriptors, memory and threads that matter for the forks of another process.
 
 use std::fs;
 use std::io;
@@ -68,7 +68,7 @@ impl Descriptor {
             fs::read_link(&link)?,
         );
         let device = (major(file.rdev()), minor(file.rdev()));
-        // Some descriptors without a file, such as those of inotify, claim to have one.
+        // Some descriptors without a file, for example for inotify, claim to have one.
         let is_file = target.is_absolute() && (file.is_file() || file.is_dir());
         let usage = match flags & OFlags::ACCMODE {
             _ if flags.contains(OFlags::PATH) => Usage::Stateless,

@@ -131,7 +131,7 @@ impl Supervisor {
         self.templates.push(template);
     }
 
-    /// Passes on the output of the templates, ends those that no server needs, and removes ended ones.
+    /// Passes on the output of the templates, ends each template that no server needs, and removes ended ones.
     fn watch_templates(&mut self, now: Moment) {
         let servers = &self.servers;
         self.templates.retain_mut(|template| {
@@ -251,7 +251,7 @@ impl Supervisor {
             Err(why) => return self.give_up(id, index, &why),
         };
         let template = &mut self.templates[index];
-        // The output of the only attempt begins with that of the template.
+        // The output of the only attempt begins with the lines of the template.
         process.start_lines = template.process.start_lines;
         let server = Arc::clone(&template.server);
         if let Some(warning) = template.on_copy() {
