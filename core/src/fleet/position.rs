@@ -422,6 +422,8 @@ impl Position {
             self.served = Some(self.newest);
             return self.newest;
         }
+        // The new policy may have a shorter time.
+        self.awake_until = now;
         self.stay_awake(now);
         self.add(now, out);
         self.newest

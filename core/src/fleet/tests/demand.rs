@@ -134,3 +134,20 @@ fn all_servers_wake_below_an_old_broker_or_without_the_minimum() {
     bench.renews(1, OWN);
     assert_eq!((bench.tick(1).len(), bench.fleet.demand()), (3, None));
 }
+
+#[test]
+fn a_reload_can_shorten_the_time_without_a_hit() {
+    let mut bench = Bench::one_of_three(shrinking(0));
+    let after = Duration::from_secs(1);
+    let policy = Policy {
+        shrinking: Some(Shrinking { minimum: 0, after }),
+        ..OWN
+    };
+    bench.renews(1, policy);
+    assert_eq!(bench.tick(1), [Action::Start(6)]);
+    bench.works(2, 6);
+    assert_eq!(bench.claim(3), Some(6));
+    bench.replies(4, 6);
+    bench.releases(4, 6);
+    assert!(bench.tick(1004).contains(&Action::Stop(6)));
+}
