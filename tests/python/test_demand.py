@@ -1,5 +1,6 @@
 """`min_processes`: servers end when no page needs them, and wake again."""
 
+import dataclasses
 import importlib
 import os
 import pickle
@@ -73,7 +74,7 @@ def test_an_executor_grows_and_shrinks(here):
 
 def test_other_answers_keep_their_repr_and_old_ones_open():
     old = zhit.Answers()
-    del old.asleep
+    equal((vars(old), dataclasses.astuple(old)), ({"results": {}, "failed": {}, "hung": []}, ({}, {}, [])))
     equal(repr(pickle.loads(pickle.dumps(old))), "Answers(results={}, failed={}, hung=[])")
 
 

@@ -276,3 +276,4 @@ def test_a_stop_ends_no_other_job(here, jobs):
             assert number in fates and type(error) is zhit.Failed and error.code == 125, (number, error)
             outcomes["killed" if "killed" in error.reason else "noticed" if number in runs else "not begun"] += 1
     print(dict(outcomes))
+    assert outcomes["noticed"] + outcomes["killed"], "no stop has reached a running job"
