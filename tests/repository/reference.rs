@@ -127,7 +127,7 @@ fn text(blocks: &[Block]) -> String {
         match block {
             Block::Section(heading) | Block::Subsection(heading) => page += &wrapped(heading, 0),
             Block::Term(level, words) | Block::Paragraph(level, words) => {
-                page += &wrapped(&plain(words), 2 + 4 * level)
+                page += &wrapped(&plain(words), 2 + 4 * level);
             }
             Block::Example(lines) => page.extend(lines.iter().map(|line| format!("    {line}\n"))),
         }
