@@ -84,7 +84,7 @@ pub enum Command {
 pub fn parse() -> Command {
     let words: Vec<OsString> = std::env::args_os().collect();
     if matches!(&words[..], [_, help, topic] if help == "help" && topic == "layout") {
-        // As with clap's help, a closed pipe is no error.
+        // As with clap's help, a closed pipe is not an error.
         let _ = std::io::stdout().write_all(texts::layout_reference().as_bytes());
         std::process::exit(0);
     }

@@ -950,7 +950,7 @@ class _Template:
         try:
             self._control = socket.socket(fileno=control)
         except OSError:
-            sys.exit("cannot preload: the descriptor of $ZHIT_TEMPLATE is no socket; make the wrapper pass it on")
+            sys.exit("cannot preload: the descriptor of $ZHIT_TEMPLATE is not a socket; make the wrapper pass it on")
         self._control.setblocking(True)
         self._control.set_inheritable(False)
         libc, self._errno = ctypes.CDLL(None, use_errno=True), ctypes.get_errno

@@ -16,7 +16,7 @@ class Answers(Generic[T]):
     results: dict[str, T] = field(default_factory=dict)
     failed: dict[str, BaseException] = field(default_factory=dict)  # The exception of the method, or `Lost` if the process has died.
     hung: list[str] = field(default_factory=list)  # These have not answered in time, and may still run the method.
-    # With `min_processes`: so many servers did not run, and were not asked. It is no field, so `asdict` and `astuple` give three values.
+    # With `min_processes`: so many servers did not run, and were not asked. It is not a field: `asdict` and `astuple` give three values.
     asleep = 0
 
     def __repr__(self) -> str:

@@ -172,7 +172,7 @@ pub fn pairs(text: &'static str) -> impl Iterator<Item = Entry> {
     text.lines().zip(text.lines().skip(1)).step_by(2)
 }
 
-/// What `zhit help layout` prints. The first line of the file names its generator.
+/// The text of `zhit help layout`. The first line of the file names its generator.
 pub(super) fn layout_reference() -> &'static str {
     let file = include_str!("../../man/zhit-layout.txt");
     file.split_once('\n').map_or(file, |(_, reference)| reference)

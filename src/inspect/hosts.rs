@@ -64,7 +64,7 @@ fn layout_object(state: &HostState) -> Value {
     })
 }
 
-/// Who has drained this host; `None`: it is not drained.
+/// The operator who has drained this host; `None`: it is not drained.
 pub(super) fn drained_by(pong: &Pong) -> Option<&str> {
     Some(&pong.state.as_ref()?.drain.as_ref()?.by)
 }

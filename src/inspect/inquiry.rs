@@ -218,7 +218,7 @@ impl Inquiry {
         }
     }
 
-    /// Marks those of these `drained` hosts that have not answered.
+    /// Marks each `drained` host that has not answered.
     pub(super) fn excuse(&mut self, drained: &BTreeSet<&String>) {
         for ((host, question), answer) in &mut self.all {
             let is_missing = matches!(answer, Some(Answer::Unreachable(_) | Answer::Silent(_)));

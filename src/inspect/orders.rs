@@ -30,7 +30,7 @@ pub(super) struct Host<'a, 'b> {
     pub(super) name: &'a str,
     options: &'a PingOptions,
     prober: &'a mut Prober<'b>,
-    /// What the command does, for errors, such as `drain`.
+    /// The verb of the command, for errors, such as `drain`.
     verb: &'static str,
 }
 

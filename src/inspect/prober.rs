@@ -84,7 +84,7 @@ impl<'a> Prober<'a> {
         (self.target_host != self.own_host).then_some(&self.target_host)
     }
 
-    /// Whether this machine is outside the cluster, and has no broker. That is no fault.
+    /// Whether this machine is outside the cluster, and has no broker. That is not a fault.
     pub(super) fn is_outside_without_broker(&self) -> bool {
         self.is_outside && !expects_broker(self.home()).unwrap_or(true)
     }

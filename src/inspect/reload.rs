@@ -46,7 +46,7 @@ pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Pr
     }
 }
 
-/// The hosts of the cluster, without those that were drained and switched off.
+/// The hosts of the cluster, except drained hosts that are switched off.
 fn all_hosts(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Vec<String>, Failure> {
     if let Some(why) = options.place.no_key() {
         return Err(Ended::with(Exit::Refused, format!("cannot reload all hosts: {why}")));

@@ -1,4 +1,4 @@
-//! What a broker, worker or listener knows about its layout: whether the file has changed, and how the last reload has ended.
+//! Tracks the layout of a broker, worker or listener: whether the file has changed, and how the last reload has ended.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

@@ -77,7 +77,7 @@ impl Heartbeats {
     }
 }
 
-/// What the broker must learn at once if it changes.
+/// If one of these facts changes, the broker must learn it at once.
 #[derive(Default, PartialEq, Eq)]
 struct Report {
     server: ServerState,

@@ -18,7 +18,7 @@ pub(crate) enum Block {
     Example(Vec<String>),
 }
 
-/// What the next line of text is.
+/// The role of the next line of text.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Next {
     #[default]

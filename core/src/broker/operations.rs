@@ -12,7 +12,7 @@ use crate::protocol::limits::{LISTENERS_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
 use crate::protocol::message::{LayoutState, Listens, Manage, Managed, Message, Order, Outcome, Reloaded, Remark};
 use crate::protocol::{Moment, Peer};
 
-/// The layouts of the broker and of this host's listeners. The registry has those of the workers.
+/// The layouts of the broker and of this host's listeners. The registry has the layouts of the workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Operations {
     pub(super) own: LayoutState,
@@ -68,7 +68,7 @@ impl Operations {
         }
     }
 
-    /// An order could not be sent to this peer. Only this tells a listener that has exited from one that is stopped.
+    /// An order could not be sent to this peer. Only this tells a listener that has exited from a stopped one.
     pub(super) fn on_disconnected(&mut self, peer: Peer) {
         self.listeners.remove(&peer);
     }

@@ -34,7 +34,7 @@ pub struct Shrinking {
     pub after: Duration,
 }
 
-/// What a fleet remembers for this.
+/// The state of a fleet that can shrink.
 #[derive(Debug, Default)]
 pub(super) struct Orders {
     /// Number of wakes that brokers have ordered.
@@ -157,7 +157,7 @@ impl Fleet {
         self.orders.has_worked
     }
 
-    /// What the broker must know to wake servers; `None`: the fleet never shrinks.
+    /// The counts with which the broker wakes servers; `None`: the fleet never shrinks.
     pub fn demand(&self) -> Option<Demand> {
         let minimum = self.policy.shrinking?.minimum;
         let asleep = self.count(|position| position.is_asleep) as u32;

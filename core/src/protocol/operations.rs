@@ -21,7 +21,7 @@ pub struct Manage {
     /// The host that the command wants to reach. Another host can have got its address.
     #[cbor(n(3), decode_with = "fields::name")]
     pub host: String,
-    /// Who gives the order, for the log. The broker adds the owner of the sender's key.
+    /// The name of the operator, for the log. The broker adds the owner of the sender's key.
     #[cbor(n(4), with = "fields::note")]
     pub by: String,
     /// Reload only the workers and listeners of this pool.
@@ -30,7 +30,7 @@ pub struct Manage {
 }
 
 wire_enum! {
-    /// What an operator wants.
+    /// The order of an operator.
     pub enum Order {
         /// Broker, workers and listeners read the layout again.
         Reload = 1,
@@ -92,7 +92,7 @@ wire_enum! {
     } or Pending
 }
 
-/// What a broker, worker or listener knows about its layout.
+/// The state of the layout in a broker, worker or listener.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct LayoutState {
     /// Whether its file has changed since the process has read it.
@@ -143,7 +143,7 @@ pub struct Listens {
 /// The part of PONG about drains and layouts.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct HostState {
-    /// Who has drained this host; `None`: it is not drained.
+    /// The operator who has drained this host; `None`: it is not drained.
     #[cbor(n(0), decode_with = "fields::optional")]
     pub drain: Option<Drain>,
     /// Whether the host is drained, and its last Hit has ended. Private pools do not count.
@@ -163,7 +163,7 @@ pub struct HostState {
 /// The drain of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Drain {
-    /// Who has ordered it.
+    /// The operator who has ordered it.
     #[cbor(n(0), with = "fields::note")]
     pub by: String,
 }

@@ -38,7 +38,7 @@ static inline void zhit_flush_all_(void) {
     fflush(NULL);
 }
 
-/** Exit handlers and static destructors run in reverse order. So this one ends a copy before those of the template. */
+/** Exit handlers and static destructors run in reverse order. So this one ends a copy before the template's handlers run. */
 #ifdef __GLIBC__
 __attribute__((noreturn)) static inline void zhit_end_copy_(int code, void *unused) {
     (void)unused;
@@ -98,7 +98,7 @@ static inline void zhit_apply_entry_(zhit_order_ *order, char *entry) {
     }
 }
 
-/** If the template has seeded or used `rand`, each copy gets a seed of its own. Otherwise it starts as any program. */
+/** If the template has seeded or used `rand`, each copy gets a new seed. Otherwise it starts as any program. */
 static inline void zhit_reseed_(void) {
     /* NOLINTBEGIN(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp): the generator is the user's choice */
     int next = rand();

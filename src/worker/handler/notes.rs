@@ -59,7 +59,7 @@ fn is_on_noexec_mount(program: &OsStr) -> bool {
     found.is_some_and(|found| found.f_flag.contains(StatVfsMountFlags::NOEXEC))
 }
 
-/// The first line of a script, after `#!`; `None`: the file is no script.
+/// The first line of a script, after `#!`; `None`: the file is not a script.
 fn first_line(script: &Path) -> Option<Vec<u8>> {
     let mut start = [0; SCRIPT_HEAD_BYTES];
     let count = File::open(script).and_then(|mut file| file.read(&mut start)).ok()?;

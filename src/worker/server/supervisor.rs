@@ -357,7 +357,7 @@ impl Supervisor {
         Ok(connection)
     }
 
-    /// What the next process of a server gets.
+    /// The settings for the next process of a server.
     fn equipment(&self, id: ServerId, has_frames: bool, upkeep: &Upkeep) -> Result<Equipment, String> {
         let state = self.servers.lock();
         let socket = state.entries.get(&id).and_then(|entry| entry.socket.as_ref());

@@ -75,7 +75,7 @@ impl Position {
         is_in_order || self.current().is_some()
     }
 
-    /// How many Hits it can have at a time without a wake, including those that old servers finish.
+    /// How many Hits it can have at a time without a wake, including the Hits that old servers finish.
     pub(in crate::fleet) fn hits_without_waking(&self) -> u32 {
         let current = self.current();
         let old = self.servers.iter().filter(|(id, _)| Some(**id) != current);

@@ -16,7 +16,7 @@ const OUTPUTS: [RawFd; 2] = [1, 2];
 /// Most descriptors that a copy replaces. An order also has the link, the memory for loans, the keeper and the sandbox.
 const REPLACED_MAX: usize = FILES_MAX - 4;
 
-/// What a copy gets instead of a descriptor of its template.
+/// The replacement of a template's descriptor in a copy.
 #[derive(Clone, Copy)]
 pub(super) enum Substitute {
     Listener,
