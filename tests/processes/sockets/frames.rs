@@ -22,6 +22,15 @@ client  43 00 00 00 08  00 00 00 00 00 00 00 01                     C, request 1
 server  46 00 00 00 0d  00 00 00 7d  63 61 6e 63 65 6c 6c 65 64     F, code 125, \"cancelled\"
 ";
 
+/// A request that is stopped. The worker confirms the stop before the server hears of it.
+const STOP: &str = "\
+client  45 00 00 00 01  77                                          E, 1 byte: \"w\"
+server  50 00 00 00 14  00 00 00 00 00 00 00 01  00 00 00 00 00 00 00 04  66 69 6c 65    P, 1 of 4, \"file\"
+client  53 00 00 00 08  00 00 00 00 00 00 00 01                     S, request 1
+server  53 00 00 00 08  00 00 00 00 00 00 00 01                     S, request 1
+server  46 00 00 00 0d  00 00 00 7d  63 61 6e 63 65 6c 6c 65 64     F, code 125, \"cancelled\"
+";
+
 fn connect(path: &Path) -> UnixStream {
     let stream = UnixStream::connect(path).expect("a listener");
     stream
@@ -136,6 +145,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     ];
     let site = Site::of(Host::serving(1, &worker), &["--pool", "digits"]);
     let mut types = play(&mut connect(&site.path()), shown);
+    types.extend(play(&mut connect(&site.path()), STOP));
 
     // With this listener, a client must name its pool.
     let any_pool = listen(&site.host, "any", &[]);
