@@ -16,6 +16,7 @@ fn at(seconds: u64) -> Moment {
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Script {
+    is_own_process: bool,
     frames: VecDeque<Frame>,
     unwritten: usize,
     is_closed: bool,
@@ -72,7 +73,7 @@ impl Line for Script {
         self.has_other_server = false;
     }
     fn is_own_process(&self) -> bool {
-        false
+        self.is_own_process
     }
     fn has_process_ended(&self) -> bool {
         self.has_process_ended
@@ -233,6 +234,7 @@ fn the_process_of_one_hit_has_until_after_its_deadline() {
 fn a_stopped_request_loses_its_process_unless_it_ends_first() {
     let stopped = || {
         let mut bench = Bench::asked(true);
+        bench.line.is_own_process = true;
         bench.dialogue.cancel_now(at(0), &mut bench.line);
         bench.dialogue.kill_unless_ended(at(100), &bench.line);
         assert_eq!(bench.dialogue.next_deadline(), Some(at(100)));

@@ -13,8 +13,16 @@ with Site() as site:
     served = Served(site, code, "--processes", "2", "--max-hits", "1")
     templates, copies = map(set, zip(*(served(PIDS) for _ in range(20))))
     equal((len(templates), len(copies - templates)), (1, 20))
-    first, second = served.hit(), served.hit()
-    equal({hit("NUMBER, os.environ['ZHIT_PROCESS']") for hit in (first, second)}, {(None, "1"), (None, "2")})
+
+    def on_both_processes():
+        """If one process is still starting, the successor of the other one takes the second Hit, with the same number."""
+        hits = served.hit(), served.hit()
+        if {hit("NUMBER, os.environ['ZHIT_PROCESS']") for hit in hits} == {(None, "1"), (None, "2")}:
+            return hits
+        for hit in hits:
+            hit.socket.close()
+
+    first, second = eventually("two Hits have the numbers 1 and 2, and the template has none", on_both_processes)
     equal(first("os.getpgid(0) == os.getpid(), os.getppid()"), (True, served.process.pid))
     pid = first("print('mine', flush=True) or os.getpid()")
     eventually("the log has the copy's output", lambda: f"server {pid}: mine" in served.log())

@@ -146,8 +146,5 @@ fn a_reload_can_shorten_the_time_without_a_hit() {
     bench.renews(1, policy);
     assert_eq!(bench.tick(1), [Action::Start(6)]);
     bench.works(2, 6);
-    assert_eq!(bench.claim(3), Some(6));
-    bench.replies(4, 6);
-    bench.releases(4, 6);
-    assert!(bench.tick(1004).contains(&Action::Stop(6)));
+    assert!(bench.tick(1002).contains(&Action::Stop(6)));
 }
