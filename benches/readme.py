@@ -27,6 +27,8 @@ ROWS = [
     Row("PDF requests a second, Python", "A class in Python", "PDF requests a second", "`zhit.Pool`"),
     Row("jobs of 2 ms a second, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
     Row("recovery from a crash, Python", "A class in Python", "recovery from a crash", "`zhit.Pool`"),
+    Row("the first result of a new pool, Python", "New processes", "first result", "`zhit.Executor`"),
+    Row("PDF jobs a second, each in a new process", "New processes", "jobs a second", "zhit"),
 ]
 
 

@@ -1,6 +1,6 @@
 //! Stops of jobs whose connections cannot carry a frame `S`, because a Python pool closes their writing side after the request.
 //!
-//! Such a client binds its connected socket to an abstract name with [`NAME`], and sends the option `stop` over a second connection. Then
+//! Such a client binds its connected socket to an abstract name with `NAME`, and sends the option `stop` over a second connection. Then
 //! each [`Caller`](super::Caller) of this process reads the name of its peer. Only the owner of a socket can name it.
 //!
 //! This works only in `zhit serve --kept`, whose listener and slots share a process. `python/zhit/_launch/watched.py` is the client.
