@@ -188,6 +188,15 @@ impl Sandbox {
         self.enclose_in(Arc::clone(home), command, None)
     }
 
+    /// Removes all private directories, as a drop does. The thread of a crash report may still hold this sandbox when the worker exits.
+    pub fn remove_directories(&self) {
+        let base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
+        if base.is_in_place() {
+            // If this fails, the next worker cleans up.
+            let _ = remove_tree(base.path());
+        }
+    }
+
     /// The current base. If a cleaner has removed it, this creates another one.
     fn base(&self) -> io::Result<Arc<TemporaryBase>> {
         let mut base = self.base.lock().unwrap_or_else(PoisonError::into_inner);

@@ -3340,7 +3340,7 @@ static inline void zhit_flush_all_(void) {
     fflush(NULL);
 }
 
-/** Exit handlers and static destructors run in reverse order. So this one ends a copy before the template's handlers run. */
+/** Exit handlers and static destructors run in reverse order. So this one runs before the template's. */
 #ifdef __GLIBC__
 __attribute__((noreturn)) static inline void zhit_end_copy_(int code, void *unused) {
     (void)unused;

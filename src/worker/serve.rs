@@ -130,6 +130,14 @@ struct Entry {
     control_waker: Waker,
 }
 
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if let Some(sandbox) = &self.control.worker.sandbox {
+            sandbox.remove_directories();
+        }
+    }
+}
+
 impl Entry {
     /// Creates the entry. `started_brokers`: the brokers that the worker has started under an earlier entry.
     fn new(

@@ -110,6 +110,8 @@ with Site() as site:
     rows = {line.split()[0]: line.split()[4] for line in site.run("zhit", "ping", code=None).splitlines() if len(line.split()) > 4}
     equal([rows["POOL"], rows["lent"], rows["handler"]], ["SANDBOX", "no", "yes"])
 
+    # This worker exits while a debugger still reads the core file.
+    ask("server", "kill -SEGV $PPID", code=6)
     for worker in site.processes:
         worker.send_signal(signal.SIGTERM)
     eventually("the workers have removed their directories", lambda: not list(temporary.glob("zhit-sandbox-*")))
