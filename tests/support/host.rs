@@ -228,12 +228,14 @@ impl Host {
         self.workers.remove(0)
     }
 
-    /// Waits until the broker has exactly this many slots, and all are idle.
+    /// Waits until the broker has exactly this many slots, and all are idle. A new broker also lists the workers that it only expects.
+    /// Their slots do not count, because they cannot get a Hit yet.
     #[track_caller]
     pub(crate) fn wait_for_slots(&self, slots: u32) {
         self.wait_for(&format!("{slots} idle slots"), |pong| {
-            let all: u32 = pong.workers.iter().map(|worker| worker.slots).sum();
-            let busy: u32 = pong.workers.iter().map(|worker| worker.busy).sum();
+            let registered = || pong.workers.iter().filter(|worker| !worker.expected);
+            let all: u32 = registered().map(|worker| worker.slots).sum();
+            let busy: u32 = registered().map(|worker| worker.busy).sum();
             (all, busy) == (slots, 0)
         });
     }
