@@ -42,6 +42,7 @@ COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
+    ("0.7.0/python/executor_scripts", "service._REWORDED", "()", "it tests a private list, and the keeper no longer rewords texts"),
     ("0.5.0/c/bindings", ": the record Word", ": parameter word: the record Word", "the refusal of a wrong binding names its parameter"),
     (
         "0.5.0/python/operations",
