@@ -85,7 +85,7 @@ impl Reloads {
 
     /// Reads the layout again. Returns the new options, if it is valid. `now`: the options of the process.
     pub(super) fn read(&mut self, now: &ListenOptions) -> Option<ListenOptions> {
-        let wanted = self.layout.read(&self.read);
+        let wanted = self.layout.read(|| check_same_cluster(now, (self.read)()?));
         let wanted = wanted
             .inspect_err(|cause| error!("cannot reload the layout: {cause}; the listener keeps its options"))
             .ok()?;
@@ -96,6 +96,20 @@ impl Reloads {
         }
         self.layout.need_restart(changes);
         Some(wanted)
+    }
+}
+
+/// Returns `wanted` if the listener may take its hosts and guests. Without a layout, every certificate of the CA would be admitted.
+fn check_same_cluster(now: &ListenOptions, wanted: ListenOptions) -> Result<ListenOptions, String> {
+    let (here, there) = (&now.place.cluster, &wanted.place.cluster);
+    if now.guests.is_some() && wanted.guests.is_none() {
+        Err("its file is missing; put it back, or restart the listener".to_owned())
+    } else if here != there {
+        Err(format!(
+            "it is for cluster {there}, and this listener serves cluster {here}; restart the listener to change this"
+        ))
+    } else {
+        Ok(wanted)
     }
 }
 

@@ -16,6 +16,7 @@ use crate::test;
 pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["openssl"], a_certificate_decides_what_a_client_may_use),
+        test(&["openssl"], a_reload_without_the_layout_admits_no_further_certificate),
         test(&["openssl"], sessions_count_for_the_limit_of_a_guest),
         test(&["openssl"], a_certificate_with_many_names_gets_a_slot),
         test(&["openssl"], a_refused_client_reads_why),
@@ -148,6 +149,29 @@ fn a_certificate_decides_what_a_client_may_use() {
             other => panic!("{name} gets {other:?}"),
         }
     }
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+fn a_reload_without_the_layout_admits_no_further_certificate() {
+    let host = Host::serving(1, &["--builtin", "whoami"]);
+    make_certificates(&host, &["lib", "former"]);
+    // This is the user's layout, which zhit finds without a flag.
+    let layout = host.room().with_file_name("zhit").join("layout.yaml");
+    fs::create_dir_all(layout.parent().expect("a directory")).expect("a directory");
+    fs::write(&layout, "cluster: default\n").expect("a layout");
+    let (listener, address) = listener(&host, &[]);
+    let name = format!("listener {}", listener.pid());
+    let outcome = || {
+        eventually("the listener's outcome", || {
+            let text = host.zhit(&["reload"]).run().text();
+            text.lines().find(|line| line.contains(&name)).map(str::to_owned)
+        })
+    };
+    fs::remove_file(&layout).expect("a layout");
+    assert!(outcome().contains("refused: its file is missing"));
+    let reply = ask(&host, &address, "former");
+    assert!(matches!(&reply, Reply::Over(over) if over.code == 7), "{reply:?}");
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }
