@@ -34,6 +34,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_new_broker_follows_an_old_one_that_is_killed),
         upgrade(an_old_broker_follows_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
+        upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host),
         upgrade(hits_of_an_old_host_are_listed_and_end_by_their_id),
         prepared(
@@ -215,6 +216,21 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
         cluster.hosts[serves].take_worker().end_by(Signal::TERM).code(0);
     }
     cluster.hosts.into_iter().for_each(Host::stop);
+}
+
+fn both_releases_agree_that_a_layout_is_the_same(old: &str) {
+    let mut cluster = Cluster::new(&["alpha"]);
+    let pools = "pools: {default: {handler: {server: [cat], processes: 4}}, closed: {handler: [cat], sandbox: true}}\n";
+    fs::write(&cluster.layout, fs::read_to_string(&cluster.layout).unwrap() + pools).unwrap();
+    let host = &mut cluster.hosts[0];
+    host.install(old);
+    host.start_broker(&[]);
+    host.wait_for("the broker", |_| true);
+    host.install(NEW);
+    let checked = host.zhit(&["check", "--format", "json"]).arg(&cluster.layout);
+    let checked = checked.run().code(0).text();
+    assert!(checked.contains("\"broker_outdated\":false"), "{checked}");
+    cluster.stop();
 }
 
 fn hits_of_an_old_host_are_listed_and_end_by_their_id(old: &str) {
