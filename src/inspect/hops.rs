@@ -26,7 +26,7 @@ use crate::os::signals::Stop;
 use crate::os::{Waker, clock, random_key, this_process};
 use crate::runtime;
 use crate::runtime::START_WORKER;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, Statistics, Table, error, json, print, shell};
 
 /// After this many rounds in a row with a missing answer, the measurement ends.
@@ -92,11 +92,6 @@ struct Hops<'a> {
 
 /// Measures, prints the results, and returns the exit code.
 pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
-    if options.is_outside && !runtime::expects_broker(home)? {
-        let why = "cannot measure the hops from this machine, because it is not a host of the cluster; run this command on a host, or \
-                   measure the way to a host with ping HOST --count 10";
-        return Err(Ended::with(Exit::NoBroker, why));
-    }
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut all = Hops {
@@ -229,6 +224,11 @@ impl Hops<'_> {
         }
         let home = self.broker.home();
         let (exit, why) = describe::ending(&self.driver.session, &home.broker_socket(), START_WORKER, shell::zhit())?;
+        if exit == Exit::NoBroker && self.options.is_outside {
+            let why = "cannot measure the hops from this machine, because it is not a host of the cluster; run this command on a host, \
+                       or measure the way to a host with ping HOST --count 10";
+            return Some((exit, why.to_owned()));
+        }
         let hint = Some(())
             .filter(|()| exit == Exit::NoBroker)
             .and_then(|()| runtime::other_brokers(home));

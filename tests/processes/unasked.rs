@@ -142,6 +142,9 @@ fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
         .says("; start a worker on a host of the cluster\n");
     let outside = "lap: this machine is not a host of the cluster";
     sh(&lap, "zhit ping --hits").code(3).says(outside);
+    sh(&lap, "zhit ping --hops --wait 1s")
+        .code(4)
+        .says("cannot measure the hops from this machine");
     let all = sh(&lap, "zhit broadcast x")
         .code(3)
         .says("lap unreachable: this machine is not a host");
