@@ -216,26 +216,26 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     let has_peak = pong.workers.iter().any(|worker| peak_memory(worker).is_some());
     let mut headings = vec!["POOL", ">SLOTS", ">IDLE", ">BUSY"];
     headings.extend(has_demand.then_some(SERVERS));
+    headings.extend(has_sandbox.then_some("SANDBOX"));
+    headings.push("STATE");
+    // The peak follows the state, because scripts find the state by its column.
     headings.extend(has_peak.then_some(">PEAK MEMORY"));
-    headings.extend(
-        has_sandbox
-            .then_some("SANDBOX")
-            .into_iter()
-            .chain(["STATE", "LAST CRASH"]),
-    );
+    headings.push("LAST CRASH");
     let mut table = Table::new(&headings);
     let mut reports = String::new();
     for (name, pool) in pools {
         let numbers = [pool.slots, pool.idle, pool.busy].map(|number| number.to_string().into());
         let sandbox = has_sandbox.then(|| sandbox_of(name, pong));
+        let [state, last_crash] = pool.cells();
         table.row(
             [name.into()]
                 .into_iter()
                 .chain(numbers)
                 .chain(has_demand.then(|| pool.servers_cell()))
-                .chain(has_peak.then(|| peak_of(name, pong)))
                 .chain(sandbox)
-                .chain(pool.cells())
+                .chain([state])
+                .chain(has_peak.then(|| peak_of(name, pong)))
+                .chain([last_crash])
                 .collect(),
         );
         if let Some(crash) = pool.crash.filter(|crash| !crash.report.is_empty()) {

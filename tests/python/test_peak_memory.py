@@ -56,7 +56,7 @@ def test_a_peak_counts_although_it_is_short_or_its_process_has_ended(here):
         check_peak(here, 150, processes=2)
         executor.submit(peaks.keep_children, 125).result()
         check_peak(here, 250, processes=3)
-        assert "PEAK MEMORY" in here.run("zhit", "ping")
+        assert "STATE  PEAK MEMORY" in here.run("zhit", "ping")
 
 
 @pytest.mark.parametrize("flags", [[], ["--kill-memory=100GiB"]])
