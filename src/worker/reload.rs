@@ -67,8 +67,7 @@ impl Reloads {
 
     /// Why the old handler must stay: the new one cannot start, and the old one can.
     fn obstacle(&self, options: &WorkerOptions) -> Option<String> {
-        let (old, host) = (self.worker.latest_options(), &options.place.host);
-        cannot_start_handler(&options.handler, host).filter(|_| cannot_start_handler(&old.handler, host).is_none())
+        cannot_start_handler(options).filter(|_| cannot_start_handler(&self.worker.latest_options()).is_none())
     }
 
     /// Takes these options, or keeps them until their program can start.

@@ -148,8 +148,7 @@ impl Worker {
 
     /// Looks at the program of these options. Returns whether it can start.
     pub(super) fn check_program(&self, options: &WorkerOptions) -> bool {
-        let missing = cannot_start_handler(&options.handler, &options.place.host);
-        self.program.on_look(clock::now(), missing)
+        self.program.on_look(clock::now(), cannot_start_handler(options))
     }
 
     /// Whether the control thread has given this order, or a later one.

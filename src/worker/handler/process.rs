@@ -29,7 +29,9 @@ use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult}
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::Outfit;
+use crate::os::start_dir;
 use crate::sandbox::{Cell, Sandbox, explain};
+use crate::worker::WorkerOptions;
 use crate::worker::scratch::Scratch;
 
 /// How long a process may take to end after SIGKILL. It takes longer only if the kernel has refused the signal, because the
@@ -391,16 +393,26 @@ impl RunningHandler for Process {
     }
 }
 
-/// Why the program of this handler cannot be started, as far as its file shows. Servers start at once, and report such problems
-/// themselves.
-pub fn cannot_start_handler(handler: &Handler, host: &str) -> Option<String> {
-    let program = match handler {
-        Handler::Command(words) => words.first()?,
-        Handler::Shell(_) => OsStr::new(SHELL),
-        Handler::Coprocess { program, .. } => return cannot_start_handler(program, host),
-        Handler::Server(_) | Handler::Builtin(_) => return None,
-    };
+/// Why the program of this worker's handler cannot be started, as far as its file shows. Servers start at once, and report such
+/// problems themselves.
+pub fn cannot_start_handler(options: &WorkerOptions) -> Option<String> {
+    let (program, host) = (program_of(&options.handler)?, &options.place.host);
+    // A sandbox looks in the directory by the name that the user gave it, which may lead to a newer release by now.
+    let is_in_start_dir = options.sandbox.is_some() && program.as_encoded_bytes().contains(&b'/');
+    let path = is_in_start_dir.then(|| std::path::absolute(start_dir().join(program)));
+    let path = path.and_then(Result::ok);
+    let program = path.as_ref().map_or(program, |path| path.as_os_str());
     notes::cannot_start(program, host).or_else(|| notes::lacks_interpreter(program, host))
+}
+
+/// The program that a handler starts for a request or a Hit.
+fn program_of(handler: &Handler) -> Option<&OsStr> {
+    match handler {
+        Handler::Command(words) => words.first().map(AsRef::as_ref),
+        Handler::Shell(_) => Some(OsStr::new(SHELL)),
+        Handler::Coprocess { program, .. } => program_of(program),
+        Handler::Server(_) | Handler::Builtin(_) => None,
+    }
 }
 
 /// The command that starts a handler.

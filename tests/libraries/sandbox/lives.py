@@ -3,6 +3,7 @@
 
 import json
 import os
+import shutil
 import signal
 import sys
 from pathlib import Path
@@ -109,6 +110,21 @@ with Site() as site:
     equal({worker["pool"] for worker in workers if not worker["sandbox"]}, {"lent"})
     rows = {line.split()[0]: line.split()[4] for line in site.run("zhit", "ping", code=None).splitlines() if len(line.split()) > 4}
     equal([rows["POOL"], rows["lent"], rows["handler"]], ["SANDBOX", "no", "yes"])
+
+    # A handler below a link to the latest release still counts as present after the old release is removed.
+    for release in "1", "2":
+        site.write(f"releases/{release}/convert", f"#!/bin/sh\necho {release}\n").chmod(0o755)
+    (current := site.folder / "current").symlink_to("releases/1")
+    words = "zhit", "worker", "--pool", "linked", "--sandbox", "--", "./convert"
+    site.start(*words, log="worker", cwd=current, env={"PWD": str(current), "TMPDIR": str(temporary)})
+    equal(ask("linked", "x"), "1\n")
+    current.unlink()
+    current.symlink_to("releases/2")
+    shutil.rmtree(site.folder / "releases/1")
+    equal(ask("linked", "x"), "2\n")
+    equal(site.run("zhit", "reload", "--pool", "linked").split()[-1], "done")  # The worker looks at its program.
+    workers = json.loads(site.run("zhit", "ping", "--format", "json", code=None).splitlines()[0])["workers"]
+    equal([worker["server"] for worker in workers if worker["pool"] == "linked"], ["working"])
 
     # This worker exits while a debugger still reads the core file.
     ask("server", "kill -SEGV $PPID", code=6)
