@@ -456,6 +456,19 @@ def test_a_server_spoils_only_its_own_answer(pair, name):
             equal([(name.rpartition("/")[2], type(error)) for name, error in answers.failed.items()], [(str(liar.pid()), zhit.Lost)])
 
 
+def test_a_server_below_a_launcher_answers(pool, site, monkeypatch):
+    """The launcher stays, so the interpreter is not the process that the worker has started."""
+    launcher = site.write("launcher/python3", f'#!/bin/sh\n{sys.executable} "$@"\nexit $?\n')
+    launcher.chmod(0o755)
+    sandbox = zhit.Sandbox(read=[sys.prefix, sys.base_prefix])
+    monkeypatch.setattr(sys, "executable", str(launcher))
+    with zhit.Pool("liar:Liar", sandbox=sandbox, processes=1, wait=PATIENCE) as launched:
+        launched.call("forge_answer")
+        pid = launched.call("pid")
+        answers = launched.ask_all("ask")
+    equal(([name.rpartition("/")[2] for name in answers.results], answers.failed), ([str(pid)], {}))
+
+
 def test_an_answer_may_take_the_room_that_the_others_leave(pair):
     with pair.open() as first, pair.open() as second:
         first.forge_answer(text="x" * 780_000)

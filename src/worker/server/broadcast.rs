@@ -26,6 +26,7 @@ use super::connection::ServerConnection;
 use super::info::ProcessInfo;
 use super::servers::Servers;
 use crate::net::Poll;
+use crate::os::family;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::kept;
@@ -229,11 +230,15 @@ impl ServerBroadcast {
     }
 }
 
-/// Whether `reply` is this process ID, a space, and Base64 (`docs/calls.md`).
-fn is_answer_of(pid: u32, reply: &[u8]) -> bool {
+/// Whether `reply` is the ID of a process of this server, a space, and Base64 (`docs/calls.md`). The process can be a child, because
+/// a script may start the interpreter without `exec`.
+fn is_answer_of(leader: u32, reply: &[u8]) -> bool {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
-    let message = reply.strip_prefix(format!("{pid} ").as_bytes());
-    message.is_some_and(|message| !message.is_empty() && message.iter().all(is_base64))
+    let is_from = |pid: u32| {
+        let message = reply.strip_prefix(format!("{pid} ").as_bytes());
+        message.is_some_and(|message| !message.is_empty() && message.iter().all(is_base64))
+    };
+    is_from(leader) || family::started_by(leader).into_iter().any(is_from)
 }
 
 impl Asked {
