@@ -34,6 +34,9 @@ const KILL_WAIT: Duration = Duration::from_millis(100);
 /// If `zhit serve` has used up its grace, its servers still have this long to exit.
 const SERVER_EXIT_MIN: Duration = Duration::from_millis(500);
 
+/// How long an exiting worker waits for the first lines of its crash reports. A disk can hang.
+const REPORT_HEADS_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// Runs until `stop` asks the worker to exit.
 ///
 /// `open` opens the runtime directory. If another program removes the worker's files there, the worker calls `open`
@@ -132,6 +135,11 @@ struct Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
+        self.control
+            .worker
+            .servers
+            .reports()
+            .wait_for_heads(REPORT_HEADS_WAIT_MAX);
         if let Some(sandbox) = &self.control.worker.sandbox {
             sandbox.remove_directories();
         }

@@ -21,7 +21,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -156,6 +156,8 @@ pub struct CrashReports {
     /// There is a second reference while a core file is read. A server that crashes at each start must not occupy all processors
     /// with debuggers.
     core_file: Arc<()>,
+    /// How many reports still lack their head, and a signal for each change.
+    headless: (Mutex<usize>, Condvar),
 }
 
 /// The archive of reports in this directory.
@@ -179,7 +181,24 @@ impl CrashReports {
             records,
             waker,
             core_file: Arc::default(),
+            headless: Default::default(),
         })
+    }
+
+    /// Waits until each report has its head, or for `longest`. Returns whether all have. An exiting worker calls this, because clients
+    /// have already got the paths. It does not wait for the stacks.
+    pub(in crate::worker) fn wait_for_heads(&self, longest: Duration) -> bool {
+        let (count, changed) = &self.headless;
+        let count = count.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = changed.wait_timeout_while(count, longest, |count| *count > 0);
+        *waited.unwrap_or_else(PoisonError::into_inner).0 == 0
+    }
+
+    fn count_headless(&self, change: isize) {
+        let (count, changed) = &self.headless;
+        let mut count = count.lock().unwrap_or_else(PoisonError::into_inner);
+        *count = count.saturating_add_signed(change);
+        changed.notify_all();
     }
 
     /// A server has ended. If it has crashed, or has left Hits without being asked to exit, this begins a report and returns its
@@ -328,10 +347,14 @@ impl CrashReports {
         let (reports, info, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
         let write = move || {
             let head = head();
-            let written = reports.archive.append(&name).and_then(|mut report| {
+            let begun = reports.archive.append(&name).and_then(|mut report| {
                 // The file can have earlier reports about this process.
                 let start = report.metadata()?.len();
                 report.write_all(head.as_bytes())?;
+                Ok((report, start))
+            });
+            reports.count_headless(-1);
+            let written = begun.and_then(|(mut report, start)| {
                 if let Err(why) = add_stacks(&report) {
                     warn!("stacks of the server (pid {pid}) are missing: {why}");
                     writeln!(report, "Stacks are missing: {why}")?;
@@ -351,10 +374,12 @@ impl CrashReports {
             reports.stop_reading(&info);
             reports.archive.prune(&BTreeSet::new());
         };
+        self.count_headless(1);
         match signals::spawn("crash report", write) {
             Ok(_) => Some(self.path_of(pid)),
             Err(error) => {
                 warn!("cannot write a report about the server (pid {pid}): {error}");
+                self.count_headless(-1);
                 self.stop_reading(process);
                 None
             }
@@ -427,6 +452,19 @@ mod tests {
     fn reports(dir: &Path, file: WorkerFile) -> Arc<CrashReports> {
         let waker = Waker::new().unwrap();
         CrashReports::new(archive(dir.into()), WorkerId(1), file, None, waker)
+    }
+
+    #[test]
+    fn an_exiting_worker_can_wait_for_the_head_of_a_report() {
+        let dir = tempfile::tempdir().unwrap();
+        let reports = reports(dir.path(), file(1));
+        let (send_head, head) = std::sync::mpsc::channel();
+        let process = Arc::new(ProcessInfo::new(4711, None));
+        let path = reports.write(&process, move || head.recv().unwrap(), |_| Ok(()));
+        assert!(!reports.wait_for_heads(Duration::ZERO));
+        send_head.send("the head\n".to_owned()).unwrap();
+        assert!(reports.wait_for_heads(Duration::from_secs(60)));
+        assert_eq!(fs::read_to_string(path.unwrap()).unwrap(), "the head\n");
     }
 
     /// Each crash can give the waiting connections of several pages to the next process.

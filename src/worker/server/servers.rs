@@ -72,6 +72,11 @@ impl Servers {
         Ok(Arc::new(Self(Arc::new(Registry::new(context, waker, reports)?))))
     }
 
+    /// The reports about their crashes.
+    pub fn reports(&self) -> &CrashReports {
+        &self.0.reports
+    }
+
     /// Sets the handler of new Hits. A server gets new Hits as soon as it works, even if it is the same as before,
     /// because its program may be a new version. Until then, the old server gets them.
     pub fn set(&self, handler: &Handler, grace: Duration) {
