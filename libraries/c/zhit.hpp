@@ -2448,11 +2448,8 @@ template <class Set, class How, class Range, class... P> struct walk {
                                           "zhit::borrowed, or add zhit::one_by_one");
         }
         converter<Item>::template write<How>(call, std::forward<Item>(item));
-        if (!object) {
-            return;
-        }
-        lent.limit_batch(call, detail::address_of(object));
-        if (may_reuse || is_inside) {
+        if (object && (may_reuse || is_inside)) {
+            lent.limit_batch(call, detail::address_of(object));
             repetition outside = is_forward<decltype(at)> ? repetition::harmless : repetition::doubtful;
             lent.add(call, {static_cast<const char *>(detail::address_of(object)), sizeof *object},
                      is_inside ? repetition::reuse : outside);

@@ -260,7 +260,7 @@ static void bind_docs(zhit::server &server) {
 static void bind_tables(zhit::server &server) {
     auto table = server.type<Table>("Table").constructor<>("table()");
     bind_picker<Untagged, true>(table, "counted");
-    bind_picker<Tagged<std::random_access_iterator_tag>, true>(table, "scrolling");
+    bind_picker<Tagged<std::random_access_iterator_tag>, false>(table, "indexed");
     bind_picker<Untagged, true>(table, "singly", zhit::one_by_one);
     bind_picker<Untagged, false>(table, "untagged");
     bind_picker<Tagged<std::input_iterator_tag>, false>(table, "input");

@@ -92,8 +92,7 @@ def check_cursors(page):
         return [row.number() for row in loop(order)]
 
     table = page.table()
-    for loop in table.counted, table.scrolling:
-        equal(numbers(loop, *[0] * 40), list(range(40)))
+    equal(numbers(table.counted, *[0] * 40), list(range(40)))
     equal([(row.number(), row.letter()) for row in table.held()], [(0, 0), (1, 0), (2, 0)])
     with raises(zhit.Raised, "add zhit::one_by_one"):
         numbers(table.counted, 0, 1, 0, 1)
@@ -129,6 +128,7 @@ def check_batches(_):
             ("counted", [0, 1, 2], [1, 2]),
             ("counted", [0, 0, 0, 1, 0, 0], [1, 1, 1, 3]),
             ("singly", [0, 1, 2], [1, 1, 1]),
+            ("indexed", [0, 1, 2], [3]),  # As a vector: the page has the whole batch before its loop can change the container.
         ):
             loop = ask(method=name, object=table, args=[order])["v"]
             equal([len(ask(do="next", object=loop, batch=10)) for _ in sizes], sizes)
