@@ -186,6 +186,8 @@ def serve(
     runs `setup` and `teardown` itself. A copy exits inside this function."""
     require_real_threads()
     library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
+    if not _takes_nothing(open) or (teardown and not _takes_nothing(teardown)):
+        import inspect  # noqa: F401 - `_with_resource` needs it, and `setup` may drop the right to read it
     control = os.environ.pop("ZHIT_TEMPLATE", None)
     with forked(int(control)) if control else contextlib.nullcontext():
         _serve(library, address)
@@ -561,7 +563,7 @@ class _Bell:
 
 def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
     """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
-    if type(function) is FunctionType and not vars(function) and not _takes_argument(function):
+    if _takes_nothing(function):
         return function  # So most servers need not import `inspect`, which is slow.
     import inspect
 
@@ -580,8 +582,11 @@ def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[
     return functools.partial(function, resource) if is_passed else function
 
 
-def _takes_argument(function: FunctionType) -> bool:
-    return bool(function.__code__.co_argcount or function.__code__.co_kwonlyargcount or function.__code__.co_flags & _CO_VARARGS)
+def _takes_nothing(function: Callable[..., Any]) -> bool:
+    """Whether this is a plain function without parameters. For all others, only `inspect` knows the signature."""
+    if type(function) is not FunctionType or vars(function):
+        return False
+    return not (function.__code__.co_argcount or function.__code__.co_kwonlyargcount or function.__code__.co_flags & _CO_VARARGS)
 
 
 def _call_and_log(function: Callable[..., object], *arguments: object) -> None:
@@ -945,7 +950,6 @@ class _Template:
 
     def __init__(self, control: int) -> None:
         import ctypes
-        import inspect  # noqa: F401 - otherwise each copy may import it in `_with_resource`
 
         try:
             self._control = socket.socket(fileno=control)

@@ -18,7 +18,7 @@ from zhit import _standard
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
 from zhit.server import ask_all_servers, cancelled, label, program, progress, retire, serve
 
-_standard.protect()
+_standard.protect(_standard.OF_PACKAGE)
 
 # Without Stream, Into and Sandbox: `import *` would replace such names in programs that were written for earlier releases.
 __all__ = [

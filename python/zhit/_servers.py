@@ -7,7 +7,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any
 
-from zhit import _warning
+from zhit import _standard, _warning
 from zhit._keeper.life import GRACE_SECONDS, START_SECONDS
 from zhit._load import nesting
 from zhit._load.origins import Origin
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 if TYPE_CHECKING or sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
     from zhit._launch.launcher import Launcher
     from zhit._launch.plan import Planner
+
+_standard.protect(_standard.OF_PAGE)
 
 VARIABLE = "ZHIT_CHILD_SERVERS"
 

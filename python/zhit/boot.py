@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NoReturn
 
-from zhit import server
+from zhit import _standard, server
 from zhit._keeper.peers import INHERITED, REPORT_BYTES, Peer
 from zhit._load import loading, nesting, recording, setup_arguments
 from zhit._serve import functions, hosting, refusals
@@ -22,6 +22,8 @@ from zhit._wire.messages import pack, to_base64
 
 if TYPE_CHECKING:
     from zhit._keeper.protocol import FromServer, ToServer
+
+_standard.protect(_standard.OF_SERVER)
 
 _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No lock of an older pool causes these.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
 from zhit._wire import classes, values
@@ -38,6 +38,10 @@ class Sandbox:
     - `types` lists the dataclasses, named tuples, enums and exceptions that pages accept, besides those of Python and zhit.
     - `max_reply` is the size of the largest reply."""
 
+    # An instance has these only if they are given. Needed by: pickles of 0.7.0, which lack them.
+    _home: Sequence[str] = ()
+    _ignore_chmod = False
+
     def __init__(
         self,
         *,
@@ -56,7 +60,10 @@ class Sandbox:
             raise TypeError(f"cannot use ignore_chmod={ignore_chmod!r:.100}: write True or False")
         self._read, self._write, self._env = _paths("read", read), _paths("write", write), _names(env)
         self._network, self._types, self._max_reply = network, _types(types), _size(max_reply)
-        self._home, self._ignore_chmod = _paths("home", home), ignore_chmod
+        if paths := _paths("home", home):
+            self._home = paths
+        if ignore_chmod:
+            self._ignore_chmod = True
 
     def __repr__(self) -> str:
         return f"zhit.Sandbox({', '.join(f'{name[1:]}={value!r}' for name, value in vars(self).items())})"
@@ -65,7 +72,7 @@ class Sandbox:
         accepted = [*sorted(map(classes.name_of, self._types)), str(self._max_reply)]
         rights: Rights = {"read": self._read, "write": self._write, "env": self._env, "network": self._network, "accepted": accepted}
         if self._home:
-            rights["home"] = self._home
+            rights["home"] = list(self._home)
         if self._ignore_chmod:
             rights["ignore_chmod"] = True
         return rights

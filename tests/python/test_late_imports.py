@@ -10,7 +10,7 @@ import pytest
 from pools import User
 from support import ROOT, equal, eventually
 
-SLOW = {"ssl", "inspect", "dataclasses", "pathlib", "tempfile", "shutil", "random", "hmac", "zhit._keeper.protocol"}
+SLOW = {"ssl", "inspect", "dataclasses", "tempfile", "shutil", "random", "hmac", "zhit._keeper.protocol"}
 
 LIB = """
 import logging, os, sys, zhit
@@ -159,7 +159,7 @@ def test_a_value_of_the_standard_library_needs_no_import_without_pickle(site):
 
 @pytest.mark.modes("program", "children", "gevent", "python39", "python314")
 def test_a_folder_that_enters_the_path_later_hides_no_standard_module(site):
-    for name in "ast", "inspect", "random", "pathlib":
+    for name in "ast", "inspect", "random", "pathlib", "queue":
         site.write(f"app/{name}.py", "raise SystemExit(f'{__file__} was imported')")
     site.write("app/tool.py", "import tempfile\nclass Tool:\n    def run(self): return 1")
     source = """
@@ -168,13 +168,47 @@ print(zhit.Pool("app/tool.py:Tool", processes=1).call("run"))
 """
     equal(run(site, source), "1\n")
     source = """
-import sys, zhit
+import sys
+from zhit import Executor
 sys.path.insert(0, "app")
 if __name__ == "__main__":
-    with zhit.Executor(1) as executor:
+    with Executor(1) as executor:
         print(executor.submit(lambda: 2).result())
 """
     equal(run(site, source), "2\n")
+
+
+def test_a_plain_import_hides_no_module_of_the_user_and_survives_a_new_directory(site):
+    site.write("vendor/hmac.py", "NAME = 'vendored'")
+    site.write("work/random.py", "raise SystemExit('the random.py of the user was imported')")
+    source = "import zhit, os, sys; sys.path.insert(0, 'vendor'); import hmac; os.chdir('work'); import tempfile; print(hmac.NAME)"
+    equal(site.run(sys.executable, "-S", "-c", source, env={"PYTHONPATH": str(ROOT / "python")}), "vendored\n")
+
+
+def test_a_call_from_del_at_the_exit_needs_no_import(site):
+    site.worker(
+        "--server", "--", sys.executable, "-m", "zhit.host", "lib:Lib", env={"PYTHONPATH": f"{ROOT / 'python'}{os.pathsep}{site.folder}"}
+    )
+    source = """
+import io, sys, zhit
+class Flusher:
+    def __init__(self):
+        self.pool, self.copy = zhit.Pool(address=sys.argv[1]), io.BytesIO()
+        self.files = zhit.Stream([b"data"]), zhit.Into(self.copy)
+        self.pool.call("run", "")
+    def __del__(self):
+        self.pool.call("copy", *self.files)
+        print(self.copy.getvalue(), self.pool.call("run", "import pathlib; result = pathlib.Path('a')"))
+flusher = Flusher()
+"""
+    equal(run(site, source, site.listener("--wait", "60s")), "b'data' a\n")
+
+
+def test_a_server_may_lose_the_standard_library_in_its_setup(site):
+    """This happens if it drops the rights of root, and Python is below /root."""
+    source = "import sys, zhit\nzhit.serve(lambda secret: secret, lambda secret, _: secret, setup=lambda: sys.meta_path.clear() or b'ok')"
+    site.worker("--server", "--", sys.executable, site.write("drops.py", source), env={"PYTHONPATH": str(ROOT / "python")})
+    equal(site.run("zhit", "client", "--wait", "60s", "x"), "ok\n")
 
 
 def test_an_exception_arrives_without_a_free_file_descriptor(site):
@@ -195,7 +229,7 @@ with zhit.Pool("lib:Lib", processes=1, pickle=False).open() as page:
 
 def test_a_server_in_a_sandbox_imports_late_and_its_reply_imports_nothing(site):
     user = User(site, "'lib:Lib', sandbox=True")
-    equal(user("call(pool, 'run', 'result = \"pathlib\" in sys.modules or \"inspect\" in sys.modules')"), False)
+    equal(user("call(pool, 'run', 'result = \"inspect\" in sys.modules')"), False)
     equal(user("pool.call('run', 'import zhit._wire.classes as c; result = c.signatures(sys.modules[\"lib\"].Lib)')")[0], "ask()")
     before = user("list(sys.modules)")
     equal(user("str(call(pool, 'run', 'import pathlib; result = pathlib.Path(\"a\")'))"), "a")

@@ -74,7 +74,8 @@ def ask_all(
     for worker in workers:
         _add_replies(answers, worker, decode)
         _add_problems(answers, worker)
-        answers.asleep += worker.get("asleep", 0)
+        if asleep := worker.get("asleep"):  # For other pools, `vars(answers)` lacks this key.
+            answers.asleep += asleep
         if may_lie:
             _refuse_doubles(answers, worker)
     return answers

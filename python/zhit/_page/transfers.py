@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
@@ -53,6 +54,7 @@ class Stream(Argument):
         is_file = hasattr(source, "read")
         if isinstance(source, (str, io.TextIOBase)) or not (is_file or isinstance(source, (Iterable, AsyncIterable))):
             raise TypeError(f"cannot stream from {type(source).__name__}: pass a binary file, or an iterable of bytes")
+        _inspect()
         self._file = source if is_file or _bytes_of(source) is None else [source]
 
 
@@ -68,7 +70,16 @@ class Into(Argument):
             raise TypeError(f"cannot stream into {type(file).__name__}: pass a binary file")
         if drain and not hasattr(file, "drain"):
             raise TypeError(f"cannot use drain=True: {type(file).__name__} has no method drain; leave it out")
+        _inspect()
         self._file, self._drain = file, drain
+
+
+@functools.cache
+def _inspect() -> Any:
+    """Returns the module. Each `Stream` and `Into` calls this at once, because a `__del__` at the exit cannot import."""
+    with _importing:
+        import inspect
+    return inspect
 
 
 def streams(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
@@ -83,8 +94,7 @@ class Transfer:
     """One such call. `args` and `kwargs` lack the `Into`, and have an `Upload` in the place of the `Stream`."""
 
     def __init__(self, message: Request, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        with _importing:
-            import inspect
+        inspect = _inspect()
         self._source: Any = None
         self._sink: Any = None
         self._drain: bool | None = None
@@ -109,8 +119,7 @@ class Transfer:
             yield value
 
     def run(self, link: Link, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
-        import inspect
-
+        inspect = _inspect()
         if self._is_async or self._drain or inspect.iscoroutinefunction(getattr(self._sink, "write", None)):
             raise TypeError(_NEEDS_ASYNCIO)
         with contextlib.closing(link.transfer(self._parts(_taken(request)), progress)) as reply:
@@ -124,8 +133,7 @@ class Transfer:
         return notes.reply(notes)
 
     async def run_async(self, link: AsyncLink, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
-        import inspect
-
+        inspect = _inspect()
         parts = self._async_parts(_taken(request)) if self._is_async else self._parts(_taken(request))
         async with _closing(link.transfer(parts, progress)) as reply:
             async for data in reply:
@@ -187,8 +195,7 @@ class Transfer:
         if self._drain is None:
             with contextlib.suppress(Exception):  # Not each transport tells its size.
                 _warn_of_buffer(self._sink)
-        import inspect
-
+        inspect = _inspect()
         write = self._sink.write
         file = getattr(write if written is None else inspect.unwrap(write), "__self__", None)  # A decorator may drop the count.
         if isinstance(file, imported("tempfile", "SpooledTemporaryFile") or ()):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import enum
 import io
+import pathlib
 import sys
 import types
 import typing
@@ -13,7 +14,6 @@ from typing import Any, NamedTuple
 
 from zhit._wire import classes, values
 from zhit._wire.keys import Fields
-from zhit.client import _importing
 
 UNKNOWN = "any"
 
@@ -93,8 +93,8 @@ class _Types:
         signature = classes.signature_of(cls, name)
         if signature is None:
             return {"name": name, "parameters": [], "more": True}
-        with _importing:
-            import inspect
+        import inspect  # `signature_of` has imported it.
+
         function, owner = inspect.unwrap(getattr(cls, name)), _definer(cls, name)
         place = _Place(getattr(function, "__globals__", None) or _globals_of(owner.__module__), owner)
         method: Fields = {"name": name, "parameters": []}
@@ -172,20 +172,16 @@ class _Types:
         if issubclass(cls, enum.Enum):
             return self._enum(cls)
         if values.is_dataclass(cls):
-            return self._record(cls, "dataclass", [field.name for field in values.fields_of(cls)])
+            import dataclasses  # The class has imported it.
+
+            return self._record(cls, "dataclass", [field.name for field in dataclasses.fields(typing.cast("Any", cls))])
         if values.is_named_tuple(cls):
             return self._record(cls, "namedtuple", typing.cast("Any", cls)._fields)
         if issubclass(cls, dict) and hasattr(cls, "__optional_keys__"):
             keys = _annotations_of(cls)
             is_partial = cls.__optional_keys__ or any("NotRequired[" in str(hint) for hint in keys.values())
             return f"map<{UNKNOWN}>" if is_partial else self._record(cls, None, keys)
-        return (
-            "path"
-            if issubclass(cls, values.imported("pathlib", "PurePath") or ())
-            else "stream"
-            if issubclass(cls, (io.RawIOBase, io.BufferedIOBase))
-            else UNKNOWN
-        )
+        return "path" if issubclass(cls, pathlib.PurePath) else "stream" if issubclass(cls, (io.RawIOBase, io.BufferedIOBase)) else UNKNOWN
 
     def _enum(self, cls: type[enum.Enum]) -> str:
         members = [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import enum
 import io
+import pathlib  # Not late: at the exit, or after a server has dropped its rights, the import could fail.
 import re
 from collections.abc import Callable
 from typing import Any
@@ -168,8 +169,6 @@ def _simple(name: str, content: Any, marker: Marker) -> Any:
         days, seconds, microseconds = _numbers(content, int, float)
         return datetime.timedelta(days, seconds, microseconds)
     if name == "path":
-        with _importing:
-            import pathlib
         return getattr(pathlib, PURE_PATHS[marker["pure"]] if "pure" in marker else "Path")(_expect(content, str))
     if name == "decimal":
         with _importing:

@@ -6,8 +6,8 @@ import binascii
 import io
 import itertools
 import json
-from collections.abc import Iterable, Sequence
-from typing import Any, NoReturn, Optional, Union
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NoReturn, Optional, Union, cast
 
 from zhit._wire.keys import Fields, Reply, Request
 from zhit._wire.markers import CannotReceive, Decoder, Load, Resolve
@@ -33,7 +33,19 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-_write_json = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
+def _json_writer() -> Callable[[object, int], Iterable[str]]:
+    """`JSONEncoder` looks up its parts in `json.encoder` for each message. Some applications replace these parts later, in order to round
+    floats. So this creates the encoder once."""
+    encoder = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
+    internals: Any = json.encoder
+    try:
+        writer = internals.c_make_encoder(None, encoder.default, internals.encode_basestring, None, ":", ",", False, False, False)
+    except (AttributeError, TypeError):  # Another implementation of Python.
+        return lambda message, _: [encoder.encode(message)]
+    return cast("Callable[[object, int], Iterable[str]]", writer)
+
+
+_write_json = _json_writer()
 _read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
 
 
@@ -43,7 +55,7 @@ def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview
     if buffers:
         message["buffers"] = sizes = list(map(len, buffers))  # type: ignore[typeddict-unknown-key]
         total = sum(sizes)
-    line = _write_json(message).encode("utf-8", "surrogatepass") + b"\n"
+    line = "".join(_write_json(message, 0)).encode("utf-8", "surrogatepass") + b"\n"
     if len(line) + total <= JOIN_BYTES:
         return b"".join([line, *buffers]) if buffers else line
     check_line("send", len(line) - 1)
