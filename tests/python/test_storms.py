@@ -125,10 +125,14 @@ def test_pages_survive_a_storm_of_kills(site, faults, preload):
             number = signal.SIGSTOP if step % STOP_EVERY == STOP_AT else signal.SIGKILL
             eventually("a template runs", lambda: harm_templates(site, number))  # noqa: B023
             continue
-        victims = processes(site, rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"]))
-        for pid in victims if rng.random() < 0.3 else rng.sample(victims, len(victims[:1])):
+        word = rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"])
+        found = processes(site, word)
+        victims = found if rng.random() < 0.3 else rng.sample(found, len(found[:1]))
+        for pid in victims:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
+        # Otherwise the next step could count dying processes, and start no new ones.
+        eventually("the victims have died", lambda: not set(victims) & set(processes(site, word)))  # noqa: B023
 
     before = len(pages(site))
     eventually(
