@@ -83,6 +83,15 @@ pub(crate) fn broker_log(host: &Host) -> String {
     fs::read_to_string(host.runtime_dir().join("broker.log")).unwrap_or_default()
 }
 
+/// Waits until the broker of each host has reached all others.
+pub(crate) fn wait_until_connected(hosts: &[Host]) {
+    for host in hosts {
+        eventually("a connection between all hosts", || {
+            (broker_log(host).matches(" is reachable (term ").count() >= hosts.len() - 1).then_some(())
+        });
+    }
+}
+
 impl Cluster {
     /// Creates hosts with these names. No process runs there yet.
     pub(crate) fn new(names: &[&str]) -> Self {
@@ -121,13 +130,15 @@ impl Cluster {
         self
     }
 
+    /// Uses the default timing. With the short interval, a client soon gives up a slot that answers a deadline late.
+    pub(crate) fn with_default_timing(self) -> Self {
+        let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
+        fs::write(&self.layout, text.replace(LONG_TIMING, "")).expect("cannot write the layout");
+        self
+    }
+
     pub(crate) fn wait_until_connected(&self) {
-        let count = self.hosts.len();
-        for host in &self.hosts {
-            eventually("a connection between all hosts", || {
-                (broker_log(host).matches(" is reachable (term ").count() >= count - 1).then_some(())
-            });
-        }
+        wait_until_connected(&self.hosts);
     }
 
     pub(crate) fn stop(self) {

@@ -7,11 +7,13 @@ mod cheats;
 mod crowd;
 mod faults;
 mod kinds;
+mod operator;
 mod page;
 mod plan;
 mod processes;
 mod request;
 mod tls;
+mod together;
 mod verdict;
 mod wire;
 
@@ -74,7 +76,7 @@ fn storm(slots: u32, flags: &[&str]) {
     let (mut all, addresses) = Processes::start(&servers, slots, &[&limits, flags].concat(), "honest");
     let crowd = Crowd {
         addresses: &addresses,
-        room: &all.host.room(),
+        room: &all.room(),
         languages: &servers.iter().map(|server| server.language).collect::<Vec<_>>(),
         deadline: Some(Duration::from_secs(1)),
         ttl: "2s",
@@ -121,7 +123,9 @@ fn pages_keep_their_hits_when_no_process_fails() {
 
 #[test(alone)]
 fn pages_keep_their_hits_when_servers_sleep_wake_and_reload() {
-    calm(8, &ON_DEMAND, Some(RELOAD_EVERY));
+    // On a busy machine, a server could miss the usual time after a deadline. Then its Hit would be lost.
+    let flags = [&ON_DEMAND[..], &["--kill-after", NEVER]].concat();
+    calm(8, &flags, Some(RELOAD_EVERY));
 }
 
 fn calm(slots: u32, flags: &[&str], reload_every: Option<Duration>) {
@@ -129,7 +133,7 @@ fn calm(slots: u32, flags: &[&str], reload_every: Option<Duration>) {
     let (mut all, addresses) = Processes::start(&servers, slots, &[&["--grace", NEVER], flags].concat(), "honest");
     let crowd = Crowd {
         addresses: &addresses,
-        room: &all.host.room(),
+        room: &all.room(),
         languages: &servers.iter().map(|server| server.language).collect::<Vec<_>>(),
         deadline: None,
         ttl: NEVER,

@@ -27,7 +27,7 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
         steps: vec![step],
     };
     let (all, addresses) = Processes::start(&[server], SLOTS, &["--grace", NEVER], cheat);
-    let (room, rng) = (&all.host.room(), &mut Rng::new(0));
+    let (room, rng) = (&all.room(), &mut Rng::new(0));
     let mut connection = addresses.connect(page.transport, rng);
     let (wire, record) = (&mut connection, Record::new("0.0.0".to_owned(), page, None));
     let record = Player {
@@ -39,7 +39,7 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
     .play(NEVER);
     if cheat == "cut" {
         // If the page disconnected earlier, the server might get no byte.
-        all.host.wait_for_file("reading");
+        all.hosts[0].wait_for_file("reading");
     }
     drop(connection);
     let notes = all.stop();

@@ -25,9 +25,12 @@ const NOTE_BYTES_MAX: i64 = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Victim {
     Server,
+    /// With `--preload`.
+    Template,
     Worker(usize),
     Listener(usize),
-    Broker,
+    /// The broker of this host.
+    Broker(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +41,8 @@ pub(super) enum Harm {
     Reload,
     /// SIGUSR2, after which a server exceeds `--kill-memory`.
     Bomb,
+    /// SIGUSR1, after which a server exceeds only `--max-memory`.
+    Leak,
 }
 
 type Fault = (Victim, Harm);
@@ -53,7 +58,22 @@ pub(super) struct Faults {
     rng: Rng,
 }
 
+impl Default for Faults {
+    /// No faults.
+    fn default() -> Self {
+        Self {
+            round: Vec::new(),
+            rest_of_round: Vec::new(),
+            missing: BTreeSet::new(),
+            count: 0,
+            stopped: Vec::new(),
+            rng: Rng::of([2, 0, 0]),
+        }
+    }
+}
+
 impl Faults {
+    /// The faults that each pool can have.
     pub(super) fn new(all: &Processes) -> Self {
         let workers = (0..all.workers.len()).map(Victim::Worker);
         let listeners = (0..all.listeners.len()).map(Victim::Listener);
@@ -61,20 +81,21 @@ impl Faults {
             .clone()
             .chain(listeners)
             .chain([Victim::Server; 7])
-            .chain([Victim::Broker; 2]);
+            .chain((0..all.hosts.len()).flat_map(|host| [Victim::Broker(host); 2]));
         let mut round: Vec<_> = victims
             .flat_map(|victim| [(victim, Harm::Kill), (victim, Harm::Stop)])
             .collect();
         round.extend(workers.map(|worker| (worker, Harm::Reload)));
         round.extend([(Victim::Server, Harm::Bomb); 3]);
-        Self {
-            missing: round.iter().copied().collect(),
-            round,
-            rest_of_round: Vec::new(),
-            count: 0,
-            stopped: Vec::new(),
-            rng: Rng::of([2, 0, 0]),
-        }
+        let mut faults = Self::default();
+        faults.add(&round);
+        faults
+    }
+
+    /// Adds these faults to each round.
+    pub(super) fn add(&mut self, faults: &[Fault]) {
+        self.round.extend(faults);
+        self.missing.extend(faults);
     }
 
     /// Causes one fault if its victim exists, and waits until the next one is due.
@@ -99,15 +120,17 @@ impl Faults {
     fn cause(&mut self, (victim, harm): Fault, all: &mut Processes) -> Option<u32> {
         let pid = match victim {
             Victim::Server => last_server(all)?,
+            Victim::Template => self.any_template(all)?,
             // Like every program, a worker that has just started dies of SIGHUP, because it has no handlers for signals yet.
             Victim::Worker(at) if harm == Harm::Reload && !all.workers[at].process.has_logged() => return None,
             Victim::Worker(at) => all.workers[at].process.pid(),
             Victim::Listener(at) => all.listeners[at].process.pid(),
-            Victim::Broker => all.host.elected_broker()?,
+            Victim::Broker(at) => all.hosts[at].elected_broker()?,
         };
         match harm {
             Harm::Reload => try_signal(pid, Signal::HUP).then_some(pid),
             Harm::Bomb => try_signal(pid, Signal::USR2).then_some(pid),
+            Harm::Leak => try_signal(pid, Signal::USR1).then_some(pid),
             Harm::Stop => {
                 let most = self.rng.pick(&STOPPED_MS_MAX);
                 self.stopped.push((clock::now() + self.rng.millis(1..most), pid));
@@ -118,13 +141,23 @@ impl Faults {
                 let (members, at) = match victim {
                     Victim::Worker(at) => (&mut all.workers, at),
                     Victim::Listener(at) => (&mut all.listeners, at),
-                    Victim::Server | Victim::Broker => return try_signal(pid, Signal::KILL).then_some(pid),
+                    Victim::Server | Victim::Template | Victim::Broker(_) => {
+                        return try_signal(pid, Signal::KILL).then_some(pid);
+                    }
                 };
-                let next = members.remove(at).kill_and_start_again(&all.host);
+                let next = members.remove(at).kill_and_start_again(&all.hosts);
                 members.insert(at, next);
                 Some(pid)
             }
         }
+    }
+
+    /// Each process that runs the `main` of a server notes its pid. With `--preload`, only templates do this.
+    fn any_template(&mut self, all: &Processes) -> Option<u32> {
+        let loaded = fs::read_to_string(all.room().join("loaded")).ok()?;
+        let pids = loaded.lines().filter_map(|pid| pid.parse().ok());
+        let living: Vec<u32> = pids.filter(|pid| runs_in_room(*pid, all)).collect();
+        (!living.is_empty()).then(|| living[self.rng.within(0..living.len() as u64) as usize])
     }
 
     /// Lets processes go on whose time has come.
@@ -147,11 +180,16 @@ impl Drop for Faults {
 
 /// The server that has noted the last request, if it still runs.
 fn last_server(all: &Processes) -> Option<u32> {
-    let room = all.host.room();
-    let mut notes = File::open(room.join("notes")).ok()?;
+    let mut notes = File::open(all.room().join("notes")).ok()?;
     let mut tail = String::new();
     notes.seek(SeekFrom::End(-NOTE_BYTES_MAX)).ok()?;
     notes.read_to_string(&mut tail).ok()?;
     let pid = tail.lines().next_back()?.split(' ').next()?.parse().ok()?;
-    (fs::read_link(format!("/proc/{pid}/cwd")).ok()? == room.canonicalize().ok()?).then_some(pid)
+    runs_in_room(pid, all).then_some(pid)
+}
+
+/// Whether this is a server of the storm, and not another process that has got its pid.
+fn runs_in_room(pid: u32, all: &Processes) -> bool {
+    let cwd = fs::read_link(format!("/proc/{pid}/cwd"));
+    cwd.is_ok_and(|cwd| all.room().canonicalize().is_ok_and(|room| room == cwd))
 }

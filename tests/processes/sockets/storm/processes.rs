@@ -1,7 +1,7 @@
 //! Starts and ends the workers and listeners.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use super::plan::Language;
 use super::tls::Tls;
 use super::wire::Addresses;
-use crate::support::cluster;
+use crate::support::cluster::{self, Cluster};
 use crate::support::host::{Host, Process};
 use crate::support::site::compile;
 
@@ -70,42 +70,68 @@ impl Server {
 /// A process, and the arguments with which it starts again.
 pub(super) struct Member {
     pub(super) process: Process,
+    /// The number of its host.
+    host: usize,
     arguments: Vec<String>,
 }
 
 impl Member {
-    fn start(host: &Host, arguments: Vec<String>) -> Self {
+    fn start(hosts: &[Host], host: usize, arguments: Vec<String>) -> Self {
         let words: Vec<_> = arguments.iter().map(String::as_str).collect();
-        let mut process = host.zhit(&words).start();
+        let mut process = hosts[host].zhit(&words).start();
         if words[0] == "client" {
             process.wait_for_stderr("is a Hit");
         }
-        Self { process, arguments }
+        Self {
+            process,
+            host,
+            arguments,
+        }
     }
 
-    pub(super) fn kill_and_start_again(self, host: &Host) -> Self {
+    pub(super) fn kill_and_start_again(self, hosts: &[Host]) -> Self {
         self.process.end_by(Signal::KILL);
-        Self::start(host, self.arguments)
+        Self::start(hosts, self.host, self.arguments)
     }
 }
 
 pub(super) struct Processes {
     pub(super) listeners: Vec<Member>,
     pub(super) workers: Vec<Member>,
-    pub(super) host: Host,
-    /// Of each worker.
+    pub(super) hosts: Vec<Host>,
+    /// Of each host.
     slots: u32,
+    /// It keeps the layout of several hosts.
+    cluster: Option<Cluster>,
 }
 
 impl Processes {
-    /// Starts a worker with these flags for each server, and a listener for each address.
+    /// Starts one host: a worker with these flags for each server, and a listener for each address.
     pub(super) fn start(servers: &[Server], slots: u32, flags: &[&str], cheat: &str) -> (Self, Addresses) {
-        let mut host = Host::new();
+        Self::start_hosts(vec![Host::new()], servers, slots, flags, cheat)
+    }
+
+    /// The same in a cluster. Each host gets all workers, and the hosts share the listeners.
+    pub(super) fn start_on(mut cluster: Cluster, servers: &[Server], slots: u32, flags: &[&str]) -> (Self, Addresses) {
+        let hosts = std::mem::take(&mut cluster.hosts);
+        let (mut all, addresses) = Self::start_hosts(hosts, servers, slots, flags, "honest");
+        cluster::wait_until_connected(&all.hosts);
+        all.cluster = Some(cluster);
+        (all, addresses)
+    }
+
+    fn start_hosts(
+        mut hosts: Vec<Host>,
+        servers: &[Server],
+        slots: u32,
+        flags: &[&str],
+        cheat: &str,
+    ) -> (Self, Addresses) {
         if let Ok(program) = std::env::var("ZHIT_STORM_PROGRAM") {
-            host.use_build(&program);
+            hosts.iter_mut().for_each(|host| host.use_build(&program));
         }
-        let (room, number) = (host.room(), slots.to_string());
-        let worker = |server: &Server| {
+        let (room, number) = (hosts[0].room(), slots.to_string());
+        let worker = |(host, server): (usize, &Server)| {
             let own = ["worker", "--pool", server.language.pool(), "--slots", &number];
             let mut words = owned(&[&own, flags].concat());
             if flags.contains(&"--sandbox") {
@@ -119,9 +145,10 @@ impl Processes {
                     .cloned()
                     .chain([room.display().to_string(), cheat.to_owned()]),
             );
-            Member::start(&host, words)
+            Member::start(&hosts, host, words)
         };
-        let workers = servers.iter().map(worker).collect();
+        let places = (0..hosts.len()).flat_map(|host| servers.iter().map(move |server| (host, server)));
+        let workers = places.map(worker).collect();
         let mut ports = cluster::addresses(&["tcp", "tls"]);
         let addresses = Addresses {
             sockets: ["socket0", "socket1"].map(|name| room.join(name)),
@@ -129,32 +156,42 @@ impl Processes {
             encrypted: ports.remove(0),
             tls: Tls::new(&room).expect("cannot make the certificates"),
         };
-        let listener = |address: &str, flags: &[String]| {
-            Member::start(&host, [&owned(&["client", "--listen", address]), flags].concat())
+        let listener = |number: usize, address: &str, flags: &[String]| {
+            Member::start(
+                &hosts,
+                number % hosts.len(),
+                [&owned(&["client", "--listen", address]), flags].concat(),
+            )
         };
         let listeners = vec![
-            listener(&addresses.sockets[0].display().to_string(), &[]),
-            listener(&addresses.sockets[1].display().to_string(), &[]),
-            listener(&addresses.tcp, &[]),
-            listener(&addresses.encrypted, &addresses.tls.listener_flags),
+            listener(0, &addresses.sockets[0].display().to_string(), &[]),
+            listener(1, &addresses.sockets[1].display().to_string(), &[]),
+            listener(2, &addresses.tcp, &[]),
+            listener(3, &addresses.encrypted, &addresses.tls.listener_flags),
         ];
         let all = Self {
             listeners,
             workers,
-            host,
-            slots,
+            hosts,
+            slots: slots * servers.len() as u32,
+            cluster: None,
         };
         all.wait_for_idle_slots();
         (all, addresses)
     }
 
     pub(super) fn wait_for_idle_slots(&self) {
-        self.host.wait_for_slots(self.slots * self.workers.len() as u32);
+        self.hosts.iter().for_each(|host| host.wait_for_slots(self.slots));
+    }
+
+    /// The directory in which the servers of all hosts work.
+    pub(super) fn room(&self) -> PathBuf {
+        self.hosts[0].room()
     }
 
     /// The notes of all servers so far.
     pub(super) fn notes(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.host.room().join("notes")).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.room().join("notes")).unwrap_or_default()).into_owned()
     }
 
     /// Checks that all slots become free and all processes exit in order. Returns the complete notes.
@@ -164,7 +201,7 @@ impl Processes {
             member.process.end_by(Signal::TERM).code(0);
         }
         let notes = self.notes();
-        self.host.stop();
+        self.hosts.into_iter().for_each(Host::stop);
         notes
     }
 }

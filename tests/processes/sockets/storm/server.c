@@ -14,11 +14,12 @@ typedef struct state {
 } state;
 
 static unsigned char pattern[PIECE + PERIOD];
-static const char *cheat;
+static const char *room, *cheat;
 
 static void *begin(void *context) {
     state *new = malloc(sizeof *new);
     (void)context;
+    if (chdir(room)) abort(); /* In a sandbox, the copy of a template begins in its private directory. */
     if (!new || getrandom(&new->id, sizeof new->id, 0) < 0) abort();
     return new;
 }
@@ -88,11 +89,23 @@ static void explode(int number) {
     if (!has_exploded++) mmap(0, 128 << 20, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
 }
 
+/* Exceeds --max-memory, and stays below --kill-memory. */
+static void leak(int number) {
+    static int has_leaked;
+    (void)number;
+    if (!has_leaked++) mmap(0, 48 << 20, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+}
+
 int main(int count, char **words) {
     zhit_server server = {.size = sizeof server, .open = begin, .call = call, .close = free};
+    char pid[16];
     if (count != 3 || chdir(words[1])) return 2;
+    room = words[1];
     cheat = words[2];
+    signal(SIGUSR1, leak);
     signal(SIGUSR2, explode);
+    snprintf(pid, sizeof pid, "%d\n", getpid());
+    append("loaded", pid);
     for (size_t i = 0; i < sizeof pattern; i++) pattern[i] = (unsigned char)(i % PERIOD);
     return zhit_serve(&server, 0);
 }

@@ -35,6 +35,11 @@ def read_request(pieces: Iterator[bytes]) -> bytes:
     return request
 
 
+def begin() -> str:
+    os.chdir(ROOM)  # In a sandbox, the copy of a template begins in its private directory.
+    return os.urandom(8).hex()
+
+
 def call(state: str, pieces: Iterator[bytes]) -> Iterator[bytes]:
     request = read_request(pieces)
     line = re.match(rb"([0-9a-f]{8}) ([0-9.]+) (\w) (\d+)\n", request)
@@ -59,7 +64,9 @@ def call(state: str, pieces: Iterator[bytes]) -> Iterator[bytes]:
         raise zhit.Failed(CANCELLED, name)
 
 
-bomb = bytearray()
+leak, bomb = bytearray(), bytearray()
+signal.signal(signal.SIGUSR1, lambda *_: leak or leak.extend(bytes(48 << 20)))  # Exceeds only --max-memory.
 signal.signal(signal.SIGUSR2, lambda *_: bomb or bomb.extend(bytes(128 << 20)))  # Exceeds --kill-memory.
 os.chdir(ROOM)
-zhit.serve(lambda: os.urandom(8).hex(), call, stream=True)
+append("loaded", f"{os.getpid()}\n")
+zhit.serve(begin, call, stream=True)

@@ -1,0 +1,76 @@
+//! Maintains one host after another while the pages go on: drains it, reloads it, and resumes it.
+
+use crate::support::host::{Host, Process};
+
+/// The commands for one host. A drained host gets no Hit, so the reload does not wait for the trial of its servers.
+const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];
+
+pub(super) struct Operator {
+    /// The names of the hosts.
+    names: &'static [&'static str],
+    /// Whether each command must succeed. While processes are killed, a command may fail.
+    is_strict: bool,
+    running: Option<Process>,
+    /// How many commands have ended.
+    ended: usize,
+    /// How often each of [`COMMANDS`] has succeeded.
+    succeeded: [usize; 3],
+}
+
+impl Operator {
+    pub(super) const fn new(names: &'static [&'static str], is_strict: bool) -> Self {
+        Self {
+            names,
+            is_strict,
+            running: None,
+            ended: 0,
+            succeeded: [0; 3],
+        }
+    }
+
+    /// Whether each command has succeeded as often as there are hosts.
+    pub(super) fn has_done_all(&self) -> bool {
+        self.succeeded.iter().all(|count| *count >= self.names.len())
+    }
+
+    /// Starts the next command on `desk` if the last one has ended.
+    pub(super) fn go_on(&mut self, desk: &Host) {
+        if self.running.as_mut().is_some_and(Process::is_running) {
+            return;
+        }
+        self.wait_for_command();
+        let host = self.names[self.ended / COMMANDS.len() % self.names.len()];
+        let wait = if self.is_strict { "60s" } else { "3s" };
+        let command = match COMMANDS[self.ended % COMMANDS.len()] {
+            "resume" => desk.zhit(&["resume", host]),
+            command => desk.zhit(&[command, host, "--wait", wait]),
+        };
+        self.running = Some(command.start());
+    }
+
+    /// Lets the last command end, and resumes each host. Call this when no process is killed any more.
+    pub(super) fn finish(mut self, desk: &Host) {
+        self.wait_for_command();
+        eprintln!(
+            "of {} commands, these have succeeded: {COMMANDS:?} {:?}",
+            self.ended, self.succeeded
+        );
+        for host in self.names {
+            desk.zhit(&["ping", host, "--wait-ready", "60s"]).run().code(0);
+            desk.zhit(&["resume", host]).run().code(0);
+        }
+    }
+
+    fn wait_for_command(&mut self) {
+        let Some(command) = self.running.take() else { return };
+        let mut ended = command.wait();
+        if self.is_strict {
+            ended = ended.code(0);
+        }
+        let at = self.ended % COMMANDS.len();
+        let has_succeeded = ended.code == 0;
+        self.succeeded[at] += usize::from(has_succeeded);
+        // A host must not stay drained, so a failed `resume` is repeated.
+        self.ended += usize::from(has_succeeded || COMMANDS[at] != "resume");
+    }
+}
