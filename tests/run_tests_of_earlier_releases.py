@@ -42,6 +42,24 @@ COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
+    (
+        "0.7.0/python/arguments",
+        '{"self", "target"}',
+        '{"self", "target", "preload", "min_processes", "shrink_after"}',
+        "it lists all arguments of Pool, and three are new",
+    ),
+    (
+        "0.7.0/python/sandbox_lies",
+        '(guards, "DECODE_SECONDS", -1)\n    with raises(ValueError, "DECODE_SECONDS")',
+        '(guards, "LEAST_SECONDS", -100)\n    with raises(ValueError, "CPU time")',
+        "a private limit has another name",
+    ),
+    (
+        "0.7.0/python/sandbox_lies",
+        "(*answers.results, *answers.failed)], list(pids))",
+        "(*answers.failed, *answers.results)], list(pids))",
+        "a forged answer now fails the liar, and not the server that it names",
+    ),
     ("0.7.0/python/executor_scripts", "service._REWORDED", "()", "it tests a private list, and the keeper no longer rewords texts"),
     ("0.5.0/c/bindings", ": the record Word", ": parameter word: the record Word", "the refusal of a wrong binding names its parameter"),
     (
