@@ -221,7 +221,8 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
 fn both_releases_agree_that_a_layout_is_the_same(old: &str) {
     let mut cluster = Cluster::new(&["alpha"]);
     let pools = "pools: {default: {handler: {server: [cat], processes: 4}}, closed: {handler: [cat], sandbox: true}}\n";
-    fs::write(&cluster.layout, fs::read_to_string(&cluster.layout).unwrap() + pools).unwrap();
+    let layout = fs::read_to_string(&cluster.layout).expect("cannot read the layout");
+    fs::write(&cluster.layout, layout + pools).expect("cannot write the layout");
     let host = &mut cluster.hosts[0];
     host.install(old);
     host.start_broker(&[]);

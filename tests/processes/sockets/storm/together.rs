@@ -28,7 +28,7 @@ const FLAGS: [&str; 12] = [
     "--max-memory", "40MiB", "--kill-memory", "128MiB",
 ];
 
-/// What the log of a worker says if it replaces a server that has leaked.
+/// A worker logs this text if it replaces a server that has leaked.
 const REPLACED_FOR_MEMORY: &str = "has grown to";
 
 #[test(alone, wide("long storms"))]
@@ -118,5 +118,5 @@ fn check_notes(all: Processes, records: &[Record]) {
     let templates: BTreeSet<_> = loaded.lines().collect();
     let servers: BTreeSet<_> = notes.lines().filter_map(|note| note.split(' ').next()).collect();
     eprintln!("{} servers were copies of {} templates", servers.len(), templates.len());
-    assert!(servers.is_disjoint(&templates), "a server was no copy");
+    assert!(servers.is_disjoint(&templates), "a process that loaded the program has served");
 }
