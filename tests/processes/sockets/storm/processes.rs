@@ -128,7 +128,9 @@ impl Processes {
         cheat: &str,
     ) -> (Self, Addresses) {
         if let Ok(program) = std::env::var("ZHIT_STORM_PROGRAM") {
-            hosts.iter_mut().for_each(|host| host.use_build(&program));
+            for host in &mut hosts {
+                host.use_build(&program);
+            }
         }
         let (room, number) = (hosts[0].room(), slots.to_string());
         let worker = |(host, server): (usize, &Server)| {

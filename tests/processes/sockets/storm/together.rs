@@ -118,5 +118,8 @@ fn check_notes(all: Processes, records: &[Record]) {
     let templates: BTreeSet<_> = loaded.lines().collect();
     let servers: BTreeSet<_> = notes.lines().filter_map(|note| note.split(' ').next()).collect();
     eprintln!("{} servers were copies of {} templates", servers.len(), templates.len());
-    assert!(servers.is_disjoint(&templates), "a process that loaded the program has served");
+    assert!(
+        servers.is_disjoint(&templates),
+        "a process that loaded the program has served"
+    );
 }
