@@ -60,7 +60,7 @@ CHANGED = [
         "(*answers.failed, *answers.results)], list(pids))",
         "a forged answer now fails the liar, and not the server that it names",
     ),
-    ("0.7.0/python/executor_scripts", "service._REWORDED", "()", "it tests a private list, and the keeper no longer rewords texts"),
+    ("0.[67].0/python/executor_scripts", "service._REWORDED", "()", "it tests a private list, and the keeper no longer rewords texts"),
     ("0.5.0/c/bindings", ": the record Word", ": parameter word: the record Word", "the refusal of a wrong binding names its parameter"),
     (
         "0.5.0/python/operations",
