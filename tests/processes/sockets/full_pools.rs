@@ -37,15 +37,31 @@ fn finish_in_order(pages: impl IntoIterator<Item = Client>) {
     pages.into_iter().for_each(|mut page| _ = text(page.reply()));
 }
 
+/// Finishes the one of these pages that gets the slot, and returns its place among them. The broker learns how long a page has waited in
+/// whole milliseconds, and a little late. So two pages that came at almost the same time can change places when they ask it (rule Q2).
+fn finish_next(pages: &mut Vec<Client>) -> usize {
+    let place = eventually("a page with the slot", || pages.iter().position(Client::has_input));
+    text(pages.remove(place).reply());
+    place
+}
+
+/// Finishes these pages in the order in which they get the slot. Returns whether this is their own order.
+fn finish_all(mut pages: Vec<Client>) -> bool {
+    let places: Vec<_> = (0..pages.len()).map(|_| finish_next(&mut pages)).collect();
+    places.iter().all(|place| *place == 0)
+}
+
 #[test]
 fn pages_are_served_in_their_order_and_most_need_no_lease() {
     let site = Site::new(1, &[], &PATIENT);
     // If the machine stalls, more pages ask the broker.
     eventually("pages without leases", || {
         let (pages, before) = (fill(&site, 20), leases(&site));
-        finish_in_order(pages);
+        let is_in_order = finish_all(pages);
         wait_for_waiting(&site, 0);
-        (leases(&site) - before <= 5).then_some(())
+        let leased = leases(&site) - before;
+        assert!(is_in_order || leased > 1, "pages have changed places in the listener");
+        (is_in_order && leased <= 5).then_some(())
     });
     let waits = |pong: &Pong| pong.pools.iter().flat_map(|pool| &pool.waits).sum::<u64>();
     site.host.wait_for("the waits in the metrics", |pong| waits(pong) >= 15);
@@ -57,7 +73,7 @@ fn another_client_waits_for_at_most_two_later_pages() {
     let site = Site::new(1, &[], &PATIENT);
     let other = listen(&site.host, "other.sock", &PATIENT);
     for is_shell in [true, false] {
-        let mut pages = fill(&site, 3);
+        let earlier = fill(&site, 3);
         let shell = is_shell.then(|| site.host.patient_client(&["t"]).start());
         let mut foreign = (!is_shell).then(|| Client::connect(&site.host.room().join("other.sock")));
         if let Some(page) = &mut foreign {
@@ -65,12 +81,14 @@ fn another_client_waits_for_at_most_two_later_pages() {
             page.shut_down_writing();
         }
         wait_for_waiting(&site, 4);
-        pages.extend((0..6).map(|_| page(&site)));
+        let mut later: Vec<_> = (0..6).map(|_| page(&site)).collect();
         wait_for_waiting(&site, 10);
-        finish_in_order(pages.drain(..6));
+        finish_all(earlier);
+        finish_next(&mut later);
+        finish_next(&mut later);
         shell.map(|shell| shell.wait().code(0));
         foreign.map(|mut page| text(page.reply()));
-        finish_in_order(pages);
+        finish_all(later);
         wait_for_waiting(&site, 0);
     }
     other.end_by(Signal::TERM).code(0);

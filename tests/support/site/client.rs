@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rustix::net::{RecvFlags, recv};
 use zhit_core::frame;
 use zhit_core::frame::{Decoder, Frame, Over};
 
@@ -142,6 +143,11 @@ impl Client {
             Some(Frame::Progress(progress)) => (progress.done, progress.total, progress.note),
             other => panic!("expected a progress report, got {other:?}"),
         }
+    }
+
+    /// Whether a read would return at once.
+    pub(crate) fn has_input(&self) -> bool {
+        !self.input.is_empty() || recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT).is_ok()
     }
 
     /// Reads the next frame, or a piece of a body. Returns `None` at the end of the connection.
