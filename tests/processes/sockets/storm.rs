@@ -153,7 +153,7 @@ fn calm(slots: u32, flags: &[&str], reload_every: Option<Duration>) {
         });
     });
     let records = records.unwrap();
-    verdict::check_losses(&records).unwrap();
+    verdict::check_losses(&records, false).unwrap();
     let notes = all.stop();
     verdict::check_truth(&records, &notes).unwrap();
     assert!(notes.contains(" lent "), "no worker has lent a connection");

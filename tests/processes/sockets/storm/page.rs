@@ -14,7 +14,7 @@ use super::wire::Wire;
 use crate::support::host::eventually;
 use crate::support::rng::Rng;
 
-const DEADLINE_PASSED: u32 = 124;
+pub(super) const DEADLINE_PASSED: u32 = 124;
 const CANCELLED_BY_ZHIT: u32 = 125;
 
 /// Whether a request has run, as far as its page knows.

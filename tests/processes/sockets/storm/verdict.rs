@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zhit_core::frame::Over;
 
-use super::page::{End, Ran, Record};
+use super::page::{DEADLINE_PASSED, End, Ran, Record};
 use super::plan::{self, Act, Language};
 use crate::support::rng::Rng;
 
@@ -69,11 +69,13 @@ fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
 }
 
 /// Checks that no page has lost its Hit without a cause. This holds only while no process is killed or stopped.
-pub(super) fn check_losses(records: &[Record]) -> Result<(), String> {
+/// `has_stalls`: the test keeps servers busy, so a page with a deadline may give up its Hit.
+pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), String> {
     for (at, record) in records.iter().enumerate() {
         let previous = record.continues.then(|| &records[at - 1]);
         let has_cause = match record.requests.last() {
             Some((_, End::Closed)) => false,
+            Some((_, End::Over(over))) if over.code == DEADLINE_PASSED => has_stalls && record.page.deadline.is_some(),
             Some((_, End::Over(over))) => {
                 let was_over = record.requests.len() == 1 && previous.is_some_and(may_have_ended_session);
                 over.code == HIT_LOST && (was_over || has_ended_hit(record, over))
