@@ -1,7 +1,7 @@
 private async Task EndAsync(bool isSuccess, bool isAsync)
 {
     var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
-    var hasEnded = _over != null || _abortReason != null; // A call has already thrown the cause.
+    var hasEnded = _over != null; // A call has already thrown the cause.
     var mustCommit = isSuccess && _hasExit && !_keepsSession && !hasEnded; // Also without Open.
     _mustClose = false;
     _hasExit = false;
