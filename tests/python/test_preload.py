@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import zhit
-from pools import IN_PROCESS, User, host, pool_of, wait_for_end
+from pools import IN_PROCESS, User, host, pool_of, status, wait_for_end
 from support import PATIENCE, equal, eventually, raises
 
 LIB = """
@@ -246,8 +246,11 @@ def test_a_template_is_replaced_and_open_pages_go_on(here, number):
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGUSR1], ids=["KeyboardInterrupt", "SystemExit"])
 def test_a_signal_for_the_template_leaves_the_folders_of_open_pages(here, number):
     code = "import signal; signal.signal(signal.SIGUSR1, lambda *_: sys.exit()); folder = tempfile.TemporaryDirectory(dir='.')"
-    with pool_with(code) as pool, pool.open() as page:
-        os.kill(template := page.run("TEMPLATE"), number)
+    with pool_with(code, processes=1, max_hits=None) as pool, pool.open() as page:
+        template = page.run("TEMPLATE")
+        # The copy can answer while the template still runs the hooks of `fork`. Python ignores an exception in these.
+        eventually("the template waits again", lambda: status(template)[0] == "S")
+        os.kill(template, number)
         wait_for_end(template)
         assert page.run("os.path.exists(folder.name)")
 
@@ -372,12 +375,13 @@ def test_multiprocessing_cleans_up_in_a_copy(here):
     assert Path("ended").exists()
 
 
-def test_a_copy_keeps_its_exit_code(here):
-    with pool_with("import signal; signal.signal(signal.SIGUSR1, lambda *_: sys.exit(42))") as pool, pool.open() as page:
-        os.kill(pid := page.run("os.getpid()"), signal.SIGUSR1)
-        wait_for_end(pid)
-        with raises(zhit.Lost, "42"):
-            page.run("1")
+def test_a_copy_keeps_its_exit_code(site):
+    """The worker's log has the code. A page may see only that its connection was closed, because a server does that before it exits."""
+    code = "import signal; signal.signal(signal.SIGUSR1, lambda *_: sys.exit(42))"
+    user = User(site, f"'lib:Lib', preload=True, setup_args=[{code!r}]")
+    os.kill(pid := user("pool.call('run', 'os.getpid()')"), signal.SIGUSR1)
+    end = eventually("the worker logs the end", lambda: re.search(rf"\(pid {pid}\) has ended \((.*?)\)", site.log("user")))
+    equal(end[1], "exit 42")
 
 
 # In a sandbox
