@@ -127,7 +127,7 @@ with Site() as site:
     equal([worker["server"] for worker in workers if worker["pool"] == "linked"], ["working"])
 
     # This worker exits while a debugger still reads the core file.
-    ask("server", "kill -SEGV $PPID", code=6)
+    ask("server", "kill -SEGV $PPID; exec sleep 1000", code=6)  # A command that ends could be answered before the signal arrives.
     for worker in site.processes:
         worker.send_signal(signal.SIGTERM)
     eventually("the workers have removed their directories", lambda: not list(temporary.glob("zhit-sandbox-*")))
