@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Host, NEVER, Process, Start, eventually};
+use crate::support::host::{AMPLE, Host, NEVER, Process, Start, eventually};
 use crate::support::site::{Client, Reply, server, text};
 
 /// The command for the socket `NAME/app.sock`. Its server is the shell script `NAME/server`.
@@ -295,7 +295,7 @@ fn after_the_first_signal_the_worker_is_not_ready_although_pages_go_on() {
     host.wait_for("a waiting page", |pong| pong.queued == 1);
     serve.signal(Signal::TERM);
     host.wait_for("the exit", |pong| pong.workers[0].processes.is_exiting);
-    host.zhit(&["ping", "--wait-ready", "100ms"]).run().code(5);
+    host.zhit(&["ping", "--wait-ready", AMPLE]).run().code(5);
     drop(open);
     assert!(text(waiting.reply()).starts_with("process 1"));
     drop(waiting);

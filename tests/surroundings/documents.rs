@@ -15,6 +15,9 @@ const DEPLOY: &str = include_str!("../../docs/deploy.md");
 const SHELL: &str = include_str!("../../docs/shell.md");
 const RECIPES: &str = include_str!("recipes.md");
 
+/// This script starts many large processes before its first output. Beside other tests, that can take longer than a test waits.
+const ALONE: &str = "manual::python_recipes::celery";
+
 /// A fenced block of a document.
 struct Block {
     /// The last heading before it.
@@ -74,7 +77,8 @@ fn scripts(document: &str, text: &'static str) -> Vec<Test> {
         }
         let needs: Vec<&str> = words.collect();
         let (script, wanted) = (script.text.clone(), printed.text.clone());
-        trials.push(named(name, &needs, move || prints(&script, &wanted)));
+        let trial = named(&name, &needs, move || prints(&script, &wanted));
+        trials.push(if name == ALONE { trial.alone() } else { trial });
     }
     trials
 }

@@ -1,5 +1,8 @@
-"""Reports about a server in a sandbox have its stacks, and the debugger has no more rights than the server."""
+"""Reports about a server in a sandbox have its stacks, and the debugger has no more rights than the server.
+
+An aborted server has only 100 ms to begin its core file, so it must not wait for a processor."""
 # needs: cc gdb landlock core-files
+# alone
 
 import shutil
 
