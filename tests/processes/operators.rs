@@ -250,7 +250,8 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     let mut site = Site::started();
     let [alpha, beta] = site.hosts();
     let listener = start_in_room(alpha, "listen app.sock --framing raw");
-    let session = alpha.client(&["--open", "--label", "basket"]).run().code(0).text();
+    let session = alpha.client(&["--on", "alpha", "--open", "--label", "basket"]);
+    let session = session.run().code(0).text();
     assert_eq!(page(alpha), "alpha");
     let job = alpha.client(&["--on", "alpha", "--wait", LONG, "wait"]).start();
     alpha.wait_for_file("running");
