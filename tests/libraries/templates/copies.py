@@ -1,6 +1,7 @@
 """With --preload, each server is a copy of one template, and the worker treats it like any other server."""
 
 import os
+import re
 import signal
 
 from preloaded import Lost, Served, runs
@@ -45,7 +46,9 @@ with Site() as site:
     equal((second("TEMPLATE"), runs(orphan)), (template, True))
     second.socket.close()
     served.stop()
-    equal([served.log().count(text) for text in (": loaded", ": cleaned", "the next server starts another one")], [2, 1, 1])
+    equal([served.log().count(text) for text in (": loaded", ": cleaned")], [2, 1])
+    # The worker first notices either the end of the template, or an order that fails. It warns once.
+    equal(re.findall(r"WARN the template \(pid (\d+)\) .* another one", served.log()), [str(template)])
 
     served = Served(site, "", "--processes", "1", "--max-hits", "1", "--interval", "100ms", "--patience", "1s")
     os.kill(template := served("TEMPLATE"), signal.SIGSTOP)
