@@ -29,7 +29,7 @@ struct Site(Cluster);
 
 impl Site {
     fn new() -> Self {
-        let site = Self(Cluster::with_keys(&["alpha", "beta"]));
+        let site = Self(Cluster::with_keys(&["alpha", "beta"]).with_default_timing());
         site.change("hosts:", "pools: {default: {handler: [./program], slots: 2}}\nhosts:");
         for host in &site.0.hosts {
             host.write_program("program", "755", PROGRAM);
@@ -250,8 +250,7 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     let mut site = Site::started();
     let [alpha, beta] = site.hosts();
     let listener = start_in_room(alpha, "listen app.sock --framing raw");
-    let session = alpha.client(&["--on", "alpha", "--open", "--label", "basket"]);
-    let session = session.run().code(0).text();
+    let session = alpha.client(&["--open", "--label", "basket"]).run().code(0).text();
     assert_eq!(page(alpha), "alpha");
     let job = alpha.client(&["--on", "alpha", "--wait", LONG, "wait"]).start();
     alpha.wait_for_file("running");
@@ -320,7 +319,7 @@ fn two_drains_at_the_same_time_leave_a_host() {
 
 #[test]
 fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
-    let mut site = Site(Site::new().0.with_short_silence());
+    let mut site = Site::new();
     let ann = site.guest("ann", "operator: true");
     site.start();
     ann.zhit(&["drain", "beta", "--force"]).run().code(0);

@@ -130,7 +130,8 @@ impl Cluster {
         self
     }
 
-    /// Uses the default timing. With the short interval, a client soon gives up a slot that answers a deadline late.
+    /// Uses the default timing. With the short interval, a client soon gives up a slot that answers a deadline late. It also
+    /// asks another host if its own broker has to wait for a processor.
     pub(crate) fn with_default_timing(self) -> Self {
         let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
         fs::write(&self.layout, text.replace(LONG_TIMING, "")).expect("cannot write the layout");
