@@ -251,7 +251,7 @@ impl<'a> Runner<'a> {
     fn perform(&mut self) -> Result<(), Failure> {
         let is_roll = |action: &Action| matches!(action, Action::Send(_, Message::Roll(_)));
         if self.actions.iter().any(is_roll) {
-            self.brokers.ask_for_hosts()?;
+            let (Sent::Done | Sent::NoRoute) = self.brokers.ask_for_hosts()?;
         }
         for action in std::mem::take(&mut self.actions) {
             match action {

@@ -206,9 +206,10 @@ impl<'a> Prober<'a> {
 
     /// Sends the questions. Returns `false` if not all of them could be sent.
     fn send(&mut self, questions: &[(&str, Message)]) -> Result<bool, NetError> {
-        // The answer also names the drained hosts.
-        if self.shows_all_hosts || self.remote_target().is_some() {
-            self.brokers.ask_for_hosts()?;
+        // The answer also names the drained hosts. The connection can come at any moment, so the questions must not go without this one.
+        let needs_hosts = self.shows_all_hosts || self.remote_target().is_some();
+        if needs_hosts && self.brokers.ask_for_hosts()? != Sent::Done {
+            return Ok(false);
         }
         for (host, message) in questions {
             if self.brokers.send(host, message)? != Sent::Done {

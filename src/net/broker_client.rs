@@ -306,11 +306,11 @@ impl BrokerClient {
 
     /// Asks the connected broker for the hosts of its layout, unless a broker has told them. Call this before other questions: a
     /// broker answers in order, so [`hear`](Self::hear) gets the hosts first.
-    pub fn ask_for_hosts(&mut self) -> Result<(), NetError> {
-        if self.hosts_of_broker.is_none() {
-            let (Sent::Done | Sent::NoRoute) = self.ask(&Message::Ping(Ping::HOSTS))?;
+    pub fn ask_for_hosts(&mut self) -> Result<Sent, NetError> {
+        if self.hosts_of_broker.is_some() {
+            return Ok(Sent::Done);
         }
-        Ok(())
+        self.ask(&Message::Ping(Ping::HOSTS))
     }
 
     /// The host of the broker that has told its hosts, and these other hosts.
