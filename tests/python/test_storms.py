@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 import zhit
 from support import PATIENCE, equal, eventually
+from zhit._keeper import life
 
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS, JOBS = (200, 20_000) if os.environ.get("ZHIT_STORM") == "full" else (30, 5000)
@@ -93,13 +94,27 @@ def pages(site):
     return [line.split(" ", 1) for line in (site.folder / "pages").read_text().splitlines()]
 
 
-def harm_templates(site, number):
-    """Returns whether there was one."""
-    templates = [pid for pid in processes(site, b"boot.py") if (site.folder / f"template-{pid}").exists()]
-    for pid in templates:
+def templates(site):
+    return [pid for pid in processes(site, b"boot.py") if (site.folder / f"template-{pid}").exists()]
+
+
+def send(pids, number):
+    for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
-    return bool(templates)
+
+
+def may_harm(pid, harmed):
+    """A start fails for good if its last attempt dies, too, so the storm spares that one. `harmed` has the attempts of each keeper."""
+    child = None
+    with contextlib.suppress(OSError):
+        while b"keeper.py" not in Path(f"/proc/{pid}/cmdline").read_bytes():
+            child, pid = pid, int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+        attempts = harmed.setdefault(pid, set())
+        if len(attempts | {child}) >= life.ATTEMPTS:
+            return False
+        attempts.add(child)
+    return True
 
 
 @pytest.mark.parametrize("preload", [False, True], ids=["plain", "preload"])
@@ -108,7 +123,7 @@ def test_pages_survive_a_storm_of_kills(site, faults, preload):
     site.write("counter.py", LIBRARY)
     site.write("web.py", WEB)
     site.write("pages", "")
-    rng = random.Random(SEED)
+    rng, harmed = random.Random(SEED), {}
     for step in range(faults):
         while len(processes(site, b"web.py")) < 3:
             process = site.start(
@@ -123,14 +138,13 @@ def test_pages_survive_a_storm_of_kills(site, faults, preload):
             eventually("a keeper runs", lambda: processes(site, b"keeper.py"))
         if preload and step % 2:
             number = signal.SIGSTOP if step % STOP_EVERY == STOP_AT else signal.SIGKILL
-            eventually("a template runs", lambda: harm_templates(site, number))  # noqa: B023
+            send([pid for pid in eventually("a template runs", lambda: templates(site)) if may_harm(pid, harmed)], number)
             continue
         word = rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"])
         found = processes(site, word)
         victims = found if rng.random() < 0.3 else rng.sample(found, len(found[:1]))
-        for pid in victims:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        victims = [pid for pid in victims if word in (b"web.py", b"keeper.py") or may_harm(pid, harmed)]
+        send(victims, signal.SIGKILL)
         # Otherwise the next step could count dying processes, and start no new ones.
         eventually("the victims have died", lambda: not set(victims) & set(processes(site, word)))  # noqa: B023
 
@@ -215,7 +229,7 @@ def test_no_job_runs_twice_or_gets_lost(here, jobs, faults, preload):
                 with contextlib.suppress(zhit.Lost, ProcessLookupError):
                     os.kill(future.result()[1], signal.SIGKILL)
             if fates.get(number) in ("kill template", "stop template"):
-                harm_templates(here, signal.SIGKILL if fates[number] == "kill template" else signal.SIGSTOP)
+                send(templates(here), signal.SIGKILL if fates[number] == "kill template" else signal.SIGSTOP)
 
     runs = collections.Counter(map(int, Path("runs").read_text().split()))
     equal([number for number, count in runs.items() if count > 1], [])

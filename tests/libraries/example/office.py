@@ -7,7 +7,7 @@ import socket
 import sys
 import zipfile
 
-from support import PATIENCE, ROOT, Site, equal
+from support import PATIENCE, ROOT, Site, equal, eventually
 
 TYPES = "application/vnd.openxmlformats"
 SCHEMAS = "http://schemas.openxmlformats.org"
@@ -60,4 +60,6 @@ with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener:
     site.run(sys.executable, "convert.py", "cut.docx", "letter.docx", code=1)
     equal(text_of("letter.docx.pdf"), "Dear reader")
     assert "cannot convert cut.docx: LibreOffice cannot read this file" in site.log("run")
+    # The bomb has cost a server. If the setup of the next one is slow, ping reports that as trouble.
+    eventually("each slot has a server", lambda: '"without_server":0' in site.run("zhit", "ping", "--format", "json", code=None))
     equal(site.run("zhit", "ping", "--format", "json").count('"sandbox":true'), 1)
