@@ -37,6 +37,9 @@ use std::process::ExitCode;
 
 use harness::Test;
 
+/// These tests compile and start interpreters, so two of them keep a core busy. More would only make each one slower.
+const TESTS_PER_CORE: usize = 2;
+
 fn main() -> ExitCode {
     python::enter_environment();
     let mut upgrades = upgrade::trials();
@@ -64,7 +67,7 @@ fn main() -> ExitCode {
         upgrades,
         users::trials(),
     ];
-    harness::run(trials.into_iter().flatten().collect())
+    harness::run(trials.into_iter().flatten().collect(), TESTS_PER_CORE)
 }
 
 /// A test that has the name of its function. For `needs` see [`needs::check`].

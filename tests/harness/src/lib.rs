@@ -27,7 +27,7 @@ use self::test::WIDE;
 /// Runs one test directly, for example in a debugger.
 const IN_THIS_PROCESS: &str = "--in-this-process";
 
-/// Most tests wait for other processes, so more of them than cores can run at a time.
+/// Most functions with `#[test]` wait for other processes, so more of them than cores can run at a time.
 const TESTS_PER_CORE: usize = 4;
 
 /// The options of test programs that have a value.
@@ -43,11 +43,11 @@ inventory::collect!(Declared);
 pub fn main() -> ExitCode {
     let mut tests: Vec<Test> = inventory::iter::<Declared>().map(|declared| declared.0()).collect();
     tests.sort_by_cached_key(Test::name);
-    run(tests)
+    run(tests, TESTS_PER_CORE)
 }
 
 /// Runs these tests in their order. Tests that run alone come last. Without a filter, it omits the wide run, and says so.
-pub fn run(mut tests: Vec<Test>) -> ExitCode {
+pub fn run(mut tests: Vec<Test>, tests_per_core: usize) -> ExitCode {
     let words: Vec<String> = env::args().collect();
     if let [_, option, name] = &words[..]
         && option == IN_THIS_PROCESS
@@ -55,7 +55,9 @@ pub fn run(mut tests: Vec<Test>) -> ExitCode {
         return run_here(tests, name);
     }
     let (mut arguments, filters) = parse(words);
-    arguments.test_threads.get_or_insert_with(tests_at_a_time);
+    arguments
+        .test_threads
+        .get_or_insert_with(|| tests_at_a_time(tests_per_core));
     let matches = |name: &str, filter: &String| {
         if arguments.exact {
             name == filter
@@ -76,9 +78,9 @@ pub fn run(mut tests: Vec<Test>) -> ExitCode {
     conclusion.exit_code()
 }
 
-fn tests_at_a_time() -> usize {
+fn tests_at_a_time(per_core: usize) -> usize {
     let chosen = env::var("RUST_TEST_THREADS").ok().and_then(|text| text.parse().ok());
-    chosen.unwrap_or_else(|| TESTS_PER_CORE * thread::available_parallelism().map_or(1, usize::from))
+    chosen.unwrap_or_else(|| per_core * thread::available_parallelism().map_or(1, usize::from))
 }
 
 /// Says how to start these tests, and what they add.
