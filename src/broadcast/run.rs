@@ -250,8 +250,9 @@ impl<'a> Runner<'a> {
 
     fn perform(&mut self) -> Result<(), Failure> {
         let is_roll = |action: &Action| matches!(action, Action::Send(_, Message::Roll(_)));
-        if self.actions.iter().any(is_roll) {
-            let (Sent::Done | Sent::NoRoute) = self.brokers.ask_for_hosts()?;
+        if self.actions.iter().any(is_roll) && self.brokers.ask_for_hosts()? == Sent::NoRoute {
+            // The connection can come at any moment, and the roll must not pass the question for the hosts.
+            self.actions.retain(|action| !is_roll(action));
         }
         for action in std::mem::take(&mut self.actions) {
             match action {
