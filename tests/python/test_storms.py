@@ -27,7 +27,7 @@ STOP_AT, STOP_EVERY = 7, 30  # These faults stop the templates. The worker needs
 LIBRARY = """
 import os, time
 
-MODEL = os.environ["MODEL"]
+MODEL, LOADED_BY = os.environ["MODEL"], os.getpid()
 
 class Counter:
     @classmethod
@@ -35,6 +35,7 @@ class Counter:
         open(f"template-{os.getpid()}", "w").close()
     @classmethod
     def setup(cls):
+        open(f"copied-{LOADED_BY}", "w").close()
         time.sleep(0.1)
     def __init__(self):
         self.count = 0
@@ -94,8 +95,10 @@ def pages(site):
     return [line.split(" ", 1) for line in (site.folder / "pages").read_text().splitlines()]
 
 
-def templates(site):
-    return [pid for pid in processes(site, b"boot.py") if (site.folder / f"template-{pid}").exists()]
+def templates(site, number):
+    """Returns the templates that may get this signal. If one is stopped before its first copy, zhit waits for it, as for a slow start."""
+    marks = ["template", "copied"] if number == signal.SIGSTOP else ["template"]
+    return [pid for pid in processes(site, b"boot.py") if all((site.folder / f"{mark}-{pid}").exists() for mark in marks)]
 
 
 def send(pids, number):
@@ -138,7 +141,8 @@ def test_pages_survive_a_storm_of_kills(site, faults, preload):
             eventually("a keeper runs", lambda: processes(site, b"keeper.py"))
         if preload and step % 2:
             number = signal.SIGSTOP if step % STOP_EVERY == STOP_AT else signal.SIGKILL
-            send([pid for pid in eventually("a template runs", lambda: templates(site)) if may_harm(pid, harmed)], number)
+            found = eventually("a template runs", lambda: templates(site, number))  # noqa: B023
+            send([pid for pid in found if may_harm(pid, harmed)], number)
             continue
         word = rng.choice([b"web.py", b"web.py", b"keeper.py", b"\0serve\0", b"boot.py"])
         found = processes(site, word)
@@ -165,6 +169,7 @@ WORKER = """
 import os, time
 
 LOG = os.open("runs", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+LOADED_BY = os.getpid()
 
 class Worker:
     @classmethod
@@ -173,6 +178,9 @@ class Worker:
     @classmethod
     def preload(cls):
         open(f"template-{os.getpid()}", "w").close()
+    @classmethod
+    def setup(cls):
+        open(f"copied-{LOADED_BY}", "w").close()
     def work(self, number, fate):
         os.write(LOG, b"%d\\n" % number)
         if fate == "crash":
@@ -229,7 +237,8 @@ def test_no_job_runs_twice_or_gets_lost(here, jobs, faults, preload):
                 with contextlib.suppress(zhit.Lost, ProcessLookupError):
                     os.kill(future.result()[1], signal.SIGKILL)
             if fates.get(number) in ("kill template", "stop template"):
-                send(templates(here), signal.SIGKILL if fates[number] == "kill template" else signal.SIGSTOP)
+                harm = signal.SIGKILL if fates[number] == "kill template" else signal.SIGSTOP
+                send(templates(here, harm), harm)
 
     runs = collections.Counter(map(int, Path("runs").read_text().split()))
     equal([number for number, count in runs.items() if count > 1], [])
