@@ -50,7 +50,7 @@ with Site() as site:
     # The worker first notices either the end of the template, or an order that fails. It warns once.
     equal(re.findall(r"WARN the template \(pid (\d+)\) .* another one", served.log()), [str(template)])
 
-    served = Served(site, "", "--processes", "1", "--max-hits", "1", "--interval", "100ms", "--patience", "1s")
+    served = Served(site, "", "--processes", "1", "--max-hits", "1")
     os.kill(template := served("TEMPLATE"), signal.SIGSTOP)
     eventually("another template works", lambda: served("TEMPLATE") != template)
     assert f"the template (pid {template}) hangs" in served.log()
