@@ -1,6 +1,6 @@
 //! Maintains one host after another while the pages go on: drains it, reloads it, and resumes it.
 
-use crate::support::host::{Host, Process};
+use crate::support::host::{Host, Process, eventually};
 
 /// The commands for one host. A drained host gets no Hit, so the reload does not wait for the trial of its servers.
 const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];
@@ -48,7 +48,8 @@ impl Operator {
         self.running = Some(command.start());
     }
 
-    /// Lets the last command end, and resumes each host. Call this when no process is killed any more.
+    /// Lets the last command end, resumes each host, and waits until all are healthy. Call this when no process is killed any more, and
+    /// while the pages go on.
     pub(super) fn finish(mut self, desk: &Host) {
         self.wait_for_command();
         eprintln!(
@@ -56,9 +57,18 @@ impl Operator {
             self.ended, self.succeeded
         );
         for host in self.names {
-            desk.zhit(&["ping", host, "--wait-ready", "60s"]).run().code(0);
+            // The code is 3 if a trial has failed its first page, or a server was killed soon after its start.
+            let ready = desk.zhit(&["ping", host, "--wait-ready", "60s"]).run();
+            assert!(matches!(ready.code, 0 | 3), "{}", ready.stderr);
             desk.zhit(&["resume", host]).run().code(0);
         }
+        // Kills can make a worker refuse a version. Its old servers then stay awake until another one has passed its trial.
+        if !self.is_strict {
+            desk.zhit(&["reload", "--all", "--wait", "60s"]).run().code(0);
+        }
+        eventually("hosts without trouble", || {
+            (desk.zhit(&["ping"]).run().code == 0).then_some(())
+        });
     }
 
     fn wait_for_command(&mut self) {
