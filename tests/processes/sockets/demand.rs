@@ -50,8 +50,12 @@ fn wait_for_sleep(host: &Host, asleep: u32) {
     });
 }
 
+fn pong(host: &Host) -> Pong {
+    eventually("an answer of the broker", || host.pong_now())
+}
+
 fn starts(host: &Host) -> u64 {
-    let pong = eventually("an answer of the broker", || host.pong_now());
+    let pong = pong(host);
     let histories = pong
         .workers
         .iter()
@@ -110,10 +114,7 @@ fn a_page_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
         drop(open);
         assert_eq!(text(next.reply()), pid);
         open = next;
-        assert_eq!(
-            site.host.pong_now().map(|pong| sum(&pong, |demand| demand.asleep)),
-            Some(1)
-        );
+        assert_eq!(sum(&pong(&site.host), |demand| demand.asleep), 1);
         std::fs::remove_file(site.host.room().join(obstacle)).unwrap();
         wait_for_sleep(&site.host, 2);
     }
