@@ -290,6 +290,8 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     start_worker(alpha);
     let [alpha, beta] = site.hosts();
     alpha.zhit(&["ping", "alpha", "--wait-ready", LONG]).run().code(0);
+    // A worker is ready with its first slot.
+    alpha.wait_for_slots(2);
     assert_eq!(
         (&ping(alpha)[0]["drained"], &ping(alpha)[0]["slots"]["drained"]),
         (&json!(true), &json!(2))
