@@ -1,9 +1,16 @@
 //! Maintains one host after another while the pages go on: drains it, reloads it, and resumes it.
 
-use crate::support::host::{Host, Process, eventually};
+use std::time::Duration;
+
+use zhit::os::clock;
+
+use crate::support::host::{Ended, Host, Process, eventually, while_changing};
 
 /// The commands for one host. A drained host gets no Hit, so the reload does not wait for the trial of its servers.
 const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];
+
+/// The longest `--wait` of a command. It prints nothing meanwhile.
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Operator {
     /// The names of the hosts.
@@ -64,7 +71,7 @@ impl Operator {
         }
         // Kills can make a worker refuse a version. Its old servers then stay awake until another one has passed its trial.
         if !self.is_strict {
-            desk.zhit(&["reload", "--all", "--wait", "60s"]).run().code(0);
+            wait_for_end(desk.zhit(&["reload", "--all", "--wait", "60s"]).start()).code(0);
         }
         eventually("hosts without trouble", || {
             (desk.zhit(&["ping"]).run().code == 0).then_some(())
@@ -73,7 +80,7 @@ impl Operator {
 
     fn wait_for_command(&mut self) {
         let Some(command) = self.running.take() else { return };
-        let mut ended = command.wait();
+        let mut ended = wait_for_end(command);
         if self.is_strict {
             ended = ended.code(0);
         }
@@ -83,4 +90,12 @@ impl Operator {
         // A host must not stay drained, so a failed `resume` is repeated.
         self.ended += usize::from(has_succeeded || COMMANDS[at] != "resume");
     }
+}
+
+/// Lets a command use its whole `--wait`. A drain waits for the pages of a session, and then perhaps for its ttl.
+fn wait_for_end(mut command: Process) -> Ended {
+    let until = clock::now() + WAIT_MAX;
+    let has_ended = || (!command.is_running()).then_some(());
+    while_changing("the end of a command", || clock::now().min(until), has_ended);
+    command.wait()
 }
