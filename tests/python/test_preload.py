@@ -379,7 +379,11 @@ def test_a_copy_keeps_its_exit_code(site):
     """The worker's log has the code. A page may see only that its connection was closed, because a server does that before it exits."""
     code = "import signal; signal.signal(signal.SIGUSR1, lambda *_: sys.exit(42))"
     user = User(site, f"'lib:Lib', preload=True, setup_args=[{code!r}]")
-    os.kill(pid := user("pool.call('run', 'os.getpid()')"), signal.SIGUSR1)
+    pid = user("pool.call('run', 'os.getpid()')")
+    # The server closes a page after its reply, and only logs an exception of this step.
+    is_idle = "sys._current_frames()[threading.main_thread().ident].f_code.co_name == '_next_hit'"
+    eventually("the server waits for a page", lambda: user(f"[*pool.ask_all('ask', {is_idle!r}).results.values()]") == [True])
+    os.kill(pid, signal.SIGUSR1)
     end = eventually("the worker logs the end", lambda: re.search(rf"\(pid {pid}\) has ended \((.*?)\)", site.log("user")))
     equal(end[1], "exit 42")
 
