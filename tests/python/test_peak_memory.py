@@ -41,6 +41,11 @@ def check_peak(site, mebibytes, processes=1):
     assert shown < mebibytes * MIB + processes * BASE, shown / MIB
 
 
+def wait_for_successor(executor):
+    """`zhit ping` reports a slow start as trouble."""
+    executor.submit(abs, 0).result()
+
+
 def test_a_peak_counts_although_it_is_short_or_its_process_has_ended(here):
     here.write("peaks.py", PEAKS)
     import peaks
@@ -50,9 +55,11 @@ def test_a_peak_counts_although_it_is_short_or_its_process_has_ended(here):
         check_peak(here, 50)
         with pytest.raises(zhit.Lost):
             executor.submit(peaks.touch_and_exit, 100).result()
+        wait_for_successor(executor)
         check_peak(here, 100)
         executor.submit(peaks.touch_in_child, 150).result()
         executor.submit(zhit.retire).result()
+        wait_for_successor(executor)
         check_peak(here, 150, processes=2)
         executor.submit(peaks.keep_children, 125).result()
         check_peak(here, 250, processes=3)
