@@ -142,7 +142,7 @@ fn a_client_that_gives_up_learns_that_the_server_still_wakes() {
 
 #[test]
 fn another_host_wakes_a_server_only_if_this_one_is_full() {
-    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]);
+    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_default_timing();
     for host in &mut cluster.hosts {
         host.start_worker(&flags("1", "0"));
     }
