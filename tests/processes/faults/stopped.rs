@@ -76,12 +76,12 @@ fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
 
 #[test]
 fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
+    // The timing is the default one, because a broker that stalls for an interval counts the silence anew (rule A3).
     let mut host = Host::new();
-    host.start_broker(&SHORT_SILENCE);
-    let script = [&SHORT_SILENCE[..], &["--slots", "2", "--", "sh", "-c", WAITS_FOR_GO]].concat();
-    host.start_worker(&script);
+    host.start_broker(&[]);
+    host.start_worker(&["--slots", "2", "--", "sh", "-c", WAITS_FOR_GO]);
     host.wait_for_slots(2);
-    let first = host.client(&[&SHORT_SILENCE[..], &["x"]].concat()).start();
+    let first = host.client(&["x"]).start();
     host.wait_for_file("started");
     host.worker().signal(Signal::STOP);
     host.wait_for("the hung slot", |pong| {
