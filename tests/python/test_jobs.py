@@ -324,7 +324,7 @@ def test_ctrl_c_cancels_the_waiting_jobs(site, Model, before=""):
     source = site.patch + before + INTERRUPTED
     process = site.start(sys.executable, "-c", source, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
     eventually("the job runs", lambda: "hold for ever" in events())
-    # With greenlets, the one that runs gets the exception, so none must run.
+    # A running greenlet would get the exception instead of the main greenlet.
     eventually("the program waits", lambda: "State:\tS" in Path(f"/proc/{process.pid}/status").read_text())
     process.send_signal(signal.SIGINT)
     equal(process.wait(PATIENCE), -signal.SIGINT)
