@@ -32,7 +32,7 @@ mod vfork;
 mod waker;
 pub mod watched;
 
-pub use about::{is_dumping_core, program_name, resident_bytes, user_name, user_of};
+pub use about::{is_dumping_core, number_in_its_container, program_name, resident_bytes, user_name, user_of};
 pub use archive::{Archive, ArchiveLimits};
 pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};

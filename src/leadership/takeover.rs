@@ -1,18 +1,17 @@
 //! Makes this process the broker of its host. A broker that is started by hand ends the current one first (rules L2,
 //! L6). `zhit broker --stop` only ends it.
 
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use rustix::process::Signal;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 use zhit_core::Exit;
-use zhit_core::protocol::Term;
 use zhit_core::protocol::limits::GRACE;
 
 use crate::net::{Interest, Poll};
 use crate::os::signals::Stop;
-use crate::os::{Waker, WatchedProcess, clock};
+use crate::os::{Waker, WatchedProcess, clock, number_in_its_container};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
 use crate::term::exit::{Ended, Failure};
@@ -60,7 +59,7 @@ pub fn become_broker(
         return Ok(Some(role));
     }
     let Origin::Dedicated(takeover) = origin else {
-        info!("this host already has a broker: {}", describe(dir)?.0);
+        info!("this host already has a broker: {}", describe(dir, lock)?);
         return Ok(None);
     };
     let began_at = clock::now();
@@ -86,56 +85,47 @@ pub fn become_broker(
             None => wait(waited, "another process is starting a broker".to_owned())?,
         }
     };
-    let mut ended: Vec<(u32, Option<Term>)> = Vec::new();
+    let mut ended: Vec<u32> = Vec::new();
     let mut signalled_at = began_at;
     loop {
         let now = clock::now();
         if let Some(role) = lock.try_take(Role::BROKER)? {
             return Ok(Some(role));
         }
-        let term = BrokerState::read(dir)?.map(|state| state.term);
-        // Until a new broker has recorded its term, the state file describes the previous broker.
-        let is_starting = ended.iter().any(|&(_, old_term)| old_term == term);
         if let Some(pid) = lock.process_with(Role::BROKER)?
             && ended.len() < ENDED_MAX
-            && ended.iter().all(|&(old_pid, _)| old_pid != pid)
-            && end_broker((pid, is_starting), takeover, dir, lock)?
+            && !ended.contains(&pid)
+            && end_broker(pid, takeover, dir, lock)?
         {
-            ended.push((pid, term));
+            ended.push(pid);
             signalled_at = clock::now();
         }
-        let reason = format!("the current broker has not exited ({})", describe(dir)?.0);
+        let reason = format!("the current broker has not exited ({})", describe(dir, lock)?);
         wait(now.since(signalled_at), reason)?;
     }
 }
 
 /// Sends a signal to the broker with this process number. Returns `false` if that process is no longer the broker, or if
 /// it is not yet known whether it may be ended.
-fn end_broker(
-    (pid, is_starting): (u32, bool),
-    takeover: Takeover,
-    dir: &RuntimeDir,
-    lock: HostLock,
-) -> Result<bool, Failure> {
+fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
     let process = open_broker(pid);
+    let who = Broker::of(pid, dir)?;
     // The process number may have passed to another process between the two calls. Check that the open one is the
     // broker.
     if lock.process_with(Role::BROKER)? != Some(pid) {
         return Ok(false);
     }
-    let (who, elected) = if is_starting {
-        (format!("pid {pid}, just starting"), false)
-    } else {
-        describe(dir)?
-    };
-    let signal = match takeover {
-        Takeover::Refuse if is_starting => return Ok(false),
-        Takeover::Refuse if !elected => {
+    let signal = match (takeover, &who) {
+        (Takeover::Refuse, Broker::Starting(_)) => {
+            debug!("waiting for another broker: {who}");
+            return Ok(false);
+        }
+        (Takeover::Refuse, Broker::Recorded(state)) if !state.elected => {
             let advice = "a host needs only one; to replace it, add --takeover";
             return Err(format!("cannot start a broker: this host already has one ({who}); {advice}").into());
         }
-        Takeover::Force => Signal::KILL,
-        Takeover::Refuse | Takeover::Ask => Signal::TERM,
+        (Takeover::Force, _) => Signal::KILL,
+        (Takeover::Refuse | Takeover::Ask, _) => Signal::TERM,
     };
     warn!("ending the current broker: {who}");
     let sent = process.and_then(|process| process.signal(signal));
@@ -155,7 +145,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     if lock.process_with(Role::BROKER)? != Some(pid) {
         return Ok(());
     }
-    let who = describe(dir)?.0;
+    let who = Broker::of(pid, dir)?;
     let process = process.and_then(|process| process.signal(Signal::TERM).map(|()| process));
     let process = process.map_err(|error| cannot_end(&who, &error))?;
     // Without a worker that starts the next broker, running Hits may finish first.
@@ -179,16 +169,42 @@ fn open_broker(pid: u32) -> io::Result<WatchedProcess> {
     }
 }
 
-fn cannot_end(who: &str, error: &io::Error) -> String {
+fn cannot_end(who: &Broker, error: &io::Error) -> String {
     format!("cannot end the broker ({who}): {error}; end it as its user, or in its container")
 }
 
-/// Describes the current broker for people. The flag says whether a worker has started it.
-fn describe(dir: &RuntimeDir) -> Result<(String, bool), RuntimeError> {
-    let Some(state) = BrokerState::read(dir)? else {
-        return Ok(("it is just starting".to_owned(), false));
-    };
-    let how = if state.elected { "elected" } else { "started by hand" };
-    let who = format!("pid {}, term {}, {how}", state.pid, state.term);
-    Ok((who, state.elected))
+/// Describes the current broker for people.
+fn describe(dir: &RuntimeDir, lock: HostLock) -> Result<String, RuntimeError> {
+    match lock.process_with(Role::BROKER)? {
+        Some(pid) => Ok(Broker::of(pid, dir)?.to_string()),
+        None => Ok("it is just exiting".to_owned()),
+    }
+}
+
+/// What is known about the process that has the broker's role.
+enum Broker {
+    /// This process has not written the state file yet. So the file is missing, or describes an earlier broker.
+    Starting(u32),
+    Recorded(BrokerState),
+}
+
+impl Broker {
+    fn of(pid: u32, dir: &RuntimeDir) -> Result<Self, RuntimeError> {
+        // The number is 0 for a process that this container cannot see. Then the file is all that is known.
+        let is_its = |state: &BrokerState| pid == 0 || state.pid == number_in_its_container(pid);
+        let state = BrokerState::read(dir)?.filter(is_its);
+        Ok(state.map_or(Self::Starting(pid), Self::Recorded))
+    }
+}
+
+impl fmt::Display for Broker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Starting(pid) => write!(f, "pid {pid}, just starting"),
+            Self::Recorded(state) => {
+                let how = if state.elected { "elected" } else { "started by hand" };
+                write!(f, "pid {}, term {}, {how}", state.pid, state.term)
+            }
+        }
+    }
 }

@@ -11,6 +11,15 @@ pub fn program_name(pid: u32) -> String {
     String::from_utf8_lossy(name.trim_ascii_end()).into_owned()
 }
 
+/// The number that a process has for itself. It differs from `pid` if the process runs in a container within this one.
+pub fn number_in_its_container(pid: u32) -> u32 {
+    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+    let innermost = numbers.and_then(|numbers| numbers.split_whitespace().last());
+    innermost.and_then(|number| number.parse().ok()).unwrap_or(pid)
+}
+
 /// The user of a process; `None`: unknown.
 pub fn user_of(pid: u32) -> Option<u32> {
     fs::metadata(format!("/proc/{pid}")).ok().map(|found| found.uid())

@@ -210,6 +210,38 @@ fn a_takeover_also_ends_a_second_broker_that_stops_at_its_start() {
     host.stop();
 }
 
+/// While a broker starts, the state file is missing or describes the broker before it. A broker that is started by hand then must
+/// wait for the truth: it replaces an elected broker, and leaves another one alone.
+#[test]
+fn a_broker_waits_to_learn_how_a_starting_broker_was_started() {
+    let [by_hand, elected]: [&[&str]; 2] = [&["broker"], &["broker", "--elected"]];
+    for (earlier, starting) in [(None, elected), (Some(by_hand), elected), (Some(elected), by_hand)] {
+        let host = Host::new();
+        if let Some(earlier) = earlier {
+            let broker = host.zhit(earlier).start();
+            host.broker_state();
+            broker.end_by(Signal::KILL);
+        }
+        let mut first = start_with_fault(&host, host.zhit(starting), "Locked", "stop");
+        eventually("a broker that is stopped at its start", || {
+            is_stopped(first.pid()).then_some(())
+        });
+        let mut second = host.zhit(&["broker"]).env("ZHIT_LOG", "debug").start();
+        second.wait_for_stderr(&format!("waiting for another broker: pid {}", first.pid()));
+        first.signal(Signal::CONT);
+        if starting == elected {
+            second.wait_for_stderr("serves (pid");
+            first.wait().code(0);
+            second.end_by(Signal::TERM).code(0);
+        } else {
+            let refused = second.wait().code(2);
+            refused.says(&format!("already has one (pid {}, term", first.pid()));
+            first.end_by(Signal::TERM).code(0);
+        }
+        host.stop();
+    }
+}
+
 /// Rule L14: workers do not kill a broker that has started to serve shortly before.
 #[test]
 fn a_slow_broker_that_starts_to_serve_is_not_killed() {

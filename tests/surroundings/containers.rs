@@ -19,6 +19,7 @@ pub(crate) fn trials() -> Vec<Test> {
             &["containers"],
             workers_in_containers_serve_beside_a_broker_that_does_not_see_them,
         ),
+        test(&["containers"], a_broker_replaces_the_elected_one_of_a_container),
         test(&["containers"], ping_names_the_user_of_a_client_outside_the_container),
         test(
             &["containers"],
@@ -65,6 +66,19 @@ fn workers_in_containers_serve_beside_a_broker_that_does_not_see_them() {
     lives.end_by(Signal::TERM);
     host.make_file("stop");
     second.wait().code(0);
+    host.stop();
+}
+
+/// The lock and the state file have different numbers for the process of that broker.
+fn a_broker_replaces_the_elected_one_of_a_container() {
+    let mut host = Host::new();
+    let script = "$ZHIT worker & until [ -e $ROOM/stop ]; do sleep 0.05; done; kill $!; wait $!";
+    let container = start_inside(&host, script).start();
+    host.wait_for_slots(1);
+    assert!(host.start_broker(&[]).has_said(", elected"));
+    host.client(&["x"]).run().code(0).wrote("World\n");
+    host.make_file("stop");
+    container.wait().code(0);
     host.stop();
 }
 
