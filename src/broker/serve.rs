@@ -57,6 +57,8 @@ pub fn serve(
     broker.set_layout(&options.place.host, options.layout.clone())?;
     broker.recover()?;
     link_layout(dir, options.place.layout_file());
+    // Otherwise workers that have voted during a slow start would see no sign of life until the first turn (rule L12).
+    broker.file().record_turn(clock::now());
     broker.file().serve(options.layout.digest());
     let (host, pid) = (&options.place.host, std::process::id());
     info!("broker of {host} serves (pid {pid}, term {term})");
