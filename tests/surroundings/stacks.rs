@@ -4,7 +4,7 @@ use std::fs;
 
 use harness::Test;
 
-use crate::support::host::Host;
+use crate::support::host::{Host, wait_until_asleep};
 use crate::support::reports::{report_in, site, site_on, stop, wait_for_text};
 use crate::support::site::text;
 use crate::test;
@@ -26,7 +26,9 @@ pub(crate) fn trials() -> Vec<Test> {
 fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
     let site = site("2", "");
     let (mut other, mut crashing) = (site.connect(), site.connect());
-    assert!(text(other.ask(b"t")).ends_with("request 1"));
+    let pid = text(other.ask(b"i")).parse().expect("a pid");
+    // A thread notes that it waits only after it has sent its reply.
+    wait_until_asleep(&[pid]);
     crashing.send(b"k");
     let over = crashing.over();
     assert!(over.text.contains("has ended (signal 6)"), "{over:?}");
