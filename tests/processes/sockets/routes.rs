@@ -112,7 +112,7 @@ fn a_page_without_a_request_has_its_deadline_at_a_stopped_worker() {
     let mut page = site.connect();
     page.choose("timeout=1s");
     site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
-    wait_until_asleep(&[site.listener.pid(), site.host.worker().pid()]);
+    wait_until_asleep(&[site.listener.pid(), site.host.broker().pid(), site.host.worker().pid()]);
     site.host.worker().signal(Signal::STOP);
     let Reply::Over(over) = page.ask(b"x") else {
         panic!("no end")
