@@ -2,12 +2,14 @@
 
 import os
 import shutil
+import socket
 import sys
 import zipapp
 
 import pytest
 from pools import User, pool_of, wait_for_end
 from support import ROOT, equal, eventually
+from zhit._keeper import folders, loop, peers
 
 READER = """
 import importlib.util, os, subprocess, sys, tempfile, urllib.request
@@ -63,6 +65,20 @@ def test_processes_that_start_together_learn_during_the_start_that_they_differ(s
         user.send("""call(pool, 'run', 'os.getppid(), __import__("reader").MODEL')""")
     answers = [user.receive() for user in users]
     equal(([model for _, model in answers], len(set(answers))), (list("abab"), 2))
+
+
+def test_a_door_appears_only_when_its_keeper_listens(site, monkeypatch):
+    listen, doors = socket.socket.listen, []
+
+    def look_and_listen(listener, backlog):
+        doors.append(folders.has_door(str(site.folder)))
+        listen(listener, backlog)
+
+    monkeypatch.setattr(socket.socket, "listen", look_and_listen)
+    door = str(site.folder / peers.DOOR)
+    with loop._listen(door):
+        assert doors == [False]
+        assert peers.is_listening(door)
 
 
 def test_a_server_that_copies_the_environment_depends_on_all_of_it(site):

@@ -405,9 +405,11 @@ class Keeper:
 
 
 def _listen(path: str) -> socket.socket:
+    """The socket gets its name last. A process that is refused at a door takes the keeper for dead, and starts another pool."""
     listener = socket.socket(socket.AF_UNIX)
-    listener.bind(path)
+    listener.bind(unfinished := path + "~")
     listener.listen(socket.SOMAXCONN)
+    os.rename(unfinished, path)
     return listener
 
 
