@@ -100,7 +100,12 @@ pub fn become_broker(
             ended.push(pid);
             signalled_at = clock::now();
         }
-        let reason = format!("the current broker has not exited ({})", describe(dir, lock)?);
+        let what = if ended.is_empty() {
+            "has not finished its start"
+        } else {
+            "has not exited"
+        };
+        let reason = format!("the current broker {what} ({})", describe(dir, lock)?);
         wait(now.since(signalled_at), reason)?;
     }
 }

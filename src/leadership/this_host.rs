@@ -89,7 +89,7 @@ impl BrokerWatcher {
             .take_if(|broker| broker.as_ref().is_ok_and(WatchedProcess::has_ended))
             .and_then(|broker| Some(broker.ok()?.pid()));
         if let Some(pid) = ended {
-            warn!("the broker has exited (pid {pid})");
+            log_exit(pid);
         }
         if has_failed && self.is_starting() {
             let dir = self.host.dir.path().display();
@@ -122,6 +122,10 @@ impl Host for ThisHost {
     }
 
     fn open_broker(&mut self, broker: Option<u32>) {
+        // A check can notice the end of the last broker before `on_process_end` does.
+        if let Some(Ok(last)) = &self.broker {
+            log_exit(last.pid());
+        }
         self.broker = broker.map(|pid| match pid {
             0 => Err(io::Error::other("it runs in another container")),
             pid => WatchedProcess::open(pid),
@@ -238,6 +242,10 @@ impl Host for ThisHost {
             }
         }
     }
+}
+
+fn log_exit(pid: u32) {
+    warn!("the broker has exited (pid {pid})");
 }
 
 /// The votes of all living workers (rule L13).

@@ -140,6 +140,10 @@ impl<H: Host> Watcher<H> {
 
     /// The broker has sent something to this worker.
     pub fn on_answer(&mut self) {
+        if self.broker.is_none() {
+            // It has taken its role since the last check. Until the next one, this worker would not notice its end.
+            self.starter.check_at(self.host.now());
+        }
         self.ask_detector(Detector::on_answer);
     }
 

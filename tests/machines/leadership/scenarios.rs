@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use zhit_core::protocol::Moment;
+use zhit::leadership::watcher::Watcher;
+use zhit_core::protocol::{Moment, Timing, WorkerId};
 
 use super::world::{DETECTION_TIME, Fault, INTERVAL, PATIENCE, World};
 
@@ -59,6 +60,16 @@ fn a_dead_broker_is_replaced_at_once_by_one_process() {
         let at_once = matches!(start_times[..], [at] if at < Duration::from_millis(1));
         assert!(at_once, "{workers} workers: brokers started after {start_times:?}");
     }
+}
+
+/// Until the worker has found the broker in the lock file, it does not watch its process.
+#[test]
+fn a_worker_looks_for_a_broker_at_once_if_an_unknown_one_answers() {
+    let mut watcher = Watcher::on_host(World::new(1, 1, false), WorkerId(1), Timing::default());
+    watcher.turn();
+    assert!(watcher.next_deadline() > watcher.host.now);
+    watcher.on_answer();
+    assert_eq!(watcher.next_deadline(), watcher.host.now);
 }
 
 #[test]
