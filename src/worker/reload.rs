@@ -90,15 +90,18 @@ impl Reloads {
         let (before, pool) = (worker.latest_options(), &worker.options.pool);
         let limits = |options: &WorkerOptions| (options.grace, options.timeout_max, options.kill_memory);
         options.warn_of_memory_limit();
-        if options.place.layout.is_none() {
+        let has_layout = options.place.layout.is_some();
+        let is_same = limits(&before) == limits(&options) && before.handler == options.handler;
+        worker.set_options(options);
+        worker.program.forget_failure();
+        // Log only now, because a script that reads the log may send its next request at once.
+        if !has_layout {
             info!("reloading pool {pool}; there is no layout to read again");
-        } else if limits(&before) == limits(&options) && before.handler == options.handler {
+        } else if is_same {
             info!("the layout was read again: nothing new for pool {pool}");
         } else {
             info!("the layout was read again: new Hits of pool {pool} get its handler");
         }
-        worker.set_options(options);
-        worker.program.forget_failure();
         worker.check_program(&worker.latest_options());
     }
 
