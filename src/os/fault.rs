@@ -40,7 +40,7 @@ pub enum Point {
 /// If the variable says so.
 #[cfg(debug_assertions)]
 pub fn at(point: Point) {
-    use rustix::process::{Signal, getpid, kill_process};
+    use nix::sys::signal::{Signal, raise};
 
     let fault = std::env::var("ZHIT_FAULT").unwrap_or_default();
     let Some((_, what)) = fault.split_once('=').filter(|(at, _)| *at == format!("{point:?}")) else {
@@ -49,11 +49,13 @@ pub fn at(point: Point) {
     let once = std::env::var_os("ZHIT_FAULT_ONCE");
     if once.is_none_or(|file| std::fs::File::create_new(file).is_ok()) {
         assert!(what != "panic", "this process panics at a point of a test");
-        let signal = if what == "kill" { Signal::KILL } else { Signal::STOP };
-        // This cannot fail: a process may signal itself.
-        let _ = kill_process(getpid(), signal);
-        // The signal may reach another thread first, so keep this one from continuing.
-        std::thread::park_timeout(std::time::Duration::from_millis(50));
+        let signal = if what == "kill" {
+            Signal::SIGKILL
+        } else {
+            Signal::SIGSTOP
+        };
+        // A signal to the whole process could wait for another thread while this one continues. The call cannot fail.
+        let _ = raise(signal);
     }
 }
 
