@@ -362,10 +362,11 @@ impl Process {
     fn wait_until(&mut self, what: &str, progress: Moved, holds: impl Fn(&Self) -> bool) {
         let awaited = format!("{}: {what}", self.what);
         let check = || {
-            let running = self.is_running();
+            // This comes first, so that `holds` sees all output of a process that has ended.
+            let is_over = !self.is_running() && self.stdout.is_complete() && self.stderr.is_complete();
             let is_reached = holds(self);
             assert!(
-                is_reached || running || !self.stderr.is_complete(),
+                is_reached || !is_over,
                 "{} ended without {what}; its stderr:\n{}",
                 self.what,
                 self.stderr.text()
