@@ -254,6 +254,8 @@ fn a_host_whose_address_is_in_use_serves_its_own_clients() {
         let ended = broadcast(&cluster.hosts[0], &["x"]).run();
         ended.stderr.contains("expected 2 = 2 ok").then_some(())
     });
+    // Alpha withdraws its complaint over another connection.
+    beta.wait_for("the end of its trouble", |pong| pong.trouble.is_empty());
     let seen = beta.zhit(&["ping", "beta"]).run().code(0).text();
     assert!(!seen.contains("local only"), "{seen}");
     cluster.stop();

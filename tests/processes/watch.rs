@@ -62,6 +62,7 @@ fn the_terminal_is_restored_however_the_command_ends() {
 fn without_a_terminal_it_prints_text() {
     let host = Host::serving(2, &["--pool", "pages", "--builtin", "echo"]);
     host.client(&["--pool", "pages", "a", "b", "c"]).run().code(0);
+    host.wait_for_slots(2);
     let watch = ["ping", "--watch", "--count", "2", "--interval", "100ms"];
     let text = host.zhit(&watch).run().code(0).quiet().text();
     assert_eq!(

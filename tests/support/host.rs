@@ -346,6 +346,18 @@ impl Host {
         self.workers.iter_mut().for_each(|worker| worker.signal(signal));
     }
 
+    /// Stops the workers and their brokers during `act`. Otherwise they could create files in a directory that is being removed.
+    #[track_caller]
+    pub(crate) fn while_stopped(&self, act: impl FnOnce()) {
+        let workers = self.workers.iter().map(Process::pid);
+        let pids: Vec<u32> = workers.chain(self.elected_brokers()).collect();
+        for pid in &pids {
+            stop_process(Pid::from_raw(pid.cast_signed()).expect("a pid"));
+        }
+        act();
+        pids.iter().rev().for_each(|pid| signal(*pid, Signal::CONT));
+    }
+
     /// Waits until the broker that a worker has started has exited by itself.
     #[track_caller]
     pub(crate) fn wait_for_elected_broker_to_exit(&self) {

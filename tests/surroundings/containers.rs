@@ -148,7 +148,8 @@ fn a_worker_that_is_process_1_reaps_orphans() {
     let host = Host::new();
     let write = |name: &str, script: &str| std::fs::write(host.room().join(name), script).expect("a script");
     write("orphan.sh", "echo $$ > $ROOM/orphan");
-    write("handler.sh", "ZHIT_KEEP=1 setsid sh $ROOM/orphan.sh & cat");
+    let handler = "(ZHIT_KEEP=1 setsid sh $ROOM/orphan.sh &); until [ -s $ROOM/orphan ]; do sleep 0.01; done; cat";
+    write("handler.sh", handler);
     let script = "(
             $ZHIT client --wait 30s x
             until read pid < $ROOM/orphan; do sleep 0.01; done

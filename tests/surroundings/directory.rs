@@ -93,9 +93,9 @@ fn members_of_the_group_use_the_services_without_a_setting() {
         chmod 710 /run/zhit
         echo "cluster: default" >/run/file; mkfifo /run/layout; chmod 644 /run/file /run/layout
         setpriv --reuid=12346 --regid=12346 --groups=12345 /run/program worker --layout /run/layout -- echo mine 2>/run/log & own=$!
-        until [ -e /tmp/zhit-12346/.starting ]; do :; done
-        member client --wait 20s g & client=$!
-        exec 3>/run/layout; mv /run/file /run/layout; echo "cluster: default" >&3; exec 3>&-
+        exec 3>/run/layout
+        (exec 3>&-; member client --wait 20s g) & client=$!
+        mv /run/file /run/layout; echo "cluster: default" >&3; exec 3>&-
         wait $client
 
         # A killed broker leaves its socket.

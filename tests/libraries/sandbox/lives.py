@@ -91,12 +91,11 @@ with Site() as site:
 
     # Only without a sandbox does a server get the page's own connection.
     count_sockets = b"ls -l /proc/$PPID/fd | grep -c socket:"
-    counts = []
-    for name, flags in ("lent", []), ("unlent", ["--sandbox"]):
+    for name, flags, count in ("lent", [], 3), ("unlent", ["--sandbox"], 2):
         site.worker("--pool", name, *flags, "--server", "--", SERVER)
         with zhit.Hit(site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")) as hit:
-            counts.append(int(hit.ask(count_sockets)))
-    equal(counts[0], counts[1] + 1)
+            # The server may not have closed the worker's probe yet.
+            eventually(f"the server has {count} sockets", lambda hit=hit, count=count: int(hit.ask(count_sockets)) == count)
 
     # A server that has only peeked at a request may have run it.
     start("peek", "--server", "--", SERVER, "peek")

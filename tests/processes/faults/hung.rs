@@ -148,7 +148,9 @@ fn a_stopped_broker_exits_when_it_continues_without_its_directory() {
     host.wait_for_slots(1);
     let broker = host.elected_broker().expect("a broker");
     signal(broker, Signal::STOP);
+    host.signal_workers(Signal::STOP);
     fs::remove_dir_all(host.runtime_base()).expect("the directory");
+    host.signal_workers(Signal::CONT);
     wait_for_next_broker(&host, broker, 1);
     signal(broker, Signal::CONT);
     eventually("the end of the old broker", || {

@@ -264,7 +264,7 @@ fn workers_that_start_together_start_one_broker() {
 fn a_broker_exits_if_its_directory_is_removed() {
     let host = host_with_elected_broker("cat");
     let pid = host.elected_broker().expect("a broker");
-    fs::remove_dir_all(host.runtime_base()).expect("the directory");
+    host.while_stopped(|| fs::remove_dir_all(host.runtime_base()).expect("the directory"));
     host.wait_for_slots(2);
     eventually("the end of the old broker", || {
         (!host.elected_brokers().contains(&pid)).then_some(())

@@ -19,7 +19,7 @@ const NOTES_REQUESTS: &str = "read n; echo $n >>$ROOM/ran; echo $n";
 fn remove(host: &Host, path: &str) {
     let removed = host.runtime_dir().join(path);
     if removed.is_dir() {
-        return fs::remove_dir_all(&removed).expect("a directory");
+        return host.while_stopped(|| fs::remove_dir_all(&removed).expect("a directory"));
     }
     let files = fs::read_dir(removed.parent().expect("its directory"))
         .expect("a directory")
@@ -85,7 +85,7 @@ fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
     host.wait_for_slots(2);
     let long = host.client(&["x"]).start();
     host.wait_for_file("started");
-    fs::remove_dir_all(host.runtime_base()).expect("the directory");
+    host.while_stopped(|| fs::remove_dir_all(host.runtime_base()).expect("the directory"));
     host.wait_for("the idle slot, and the slot of the Hit", |pong| {
         let slots: Vec<_> = pong.workers.iter().map(|worker| (worker.slots, worker.busy)).collect();
         slots.len() == 2 && slots.contains(&(1, 1)) && slots.contains(&(1, 0))
@@ -144,12 +144,13 @@ fn a_worker_that_cannot_register_anew_tries_again() {
     let mut host = Host::new();
     host.start_worker(&["--builtin", "echo"]);
     host.wait_for_slots(1);
-    let (mut worker, dir) = (host.take_worker(), host.runtime_dir());
-    fs::remove_dir_all(&dir).expect("the directory");
-    File::create(&dir).expect("a file in place of the directory");
-    worker.wait_for_stderr("trying again each interval");
+    let dir = host.runtime_dir();
+    host.while_stopped(|| {
+        fs::remove_dir_all(&dir).expect("the directory");
+        File::create(&dir).expect("a file in place of the directory");
+    });
+    host.worker().wait_for_stderr("trying again each interval");
     fs::remove_file(&dir).expect("the file");
-    host.add_worker(worker);
     host.wait_for_slots(1);
     host.client(&["x"]).run().code(0).quiet().wrote("x\n");
     host.stop();

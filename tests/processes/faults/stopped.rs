@@ -55,8 +55,9 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
 #[test]
 fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
     let mut host = Host::new();
-    host.start_broker(&SHORT_SILENCE);
-    host.start_worker(&[&SHORT_SILENCE[..], &["--slots", "2", "--builtin", "echo"]].concat());
+    // The timing is the default one, because a broker that stalls for an interval counts the silence anew (rule A3).
+    host.start_broker(&[]);
+    host.start_worker(&["--slots", "2", "--builtin", "echo"]);
     host.wait_for_slots(2);
     host.worker().signal(Signal::STOP);
     host.wait_for("its silence", |pong| pong.workers.iter().all(|worker| worker.silent));

@@ -312,7 +312,7 @@ fn a_closed_connection_frees_its_slot_before_the_ttl() {
 fn hits_outlive_the_listener_and_the_broker() {
     let mut site = Site::new(4, &[], &[]);
     let mut clients = open(&site, 4);
-    site.listener.signal(Signal::KILL);
+    site.listener.end_by(Signal::KILL);
     site.host.take_broker().end_by(Signal::KILL);
     for client in &mut clients {
         assert!(text(client.ask(b"t")).ends_with("request 2"));
@@ -379,7 +379,7 @@ fn a_worker_whose_directory_is_removed_creates_new_sockets() {
     host.start_worker(&["--grace", "1s", "--server", "--", server()]);
     host.wait_for_slots(1);
     host.client(&["t"]).run().code(0);
-    fs::remove_dir_all(host.runtime_base()).expect("the directory");
+    host.while_stopped(|| fs::remove_dir_all(host.runtime_base()).expect("the directory"));
     host.worker().wait_for_stderr("are missing; registering anew");
     host.worker().wait_for_stderr("has ended");
     for _ in 0..3 {

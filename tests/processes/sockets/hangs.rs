@@ -39,9 +39,9 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     }
     site.host.worker().wait_for_stderr("counts as hung");
     site.host.wait_for("no Hit for the stopped server", |pong| {
-        pong.workers
-            .iter()
-            .any(|worker| worker.server == ServerState::Failed && worker.busy == 0)
+        pong.workers.iter().any(|worker| {
+            worker.server == ServerState::Failed && worker.busy == 0 && worker.trouble.contains("2 slots")
+        })
     });
     for _ in 0..20 {
         assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
@@ -85,6 +85,9 @@ fn a_new_version_that_never_reads_does_not_replace_the_old_one() {
         .worker()
         .wait_for_stderr("has not closed an unused connection for 300ms");
     assert_eq!(text(site.connect().ask(b"i")), before);
+    site.host.wait_for("a heartbeat with the problem", |pong| {
+        pong.workers.iter().any(|worker| !worker.trouble.is_empty())
+    });
     let ping = site.host.zhit(&["ping"]).run().code(3).text();
     assert!(ping.contains("the old server stays in use"), "{ping}");
     site.stop();

@@ -32,11 +32,13 @@ fn record(host: &Host, records: &PathBuf, requests: &[&str], code: i32) -> Strin
     host.client(&[&["--pool", "web"], requests].concat()).run().code(code);
     // The Hit ends before the slot serves the next one.
     host.client(&["--pool", "web", "t"]).run().code(0);
-    // The whole frame: the text alone could also be a part of another number.
-    let first = [&head_of_body(requests[0].len(), true)[..], requests[0].as_bytes()].concat();
+    // The record is written request by request. This is the whole frame: the text alone could also be a part of another number.
+    let sent = requests.iter().take_while(|word| !word.starts_with("--"));
+    let last = sent.last().expect("a request");
+    let last = [&head_of_body(last.len(), true)[..], last.as_bytes()].concat();
     let is_new = |path: &PathBuf| {
         let text = fs::read(path).unwrap_or_default();
-        !before.contains(path) && text.windows(first.len()).any(|part| part == first)
+        !before.contains(path) && text.windows(last.len()).any(|part| part == last)
     };
     let path = eventually("a record", || files(records).into_iter().find(is_new));
     path.into_os_string().into_string().expect("a path")

@@ -203,15 +203,14 @@ fn no_client_is_lost_while_listeners_are_restarted() {
     const CLIENTS_EACH: u32 = 20;
     let host = Host::serving(4, &["--grace", "1s", "--server", "--", server()]);
     let (path, served, is_over) = (host.room().join("socket"), AtomicU32::new(0), AtomicBool::new(false));
-    std::thread::scope(|scope| {
-        for _ in 0..6 {
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
-                    assert!(text(Client::connect(&path).ask(b"t")).ends_with("request 1"));
-                    served.fetch_add(1, Ordering::Relaxed);
-                }
-            });
+    let ask = || {
+        while !is_over.load(Ordering::Relaxed) {
+            assert!(text(Client::connect(&path).ask(b"t")).ends_with("request 1"));
+            served.fetch_add(1, Ordering::Relaxed);
         }
+    };
+    std::thread::scope(|scope| {
+        let mut clients: Vec<_> = (0..6).map(|_| scope.spawn(ask)).collect();
         for restart in 1..=RESTARTS {
             let listener = listen(&host, "socket", &[]);
             eventually("clients", || {
@@ -219,6 +218,10 @@ fn no_client_is_lost_while_listeners_are_restarted() {
             });
             if restart == RESTARTS {
                 is_over.store(true, Ordering::Relaxed);
+                // A client that has not connected yet still needs this listener.
+                for client in clients.drain(..) {
+                    client.join().expect("no client is lost");
+                }
                 eventually("idle slots", || {
                     let pong = host.pong_now()?;
                     pong.workers.iter().all(|worker| worker.busy == 0).then_some(())

@@ -57,6 +57,11 @@ fn a_slow_server_is_reported_and_not_killed() {
     let timing = short_patience("300ms");
     host.start_worker(&[&timing, &["--server", "--", "sh", "-c", script, server()][..]].concat());
     host.worker().wait_for_stderr("has taken no connection for 300ms");
+    host.wait_for("a heartbeat with the problem", |pong| {
+        pong.workers
+            .iter()
+            .any(|worker| worker.slots == 1 && !worker.trouble.is_empty())
+    });
     host.zhit(&["ping"]).run().code(3);
     let error = host.client(&["--wait", "100ms", "t"]).run().code(5).stderr;
     assert!(error.contains("0 of 1 are leased, and 1 cannot serve yet"), "{error}");
