@@ -15,6 +15,14 @@ from support import PATIENCE, equal, eventually
 from zhit._keeper import life
 from zhit._keeper.life import Action, Event, Life, State
 
+SLOW_SEATS = """
+import threading
+from zhit._launch.seat import Seat
+
+run = Seat.run
+Seat.run = lambda seat: (run(seat), threading.Event().wait())
+"""
+
 FORKS = """
 import ctypes, os, signal
 
@@ -71,6 +79,16 @@ def test_a_pool_for_each_page_shares_the_servers_and_leaks_no_descriptors(site):
     files = "[call(zhit.Pool('probe:Probe')) for _ in range(5)], __import__('gc').collect() * 0, len(os.listdir('/proc/self/fd'))"
     first = user(files)
     equal((first[0], user(files)), ([pool] * 5, first))
+
+
+def test_a_pool_for_each_page_leaks_no_descriptor_if_its_thread_is_slow_to_end(site):
+    site.write("slow.py", SLOW_SEATS)
+    user = User(site)
+    user("pool.start()")
+    user("__import__('slow')")
+    files = "call(zhit.Pool('probe:Probe')), __import__('gc').collect() * 0, len(os.listdir('/proc/self/fd'))"
+    user(files)
+    equal(user(files), user(files))
 
 
 @pytest.mark.modes("program", "gevent", "eventlet")

@@ -91,6 +91,7 @@ class Seat:
         self.is_over = self._has_forked = self._has_left = False
         self.has_interrupted_page = False  # Whether Ctrl-C has ended a page, and no other page has begun since.
         self._awaits_end = False  # Whether the connection must stay open after `leave`.
+        self._has_read_all = False  # Whether the thread, which may still live, is done with the connection.
         self.thread = daemon("zhit start", self.run)
 
     def run(self) -> None:
@@ -161,6 +162,7 @@ class Seat:
                 _warnings.add(warning)
                 warn("environment-differs", warning)
             failed_starts.withdraw_class(self.name)
+            self._has_read_all = line["ready"]
             _settle(self.served, line["serves"])
             if not line["ready"]:
                 return False
@@ -275,7 +277,7 @@ class Seat:
             self.leave()
         finally:
             self._awaits_end = False
-            self._disconnect(closes=not self.thread.is_alive())
+            self._disconnect(closes=self._has_read_all or not self.thread.is_alive())
 
     def _disconnect(self, closes: bool = True) -> None:
         """Only the thread may close the socket while it reads."""
