@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import signal
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -100,6 +101,12 @@ def status(pid: int) -> list[str]:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         return [] if (fields[0], fields[17]) == ("Z", "1") else fields  # A zombie's other threads may still have its sockets.
     return []
+
+
+def press_ctrl_c(process: subprocess.Popen[Any]) -> None:
+    """Python does not notice a signal that comes just before it begins to wait. And a running greenlet would get the exception."""
+    eventually("the program waits", lambda: status(process.pid)[:1] == ["S"])
+    process.send_signal(signal.SIGINT)
 
 
 def wait_for_end(pid: int) -> None:

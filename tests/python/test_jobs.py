@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import zhit
-from pools import host
+from pools import host, press_ctrl_c
 from support import PATIENCE, equal, eventually, limits, raises
 
 both = pytest.mark.modes("program", "children")
@@ -324,9 +324,7 @@ def test_ctrl_c_cancels_the_waiting_jobs(site, Model, before=""):
     source = site.patch + before + INTERRUPTED
     process = site.start(sys.executable, "-c", source, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
     eventually("the job runs", lambda: "hold for ever" in events())
-    # A running greenlet would get the exception instead of the main greenlet.
-    eventually("the program waits", lambda: "State:\tS" in Path(f"/proc/{process.pid}/status").read_text())
-    process.send_signal(signal.SIGINT)
+    press_ctrl_c(process)
     equal(process.wait(PATIENCE), -signal.SIGINT)
     equal(events(), ["hold for ever", "teardown ()"])
 

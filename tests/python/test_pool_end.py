@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from pools import User, status
+from pools import User, press_ctrl_c, status
 from support import PATIENCE, equal, eventually, limits
 
 pytestmark = pytest.mark.modes("program", "gevent", "eventlet")
@@ -110,7 +110,7 @@ def test_the_kill_of_a_slow_teardown_is_never_silent(site):
 def test_ctrl_c_interrupts_the_call_and_teardown_runs(site, code):
     process = start(site, log := "interrupt", POOL + code)
     wait_for(site, "hangs", log)
-    process.send_signal(signal.SIGINT)
+    press_ctrl_c(process)
     process.wait(PATIENCE)
     equal(events(site, log), ["finally", *TEARDOWN])
     assert "warning" not in site.log(log), site.log(log)
@@ -121,7 +121,7 @@ def test_teardown_keeps_its_grace_if_the_program_catches_ctrl_c_and_exits(site, 
     pool = "pool = zhit.Pool('work:Work', setup_args=('gate',))\n"
     process = start(site, log := "caught", f"{pool}try:\n    {code}\nexcept KeyboardInterrupt:\n    raise SystemExit(1)")
     wait_for(site, "hangs", log)
-    process.send_signal(signal.SIGINT)
+    press_ctrl_c(process)
     wait_for(site, "teardown begins", log)
     site.write("gate", "")
     equal((process.wait(PATIENCE), events(site, log)), (1, ["finally", *TEARDOWN]))
@@ -131,7 +131,7 @@ def test_teardown_keeps_its_grace_if_the_program_catches_ctrl_c_and_exits(site, 
 def test_ctrl_c_ends_the_wait_for_teardown(site):
     process = start(site, "hurry", "with zhit.Pool('work:Work', grace=1000, setup_args=('never',)): pass")
     wait_for(site, "teardown begins", "hurry")
-    process.send_signal(signal.SIGINT)
+    press_ctrl_c(process)
     equal(process.wait(PATIENCE), -signal.SIGINT)
     assert "2 s after Ctrl-C" in site.log("hurry"), site.log("hurry")
 

@@ -151,7 +151,8 @@ def test_pages_without_time_limits_are_busy_when_descriptors_run_out(site):
 @pytest.mark.parametrize("by_ctrl_c", [True, pytest.param(False, marks=pytest.mark.wide("long waits"))])
 def test_pages_give_up_if_zhit_is_stopped_and_the_pool_still_ends(site, by_ctrl_c):
     user = begin(site, "pass", "wait=30")
-    os.kill(user(), signal.SIGSTOP)
+    os.kill(pool := user(), signal.SIGSTOP)
+    eventually("zhit serve has stopped", lambda: status(pool)[0] == "T")  # Its threads go on until one of them takes the signal.
     user("(short := pool.options(wait='100ms', timeout=0.1))")
     assert "is stopped" in user("call(short)") and "is stopped" in user("short.open(bytes(9_000_000)).__enter__()")
     equal(user("pages.in_tasks(short, 3)[0]"), ["Lost"])

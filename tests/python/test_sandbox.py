@@ -21,7 +21,7 @@ from pathlib import Path
 
 import pytest
 import zhit
-from pools import User, pool_of, wait_for_end
+from pools import User, pool_of, press_ctrl_c, wait_for_end
 from support import PATIENCE, equal, eventually, raises
 
 PARSER = """
@@ -354,7 +354,7 @@ def test_ctrl_c_reaches_the_server(site):
     code = "import signal, zhit; signal.signal(2, signal.default_int_handler); zhit.Pool('slow:Slow', sandbox=True).call('run')"
     process = site.start(sys.executable, "-c", code)
     eventually("the call runs", lambda: "runs" in site.log("other"))
-    process.send_signal(signal.SIGINT)
+    press_ctrl_c(process)
     process.wait()
     eventually("the call has been interrupted", lambda: "\nends\n" in site.log("other"))
 
