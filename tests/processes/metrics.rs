@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::cluster::addresses;
-use crate::support::host::{Host, NEVER, Process, eventually};
+use crate::support::host::{Host, NEVER, Process, eventually, wait_until_asleep};
 use crate::support::reports;
 use crate::support::site::{Client, Reply, Site, listen, text};
 
@@ -212,7 +212,9 @@ fn each_client_without_a_slot_counts_once() {
 fn a_crash_counts_with_its_lost_hits() {
     let site = reports::site("2", "ulimit -S -c 0;");
     let (mut other, mut crashing) = (site.connect(), site.connect());
-    text(other.ask(b"t"));
+    let pid = text(other.ask(b"i")).parse().expect("a pid");
+    // A thread notes that it waits only after it has sent its reply.
+    wait_until_asleep(&[pid]);
     crashing.send(b"k");
     let report = reports::report_in(&crashing.over().text);
     other.over();

@@ -178,7 +178,7 @@ fn an_old_broker_follows_a_new_one_that_is_killed(old: &str) {
 }
 
 fn an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host(old: &str) {
-    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     for (host, program) in cluster.hosts.iter_mut().zip([old, NEW]) {
         host.install(program);
         start_workers(host, 1, NOTES);
@@ -201,7 +201,7 @@ fn an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host(old: &st
 }
 
 fn hosts_of_both_releases_are_one_cluster(old: &str) {
-    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     for (host, program) in cluster.hosts.iter_mut().zip([old, NEW]) {
         host.install(program);
         host.start_broker(&[]);

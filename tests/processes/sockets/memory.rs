@@ -48,7 +48,13 @@ fn each_kind_of_bomb_loses_only_its_page() {
         assert_eq!(text(innocent.ask(b"i")), before);
     }
     wait_for_kills(&site.host, 4);
-    let servers = || site.host.commands().iter().filter(|one| **one == program()).count();
+    let servers = || {
+        site.host
+            .commands()
+            .iter()
+            .filter(|one| one.trim_end() == program())
+            .count()
+    };
     eventually("the end of all children", || (servers() <= 2).then_some(()));
     drop(innocent);
     site.stop();
@@ -104,7 +110,7 @@ fn operators_see_a_kill_and_can_replay_its_page() {
     }
     let (_, rest) = report.split_once(" --replay ").expect(&report);
     let record = rest.lines().next().unwrap_or_default();
-    eventually("the record", || fs::metadata(record).ok());
+    eventually("the record", || fs::metadata(record).ok().filter(|file| file.len() > 0));
     site.host
         .client(&["--pool", "default", "--replay", record])
         .run()

@@ -62,8 +62,10 @@ fn a_page_at_an_offered_slot_outlives_a_stopped_server() {
 #[test]
 fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
     let mut site = Site::new(4, &[], &[]);
-    site.host
-        .start_worker(&["--slots", "4", "--grace", "1s", "--server", "--", server()]);
+    let first = site.host.worker().pid();
+    let flags = ["--slots", "4", "--grace", "1s", "--server", "--", server()];
+    // The broker shows a slot as idle before the slot has told the listener.
+    let all = [first, site.host.start_worker(&flags).pid(), site.listener.pid()];
     for _ in 0..5 {
         site.host.wait_for_slots(8);
         let mut burst: Vec<_> = (0..8).map(|_| site.connect()).collect();
@@ -77,10 +79,10 @@ fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
         site.host.wait_for("an idle worker", |pong| {
             pong.workers.iter().any(|worker| worker.busy == 0)
         });
-        wait_until_asleep(&[site.listener.pid()]);
+        wait_until_asleep(&all);
         drop(burst);
         site.host.wait_for_slots(8);
-        wait_until_asleep(&[site.listener.pid()]);
+        wait_until_asleep(&all);
         let mut long = site.connect();
         let busy = text(long.ask(b"i"));
         site.host
