@@ -207,8 +207,9 @@ impl PassedPage {
             Some(started) if is_silent && started != SEQ_UNKNOWN && !was_stopped => Event::WorkerStopped {
                 has_started: started > 0,
             },
+            // A watched worker ends with `Event::WorkerEnded`, when its servers are dead, too. Until then, the page must stay.
             _ => Event::Tick {
-                has_turned: record.has_ended || record.turned_at > self.passed_at,
+                has_turned: (record.has_ended && self.watched.is_none()) || record.turned_at > self.passed_at,
             },
         }
     }

@@ -159,6 +159,20 @@ fn a_worker_counts_as_stopped_an_interval_after_the_timeout() {
     assert_eq!(stopped(false, 10, Some((KEY, 1)), true), None, "rule A3");
 }
 
+/// The broker does not know the Hit, and would answer that it has ended.
+#[test]
+fn an_offered_page_moves_although_a_tick_comes_between_the_ends_of_its_worker_and_its_servers() {
+    let mut page = page(true, true, None);
+    let dead = SlotRecord {
+        has_ended: true,
+        ..record(None)
+    };
+    let tick = page.event_of_tick(at(5), &[dead], false);
+    assert_eq!(page.on_event(at(5), tick, Look::default), None);
+    let ended = Event::WorkerEnded { with_servers: true };
+    assert_eq!(page.on_event(at(6), ended, Look::default), Some(Action::Move));
+}
+
 #[test]
 fn the_state_file_shows_the_death_of_an_unwatched_worker() {
     let page = page(true, false, Some(9));
