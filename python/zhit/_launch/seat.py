@@ -167,6 +167,8 @@ class Seat:
             if not line["ready"]:
                 return False
             _settle(self.ready, line["serves"])
+            if self._has_left and not self._awaits_end:  # `close` may have left the socket to this thread.
+                self._disconnect()
         elif self.served.done():  # zhit starts this server again.
             failed, self.ready = self.ready, Future()
             _settle(failed, partial(self._error_of, line))
@@ -266,7 +268,9 @@ class Seat:
         """Notes the keeper's warnings that are errors. Call this only after `has_ended`, because it reads to the end."""
         if self.thread.is_alive() and self.thread is not threading.current_thread():
             self.thread.join(READ_SECONDS)
-        elif peer := self.peer:
+            if self.thread.is_alive():
+                return
+        if peer := self.peer:
             with contextlib.suppress(OSError):
                 while (lines := peer.receive()) is not None:
                     _without_warnings(lines)
