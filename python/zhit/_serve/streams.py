@@ -43,6 +43,8 @@ class Stream(io.RawIOBase):
         try:
             piece = next(pieces, None) if (pieces := self._pieces) else None
         except BaseException as error:  # After any exception, the iterator would seem to be at its end.
+            if self._pieces is None and isinstance(error, Disconnected):  # A page that has its reply may cut the request.
+                raise ValueError(_ENDED) from None
             self._cut = error if isinstance(error, Disconnected) else Disconnected(f"cannot read the stream: {error!r}")
             raise
         if self._pieces is None:  # A page that has its reply ends the request early.
