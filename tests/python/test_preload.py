@@ -182,8 +182,9 @@ def test_a_crash_is_reported_and_replayed_and_leaves_the_template(site):
     report = Path(re.search(r"see the report (\S+);", lost)[1])
     # Threads of the worker write the report and the record.
     eventually("the report exists", report.exists)
-    command = eventually("the report has the command", lambda: re.search(r"\S+ -m zhit\.replay .*\.zhit", report.read_text()))[0]
-    assert re.search(r'lib.py", line \d+ in run', report.read_text())
+    found = eventually("the report has the command", lambda: re.search(r"\S+ -m zhit\.replay .*\.zhit", report.read_text()))
+    command = found[0]
+    assert re.search(r'lib.py", line \d+ in run', found.string)
     record = Path(shlex.split(command)[-1])
     eventually("the record has the request", lambda: record.exists() and b"string_at" in record.read_bytes())
     site.run(*shlex.split(command), code=-signal.SIGSEGV)
