@@ -197,7 +197,9 @@ impl PassedPage {
         // Earlier workers with this number may have left their files.
         let rank = |record: &&SlotRecord| (record.serves.is_some_and(|(key, _)| key == self.key), !record.has_ended);
         let Some(record) = records.iter().filter(is_it).max_by_key(rank) else {
-            return Event::Tick { has_turned: true };
+            // The worker's file is gone, unless the caller has not read the files.
+            let has_turned = self.needs_records(now);
+            return Event::Tick { has_turned };
         };
         if self.keeps_copy && record.has_ended && self.watched.is_none() {
             return Event::WorkerEnded { with_servers: false };

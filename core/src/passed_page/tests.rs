@@ -173,6 +173,17 @@ fn an_offered_page_moves_although_a_tick_comes_between_the_ends_of_its_worker_an
     assert_eq!(page.on_event(at(6), ended, Look::default), Some(Action::Move));
 }
 
+/// The listener reads no records for a page that is younger than an interval, and may handle the event a moment later.
+#[test]
+fn an_offered_page_is_not_asked_about_without_a_look_at_its_slot() {
+    let mut page = page(true, true, None);
+    assert!(!page.needs_records(at(0)));
+    let tick = page.event_of_tick(at(0), &[], false);
+    assert_eq!(page.on_event(at(1), tick, waits), None);
+    let without_file = page.event_of_tick(at(1), &[], false);
+    assert_eq!(page.on_event(at(1), without_file, waits), Some(Action::Ask));
+}
+
 #[test]
 fn the_state_file_shows_the_death_of_an_unwatched_worker() {
     let page = page(true, false, Some(9));
