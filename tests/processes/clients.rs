@@ -26,7 +26,11 @@ fn exits_after_two_seconds(mut client: Process) -> Ended {
     let is_late = client.is_running();
     let ended = client.wait();
     let took = ended.took;
-    assert!(took >= 2 * SECOND, "the client gave up after {took:?}");
+    assert!(
+        took >= 2 * SECOND,
+        "the client gave up after {took:?}: {}",
+        ended.stderr
+    );
     assert!(!is_late, "the client gave up only after {took:?}");
     ended
 }

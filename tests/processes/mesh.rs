@@ -498,7 +498,8 @@ fn survive_idle_connections<T>(connect: impl Fn(&Host) -> Vec<T>) {
     cluster.stop();
 }
 
-#[test]
+/// On a busy machine, timers are due too often for a look at sleeping processes.
+#[test(alone)]
 fn broker_and_worker_survive_idle_connections_to_their_unix_sockets() {
     survive_idle_connections(|host| {
         let sockets = ["broker.sock", "members/w1.1"].map(|name| host.runtime_dir().join(name));
@@ -507,7 +508,7 @@ fn broker_and_worker_survive_idle_connections_to_their_unix_sockets() {
     });
 }
 
-#[test]
+#[test(alone)]
 fn a_broker_survives_idle_connections_to_its_port() {
     survive_idle_connections(|host| {
         let address = eventually("its address", || {

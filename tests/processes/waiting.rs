@@ -6,7 +6,8 @@ use zhit_core::protocol::limits::WAIT;
 
 use crate::support::host::{Host, eventually, wait_until_asleep};
 
-#[test]
+/// The client looks at all processes of the machine for its advice, which takes long beside other tests.
+#[test(alone)]
 fn a_client_without_a_broker_exits_with_code_4() {
     let host = Host::new();
     let ended = host.client(&["--wait", "300ms", "x"]).run().code(4).wrote("");

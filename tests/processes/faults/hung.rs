@@ -126,7 +126,8 @@ fn one_worker_replaces_a_hung_broker_if_the_other_worker_is_stopped() {
     host.stop();
 }
 
-#[test]
+/// On a busy machine, a client can take so long that the stop is no longer brief.
+#[test(alone)]
 fn a_broker_that_is_stopped_briefly_is_not_killed() {
     // Each stop lasts a quarter of a second, which is how long the client waits. Together the stops exceed the silence limit of 2.4 s.
     let host = host_with_workers_and_times(&["--interval", "800ms"], 3, "cat");

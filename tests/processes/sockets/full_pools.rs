@@ -51,7 +51,7 @@ fn finish_all(mut pages: Vec<Client>) -> bool {
     places.iter().all(|place| *place == 0)
 }
 
-#[test]
+#[test(alone)]
 fn pages_are_served_in_their_order_and_most_need_no_lease() {
     let site = Site::new(1, &[], &PATIENT);
     // If the machine stalls, more pages ask the broker.

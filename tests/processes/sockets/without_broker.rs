@@ -5,12 +5,17 @@ use std::fs;
 use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Host, eventually, signal};
+use crate::support::host::{Host, eventually, signal, wait_until_asleep};
 use crate::support::site::{Client, Site, text};
+
+const HOSTS: [&str; 3] = ["alpha", "beta", "web"];
 
 /// Two hosts with one slot each, and the listener.
 fn start(listener: &[&str]) -> (Cluster, Site) {
-    let mut cluster = Cluster::new(&["alpha", "beta", "web"]);
+    start_in(Cluster::new(&HOSTS), listener)
+}
+
+fn start_in(mut cluster: Cluster, listener: &[&str]) -> (Cluster, Site) {
     let web = cluster.hosts.pop().expect("a host");
     for host in &mut cluster.hosts {
         host.start_worker(&["--slots", "1", "--builtin", "whoami"]);
@@ -30,7 +35,9 @@ fn served_page(site: &Site) -> Client {
 /// Rule Q3. The listener's interval is so long that a page at the stopped broker would stay there.
 #[test]
 fn no_page_asks_a_host_whose_worker_has_ended() {
-    let (mut cluster, site) = start(&["--interval", "1h", "--patience", "1h"]);
+    // The listener asks each broker only once, and a broker forgets it after some of its own intervals.
+    let cluster = Cluster::new(&HOSTS).with_default_timing();
+    let (mut cluster, site) = start_in(cluster, &["--interval", "1h", "--patience", "1h"]);
     drop([served_page(&site), served_page(&site)]);
     let beta = &mut cluster.hosts[1];
     let broker = beta.elected_broker().expect("a broker");
@@ -39,6 +46,8 @@ fn no_page_asks_a_host_whose_worker_has_ended() {
     beta.wait_for("both workers", |pong| pong.workers.len() == 2);
     beta.take_first_worker().end_by(Signal::TERM);
     beta.wait_for("one worker", |pong| pong.workers.len() == 1);
+    // The broker tells the listener over another connection.
+    wait_until_asleep(&[broker, site.listener.pid()]);
     beta.worker().signal(Signal::STOP);
     signal(broker, Signal::STOP);
     for _ in 0..20 {
