@@ -71,7 +71,7 @@ fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
 }
 
 /// In `zhit client x | less`, the reply has arrived long before the user reads it.
-#[test]
+#[test(alone)]
 fn a_client_prints_a_received_reply_after_its_slot_and_broker_have_exited() {
     let script = "echo started > $ROOM/started; head -c 3000000 /dev/zero";
     let mut host = Host::with_script(1, &["--grace", "0s"], script);
