@@ -186,7 +186,7 @@ fn describe(dir: &RuntimeDir, lock: HostLock) -> Result<String, RuntimeError> {
     }
 }
 
-/// What is known about the process that has the broker's role.
+/// The process that has the broker's role.
 enum Broker {
     /// This process has not written the state file yet. So the file is missing, or describes an earlier broker.
     Starting(u32),

@@ -35,7 +35,7 @@ fn served_page(site: &Site) -> Client {
 /// Rule Q3. The listener's interval is so long that a page at the stopped broker would stay there.
 #[test]
 fn no_page_asks_a_host_whose_worker_has_ended() {
-    // The listener asks each broker only once, and a broker forgets it after some of its own intervals.
+    // The listener asks each broker only once, and a broker forgets it after twenty intervals of the layout.
     let cluster = Cluster::new(&HOSTS).with_default_timing();
     let (mut cluster, site) = start_in(cluster, &["--interval", "1h", "--patience", "1h"]);
     drop([served_page(&site), served_page(&site)]);
