@@ -91,7 +91,7 @@ class Page:
 
 
 def again_with() -> str:
-    """Returns the first word of the script's line `# again with ...` in the wide run, and otherwise an empty text."""
+    """Returns the first word of the script's line `# again with ...` in that repetition, and otherwise an empty text."""
     return "".join(sys.argv[1:2])
 
 

@@ -134,11 +134,13 @@ def _wait(process: subprocess.Popen[Any], seconds: float) -> int:
 class Site:
     """A temporary folder with its own broker, workers and listeners. All programs run in this folder, and have `zhit` in their PATH.
 
-    At the end of the `with` block, the site kills its processes and removes the folder. After an exception, it prints the logs first."""
+    At the end of the `with` block, the site kills its processes and removes the folder. After an exception, it prints the logs and
+    keeps the folder, which `cargo test` then saves below target/."""
 
     def __init__(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="s"))
         self.processes: list[subprocess.Popen[Any]] = []
+        self._keeps_folder = False
         (self.folder / "bin").mkdir()
         (self.folder / "bin/zhit").symlink_to(zhit())
         self.env = {name: value for name, value in os.environ.items() if not name.startswith("ZHIT_")}
@@ -157,12 +159,18 @@ class Site:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind:
-            print(self.logs(), file=sys.stderr)
+            print(self.keep_evidence(), file=sys.stderr)
         for process in self.processes:
             process.kill()
             process.wait()
         eventually("all processes of the site have ended", lambda: not self._kill_descendants())
-        shutil.rmtree(self.folder, ignore_errors=True)
+        if not self._keeps_folder:
+            shutil.rmtree(self.folder, ignore_errors=True)
+
+    def keep_evidence(self) -> str:
+        """Lets the folder outlive the site. Returns its path and the last lines of all logs."""
+        self._keeps_folder = True
+        return f"the files of the site: {self.folder}\n{self.logs()}"
 
     def write(self, name: str, text: str) -> Path:
         """Writes a file into the folder, and returns its path."""

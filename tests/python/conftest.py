@@ -2,6 +2,7 @@
 
 import os
 import sys
+import traceback
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,10 @@ import elsewhere
 from pools import prepare
 from zhit import _warning
 
-WIDE_MODES = ("children", *elsewhere.MODES)
-MODES = ("program", "in_process", *WIDE_MODES)
+SLOW_MODES = ("children", *elsewhere.MODES)
+MODES = ("program", "in_process", *SLOW_MODES)
+
+open_sites: list[Site] = []
 
 
 def pytest_configure(config):
@@ -21,7 +24,7 @@ def pytest_configure(config):
     os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
     if os.sep in os.environ["ZHIT"]:
         os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])
-    for mark in "modes(*names): run in each mode", "needs(*programs): skip without them", "wide(what): the wide run", *MODES:
+    for mark in "modes(*names): run in each mode", "needs(*programs): skip without them", "slow: .ci/quick skips it", *MODES:
         config.addinivalue_line("markers", mark)
     config.pluginmanager.register(elsewhere.Reporter() if elsewhere.IS_CHILD else elsewhere.Runner())
 
@@ -29,8 +32,8 @@ def pytest_configure(config):
 def pytest_generate_tests(metafunc):
     if modes := metafunc.definition.get_closest_marker("modes"):
         assert set(modes.args) <= set(MODES), f"the modes are {MODES}"
-        wide = {*elsewhere.VERSIONS, *(name for name in modes.args[1:] if name in WIDE_MODES)}
-        cases = [pytest.param(name, marks=[getattr(pytest.mark, name), *[pytest.mark.wide] * (name in wide)]) for name in modes.args]
+        slow = {*elsewhere.VERSIONS, *(name for name in modes.args[1:] if name in SLOW_MODES)}
+        cases = [pytest.param(name, marks=[getattr(pytest.mark, name), *[pytest.mark.slow] * (name in slow)]) for name in modes.args]
         metafunc.parametrize("mode", cases, indirect=True, scope="module")
 
 
@@ -43,15 +46,19 @@ def pytest_runtest_setup(item):
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item):
+def pytest_runtest_makereport(call):
     report = yield
-    if report.failed and sites_of(item):
-        report.sections.append(("logs of the site", "\n".join(site.logs() for site in sites_of(item))))
+    if report.failed:
+        report.sections.extend(("logs of the site", site.keep_evidence()) for site in open_sites)
+        if call.excinfo and (seeds := seeds_of(call.excinfo.value)):
+            report.sections.append(("seeds", "\n".join(seeds)))
     return report
 
 
-def sites_of(item):
-    return {value for value in (item.funcargs or {}).values() if isinstance(value, Site)}
+def seeds_of(error: BaseException) -> list[str]:
+    """Describes the variables `seed` and `SEED` of the code that raised this error."""
+    scopes = [scope for frame, _ in traceback.walk_tb(error.__traceback__) for scope in (frame.f_locals, frame.f_globals)]
+    return sorted({f"{name} = {scope[name]!r}" for scope in scopes for name in ("seed", "SEED") if name in scope})
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -68,7 +75,9 @@ def forget_warnings():
 def new_site(mode):
     with Site() as site:
         prepare(site, mode)
+        open_sites.append(site)
         yield site
+        open_sites.remove(site)
 
 
 def enter(site):

@@ -32,7 +32,7 @@ def run(mode, names):
     if not (python := interpreter(mode)):
         return dict.fromkeys(names, ("skipped", f"needs Python {VERSIONS[mode]}, which .ci/install installs", 0))
     start = PATCHES.get(mode, "") + "import pytest; raise SystemExit(pytest.main())"
-    with tempfile.NamedTemporaryFile("r") as reports, tempfile.TemporaryFile("w+", errors="replace") as output:
+    with tempfile.NamedTemporaryFile("r") as reports, tempfile.NamedTemporaryFile("w+", suffix=".log", errors="replace") as output:
         variables = {**os.environ, "TEST_REPORTS": reports.name}
         code = subprocess.call([python, "-c", start, "-q", *names], cwd=ROOT, env=variables, stdout=output, stderr=output)
         output.seek(0)

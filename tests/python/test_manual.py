@@ -10,6 +10,8 @@ import pytest
 import zhit
 from support import ROOT, eventually
 
+pytestmark = pytest.mark.modes("program", "python39")
+
 
 def blocks(page):
     """Returns each fenced block: the words behind its fence, and its text."""

@@ -7,7 +7,7 @@ import pytest
 from support import ROOT, equal
 
 COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "previous": (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]}
-WIDE = [pytest.mark.wide("the previous release"), pytest.mark.needs("git")]
+SLOW = [pytest.mark.slow, pytest.mark.needs("git")]
 CURRENT = ROOT / "python"
 LIB = """
 import collections, dataclasses, enum, pickle
@@ -162,7 +162,7 @@ with zhit.Executor(1) as executor:
 """
 
 
-@pytest.fixture(params=[pytest.param(name, marks=WIDE) for name in COMMITS])
+@pytest.fixture(params=[pytest.param(name, marks=SLOW) for name in COMMITS])
 def release(request):
     return request.param
 
@@ -207,7 +207,7 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, UPGRADE)
 
 
-@pytest.mark.parametrize("release", [pytest.param(name, marks=WIDE) for name in ("0.5.0", "previous")])
+@pytest.mark.parametrize("release", [pytest.param(name, marks=SLOW) for name in ("0.5.0", "previous")])
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)

@@ -19,7 +19,7 @@ import zhit
 from common import Page, frame
 from support import PATIENCE, equal, eventually, limits, raises
 
-pytestmark = pytest.mark.wide("programs of 0.6.0")
+pytestmark = pytest.mark.slow
 
 Style = enum.IntFlag("Style", "ITALIC BOLD")
 

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use harness::Test;
 
-use crate::named;
+use crate::{named, runs};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance");
 
@@ -34,7 +34,7 @@ const TABLE: &str = "
     python::class       | calls-server   | python-class       |                                                               | german
 ";
 
-/// These conversations repeat others over TLS, so they belong to the wide run.
+/// These conversations repeat others over TLS, so they count as slow.
 const OVER_TLS: [&str; 2] = ["tls: A reply that is cut", "tls: The client reads"];
 
 /// With these variables, short programs on the JVM and on .NET, and their compilers, need less time.
@@ -46,7 +46,7 @@ pub(crate) fn trials() -> Vec<Test> {
 }
 
 fn trials_of(row: &'static str) -> impl Iterator<Item = Test> {
-    let again = row.contains("| tls").then(|| trial(row, true).wide("other transports"));
+    let again = (runs::includes_slow() && row.contains("| tls")).then(|| trial(row, true));
     [trial(row, false)].into_iter().chain(again)
 }
 
@@ -56,7 +56,7 @@ fn trial(row: &'static str, is_over_tls: bool) -> Test {
         panic!("this row must have five cells: {row}");
     };
     let (driver, arguments) = driver.split_once(' ').unwrap_or((driver, ""));
-    let mut needs: Vec<&str> = needs.split_whitespace().chain(["python3"]).collect();
+    let mut needs: Vec<&str> = ["python3"].into_iter().chain(needs.split_whitespace()).collect();
     let is_german = needs.contains(&"german");
     needs.retain(|need| *need != "german");
     let (suffix, choice) = if is_over_tls { ("::tls", "only") } else { ("", "skip") };

@@ -1,13 +1,14 @@
 //! Runs the scripts in the documentation, and compares their output. A script is a block `sh`, and its output is the next block `text`.
-//! The words after `sh` name what the script needs.
+//! The words after `sh` name what the script needs. A script that needs `python3` also runs with the oldest supported Python.
 
 use std::fs;
 use std::path::Path;
 
 use harness::Test;
 
+use crate::needs::{OLDEST_PYTHON, PLAIN_PYTHON};
 use crate::support::host::{Ended, Host};
-use crate::{name_of, named, test};
+use crate::{name_of, named, runs, test};
 
 const README: &str = include_str!("../../README.md");
 const PYTHON_LIBRARY: &str = include_str!("../../libraries/python/README.md");
@@ -27,6 +28,39 @@ struct Block {
     text: String,
 }
 
+/// A script of a document, and the output that the document shows.
+struct Script {
+    name: String,
+    needs: Vec<&'static str>,
+    text: String,
+    wanted: String,
+}
+
+impl Script {
+    fn trials(&self) -> Vec<Test> {
+        let python = if runs::is_default(&self.name) {
+            PLAIN_PYTHON
+        } else {
+            "python3"
+        };
+        let mut trials = vec![self.trial(&self.name, python)];
+        if runs::includes_slow() && self.needs.contains(&"python3") {
+            let name = self.name.replacen("manual::", "manual::python39::", 1);
+            trials.push(self.trial(&name, OLDEST_PYTHON));
+        }
+        trials
+    }
+
+    /// `python` replaces the need `python3`.
+    fn trial(&self, name: &str, python: &'static str) -> Test {
+        let replace = |&need| if need == "python3" { python } else { need };
+        let needs: Vec<&str> = self.needs.iter().map(replace).collect();
+        let (text, wanted) = (self.text.clone(), self.wanted.clone());
+        let trial = named(name, &needs, move || prints(&text, &wanted));
+        if self.name == ALONE { trial.alone() } else { trial }
+    }
+}
+
 pub(crate) fn trials() -> Vec<Test> {
     let mut documents = manual();
     documents.push(("readme".to_owned(), README));
@@ -37,11 +71,14 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&[], every_recipe_is_tested),
         test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
         test(
-            &["kubectl", "kubernetes-validate"],
+            &["python3", "kubectl", "kubernetes-validate"],
             the_example_for_kubernetes_has_only_known_keys,
         ),
     ];
-    others.into_iter().chain(scripts).collect()
+    others
+        .into_iter()
+        .chain(scripts.flat_map(|script| script.trials()))
+        .collect()
 }
 
 /// The name and the text of each page in `docs/`, so that a new page needs no entry here.
@@ -59,10 +96,10 @@ fn manual() -> Vec<(String, &'static str)> {
     pages
 }
 
-/// A test for each script of a document, named after the heading above it.
-fn scripts(document: &str, text: &'static str) -> Vec<Test> {
+/// The scripts of a document, each named after the heading above it.
+fn scripts(document: &str, text: &'static str) -> Vec<Script> {
     let blocks = blocks(text);
-    let (mut trials, mut heading, mut number) = (Vec::new(), "", 1);
+    let (mut scripts, mut heading, mut number) = (Vec::new(), "", 1);
     for pair in blocks.windows(2) {
         let [script, printed] = pair else { continue };
         let mut words = script.kind.split_whitespace();
@@ -75,12 +112,14 @@ fn scripts(document: &str, text: &'static str) -> Vec<Test> {
         if number > 1 {
             name = format!("{name}_{number}");
         }
-        let needs: Vec<&str> = words.collect();
-        let (script, wanted) = (script.text.clone(), printed.text.clone());
-        let trial = named(&name, &needs, move || prints(&script, &wanted));
-        trials.push(if name == ALONE { trial.alone() } else { trial });
+        scripts.push(Script {
+            name,
+            needs: words.collect(),
+            text: script.text.clone(),
+            wanted: printed.text.clone(),
+        });
     }
-    trials
+    scripts
 }
 
 fn blocks(text: &'static str) -> Vec<Block> {

@@ -3,8 +3,8 @@
 //! Lines of a script describe its test:
 //!
 //! - `# needs: NEED...` names what it needs besides Python: see [`crate::needs::check`].
-//! - `# wide: WHAT` moves it to the wide run.
-//! - `# again with NEED...: WHAT` adds a test to the wide run. It has these further needs, and the script gets the first one as its argument.
+//! - `# slow: WHY` makes `.ci/quick` skip it.
+//! - `# again with NEED...: WHAT` adds a slow test. It has these further needs, and the script gets the first one as its argument.
 //! - With `# alone`, no other test runs at the same time.
 
 use std::fs;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use harness::Test;
 
-use crate::{name_of, needs, prepared};
+use crate::{name_of, needs, prepared, runs};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/libraries");
 
@@ -39,19 +39,16 @@ fn trials_of(script: &Path) -> Vec<Test> {
     let name = format!("libraries::{}", path.to_string_lossy().replace('/', "::"));
     let source = fs::read_to_string(script).expect("cannot read the script");
     let lines = |start: &'static str| source.lines().filter_map(move |line| line.strip_prefix(start));
-    let trial = |further: &str, wide: Option<&str>| {
+    let trial = |further: &str| {
         let needs = format!("python3 {} {further}", lines("# needs:").next().unwrap_or_default());
         let (script, argument) = (script.to_owned(), further.split_whitespace().next().map(str::to_owned));
-        let mut test = prepared(
+        let test = prepared(
             argument
                 .as_ref()
                 .map_or_else(|| name.clone(), |word| format!("{name}::{}", name_of(word))),
             move || needs.split_whitespace().try_for_each(needs::check),
             move |()| run(&script, argument),
         );
-        if let Some(what) = wide {
-            test = test.wide(what);
-        }
         if lines("# alone").any(str::is_empty) {
             test.alone()
         } else {
@@ -59,10 +56,14 @@ fn trials_of(script: &Path) -> Vec<Test> {
         }
     };
     let again = lines("# again with ").map(|line| {
-        let (further, what) = line.split_once(": ").expect("write `# again with NEED...: WHAT`");
-        trial(further, Some(what))
+        let (further, _) = line.split_once(": ").expect("write `# again with NEED...: WHAT`");
+        trial(further)
     });
-    [trial("", lines("# wide: ").next())].into_iter().chain(again).collect()
+    let first = (runs::includes_slow() || lines("# slow: ").next().is_none()).then(|| trial(""));
+    first
+        .into_iter()
+        .chain(again.filter(|_| runs::includes_slow()))
+        .collect()
 }
 
 fn run(script: &Path, argument: Option<String>) {

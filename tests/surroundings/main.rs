@@ -1,5 +1,5 @@
 //! Tests that need more than a compiler: other programs, root, or the history of git. If something is missing, the test counts as
-//! ignored, and the runner prints what it needs.
+//! ignored, and the runner prints what it needs. All but a few belong to the wide run: see [`runs`].
 
 #[path = "../support"]
 mod support {
@@ -16,6 +16,8 @@ mod containers;
 mod debuggers;
 mod directory;
 mod documents;
+mod end_to_end;
+mod environment;
 mod examples;
 mod joining;
 mod kernels;
@@ -27,6 +29,7 @@ mod postgres;
 mod prometheus;
 mod python;
 mod remote;
+mod runs;
 mod stacks;
 mod tls;
 mod upgrade;
@@ -41,7 +44,6 @@ use harness::Test;
 const TESTS_PER_CORE: usize = 2;
 
 fn main() -> ExitCode {
-    python::enter_environment();
     let mut upgrades = upgrade::trials();
     let trials = [
         // The longest tests begin first. This one compiles the previous release.
@@ -50,6 +52,7 @@ fn main() -> ExitCode {
         libraries::trials(),
         remote::trials(),
         conformance::trials(),
+        end_to_end::trials(),
         examples::trials(),
         completions::trials(),
         containers::trials(),
@@ -86,7 +89,16 @@ fn prepared<T>(
     prepare: impl FnOnce() -> Result<T, String> + Send + 'static,
     run: impl FnOnce(T) + Send + 'static,
 ) -> Test {
-    Test::new(name, move || prepare().map(run))
+    ignorable(&name.into(), move || prepare().map(run))
+}
+
+/// A test that is ignored if `run` returns a reason. Every test is made here, which assigns it to its run.
+fn ignorable(name: &str, run: impl FnOnce() -> Result<(), String> + 'static) -> Test {
+    let test = Test::new(name, run);
+    if runs::is_default(name) {
+        return test;
+    }
+    test.wide(name.split_once("::").map_or(name, |(module, _)| module))
 }
 
 /// The path of a function, without the name of this program.

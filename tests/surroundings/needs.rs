@@ -4,14 +4,20 @@
 
 use std::process::Command;
 
+use crate::environment;
+
+/// The machine's own Python, without packages. In contrast, the need `python3` installs and enters the environment of the tests.
+pub(crate) const PLAIN_PYTHON: &str = "plain python3";
+pub(crate) const OLDEST_PYTHON: &str = "oldest python3";
+
 pub(crate) const TCL: &str = "/usr/include/tcl/tcl.h";
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
-const PROBES: [(&str, &str, &str); 16] = [
+const PROBES: [(&str, &str, &str); 19] = [
     (
         "landlock",
         "a kernel with Landlock",
-        "python3 -c 'import ctypes; exit(ctypes.CDLL(None).syscall(444, 0, 0, 1) < 1)'",
+        "echo 'long syscall(long, ...); int main(void) { return syscall(444, 0L, 0L, 1L) < 1; }' | cc -x c - && ./a.out",
     ),
     ("parallel", "GNU parallel", "HOME=$PWD parallel --version | grep GNU"),
     (
@@ -22,7 +28,7 @@ const PROBES: [(&str, &str, &str); 16] = [
     (
         "javac",
         "javac and java with Unix sockets",
-        "command -v javac && java --list-modules | grep -E '^jdk.compiler@(1[6-9]|[2-9][0-9])'",
+        "javac -version 2>&1 | grep -E '^javac (1[6-9]|[2-9][0-9])' && java --list-modules | grep -E '^jdk.compiler@(1[6-9]|[2-9][0-9])'",
     ),
     (
         "dotnet",
@@ -54,10 +60,22 @@ const PROBES: [(&str, &str, &str); 16] = [
         "PHP with the extension pcntl",
         "php -r 'exit(function_exists(\"pcntl_fork\") ? 0 : 1);'",
     ),
+    ("python3", "Python with ssl", "python3 -I -S -c 'import _ssl'"),
     (
-        "python3",
-        "Python with ssl, and one successful run of tests/environment",
-        "[ -n \"$PYTHON_OF_TESTS\" ] && python3 -I -S -c 'import _ssl'",
+        PLAIN_PYTHON,
+        "Python 3.9 or later with its standard library",
+        "python3 -I -S -c 'import ctypes, json, sys; sys.exit(sys.version_info < (3, 9))'",
+    ),
+    (
+        "node",
+        "Node 18 or later",
+        "node --version | grep -E '^v(1[89]|[2-9][0-9])'",
+    ),
+    (
+        "csc",
+        "the SDK of .NET 8 or later with its reference assemblies",
+        "dotnet=$(command -v dotnet) && cd \"$(dirname \"$(readlink -f \"$dotnet\")\")\" && ls sdk/*/Roslyn/bincore/csc.dll && \
+         ls packs/Microsoft.NETCore.App.Ref | grep -E '^([89]|[1-9][0-9])[.]'",
     ),
     (
         "german",
@@ -84,7 +102,14 @@ const PROBES: [(&str, &str, &str); 16] = [
 ];
 
 /// Returns the reason if a need is not met. A need is a name in [`PROBES`], or one that [`missing`] knows.
+///
+/// Entering a Python environment restarts the test, so call this before the test does anything else.
 pub(crate) fn check(need: &str) -> Result<(), String> {
+    match need {
+        "python3" => environment::enter()?,
+        OLDEST_PYTHON => return environment::enter_oldest(),
+        _ => {}
+    }
     let Some((_, what, script)) = PROBES.iter().find(|(name, ..)| *name == need) else {
         return missing(need).map_or(Ok(()), Err);
     };

@@ -28,7 +28,7 @@ const CLIENTS: usize = 4;
 const SLOTS: u32 = 2;
 
 pub(crate) fn trials() -> Vec<Test> {
-    let tests = [
+    vec![
         upgrade(an_old_broker_serves_new_workers_and_clients),
         upgrade(a_new_broker_serves_old_workers_and_clients),
         upgrade(a_new_broker_follows_an_old_one_that_is_killed),
@@ -54,8 +54,7 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
         upgrade(an_old_worker_serves_with_the_new_header),
         upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
-    ];
-    tests.map(|test| test.wide("earlier releases")).into()
+    ]
 }
 
 /// A test that gets the program of the previous release. It is ignored if git lacks those sources, as in a shallow clone.

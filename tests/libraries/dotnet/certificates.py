@@ -1,6 +1,6 @@
 """A page on mono connects with the certificates that the commands of docs/security.md make."""
 # needs: mono mcs openssl
-# wide: mono
+# slow: mono
 
 import re
 

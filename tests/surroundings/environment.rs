@@ -1,0 +1,53 @@
+//! The Python environments that `tests/environment` installs. Only tests of the wide run use them.
+
+use std::env;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/environment");
+
+/// Set once the PATH begins with an environment.
+const ENTERED: &str = "PYTHON_OF_TESTS";
+
+/// Enters the environment of the machine's Python, which has all packages of the tests.
+pub(crate) fn enter() -> Result<(), String> {
+    restart_in(Command::new("python3").arg(SCRIPT), "Python")
+}
+
+/// Enters the small environment of the oldest supported Python.
+pub(crate) fn enter_oldest() -> Result<(), String> {
+    let cache = env::var_os("XDG_CACHE_HOME").filter(|path| !path.is_empty());
+    let cache = cache.map_or_else(|| env::home_dir().unwrap_or_default().join(".cache"), PathBuf::from);
+    let mut python = Command::new(cache.join("zhit/python-3.9/bin/python3.9"));
+    restart_in(
+        python.args([SCRIPT, "--small"]),
+        "Python 3.9, which .ci/install installs",
+    )
+}
+
+/// Restarts this test in the environment that `install` prints. Returns only if the test is already there, or must be ignored.
+fn restart_in(install: &mut Command, python: &str) -> Result<(), String> {
+    if env::var_os(ENTERED).is_some() {
+        return Ok(());
+    }
+    // The harness redirects this variable, but pip must find the user's settings.
+    install.env_remove("XDG_CONFIG_HOME");
+    let made = harness::without_time_limit(|| install.output()).map_err(|error| format!("needs {python} ({error})"))?;
+    if !made.status.success() {
+        eprint!("{}", String::from_utf8_lossy(&made.stderr));
+        return Err(
+            "needs the Python packages of the tests; run tests/environment to see why they are missing".to_owned(),
+        );
+    }
+    let folder = String::from_utf8_lossy(made.stdout.trim_ascii_end());
+    let error = Command::new(env::current_exe().expect("the path of this program"))
+        .args(env::args_os().skip(1))
+        .env(ENTERED, &*folder)
+        .env("PATH", format!("{folder}/bin:{}", env::var("PATH").unwrap_or_default()))
+        .env_remove("PYTHONPATH")
+        .env_remove("PYTHONOPTIMIZE")
+        .env_remove("PYTEST_ADDOPTS")
+        .exec();
+    panic!("cannot restart the test: {error}");
+}
