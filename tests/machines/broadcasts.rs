@@ -19,7 +19,6 @@ use world::World;
 use crate::support::seeds::{Simulator, Summary};
 
 const SIMULATOR: Simulator = Simulator {
-    name: "broadcasts",
     run: |seed, is_traced| {
         World::new(seed, is_traced).run();
         Ok(Summary::default())

@@ -321,55 +321,67 @@ fn long_notes_are_cut_between_characters() {
     assert!(read.note.ends_with('ö'));
 }
 
+#[track_caller]
+fn assert_panics(expected: &str, run: fn()) {
+    let panic = std::panic::catch_unwind(run).expect_err("no panic");
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let message = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+    assert!(message.contains(expected), "{message}");
+}
+
 #[test]
-#[should_panic(expected = "the segments do not match the body")]
 fn encoding_panics_if_the_segments_do_not_match_the_body() {
-    let segments = vec![Segment {
-        channel: Channel::Body,
-        length: 1,
-        end: None,
-    }];
-    data(
-        Direction::ToSlot,
-        Packet {
-            segments,
-            ..Packet::default()
-        },
-    )
-    .encode();
-}
-
-#[test]
-#[should_panic(expected = "the segments do not match the body")]
-fn encoding_panics_if_a_chunk_is_too_long() {
-    data(Direction::ToSlot, whole(1, vec![0; CHUNK_BYTES_MAX + 1])).encode();
-}
-
-#[test]
-#[should_panic(expected = "the Hit has no key")]
-fn encoding_panics_if_the_hit_has_no_key() {
-    let (hit, attempt) = (HitKey::default(), Attempt(1));
-    Message::Withdraw(Withdraw {
-        hit,
-        attempt,
-        ..Withdraw::default()
-    })
-    .encode();
-}
-
-#[test]
-#[should_panic(expected = "invalid name")]
-fn encoding_panics_if_a_name_is_invalid() {
-    let Some(Message::Placement(mut placement)) = samples()
-        .into_iter()
-        .map(|s| s.message)
-        .find(|m| matches!(m, Message::Placement(_)))
-    else {
-        panic!("no PLACEMENT");
-    };
-    placement.hints.push(Hint {
-        host: "../x".into(),
-        idle: 1,
+    assert_panics("the segments do not match the body", || {
+        let segments = vec![Segment {
+            channel: Channel::Body,
+            length: 1,
+            end: None,
+        }];
+        data(
+            Direction::ToSlot,
+            Packet {
+                segments,
+                ..Packet::default()
+            },
+        )
+        .encode();
     });
-    Message::Placement(placement).encode();
+}
+
+#[test]
+fn encoding_panics_if_a_chunk_is_too_long() {
+    assert_panics("the segments do not match the body", || {
+        data(Direction::ToSlot, whole(1, vec![0; CHUNK_BYTES_MAX + 1])).encode();
+    });
+}
+
+#[test]
+fn encoding_panics_if_the_hit_has_no_key() {
+    assert_panics("the Hit has no key", || {
+        let (hit, attempt) = (HitKey::default(), Attempt(1));
+        Message::Withdraw(Withdraw {
+            hit,
+            attempt,
+            ..Withdraw::default()
+        })
+        .encode();
+    });
+}
+
+#[test]
+fn encoding_panics_if_a_name_is_invalid() {
+    assert_panics("invalid name", || {
+        let Some(Message::Placement(mut placement)) = samples()
+            .into_iter()
+            .map(|s| s.message)
+            .find(|m| matches!(m, Message::Placement(_)))
+        else {
+            panic!("no PLACEMENT");
+        };
+        placement.hints.push(Hint {
+            host: "../x".into(),
+            idle: 1,
+        });
+        Message::Placement(placement).encode();
+    });
 }

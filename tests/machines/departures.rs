@@ -9,10 +9,7 @@ mod world;
 
 use crate::support::seeds::Simulator;
 
-const SIMULATOR: Simulator = Simulator {
-    name: "departures",
-    run: world::run,
-};
+const SIMULATOR: Simulator = Simulator { run: world::run };
 
 #[test]
 fn no_seed_delays_a_page_for_a_host_that_has_gone() {
@@ -20,7 +17,6 @@ fn no_seed_delays_a_page_for_a_host_that_has_gone() {
 }
 
 const MAINTENANCE: Simulator = Simulator {
-    name: "maintenance",
     run: world::run_maintenance,
 };
 

@@ -22,7 +22,7 @@ use world::World;
 
 use crate::support::seeds::{BrokenPromise, Simulator, Summary};
 
-const SIMULATOR: Simulator = Simulator { name: "hits", run };
+const SIMULATOR: Simulator = Simulator { run };
 
 fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let plan = Plan::new(seed);

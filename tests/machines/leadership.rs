@@ -8,10 +8,7 @@ mod world;
 
 use crate::support::seeds::Simulator;
 
-const SIMULATOR: Simulator = Simulator {
-    name: "leadership",
-    run: world::run,
-};
+const SIMULATOR: Simulator = Simulator { run: world::run };
 
 #[test]
 fn every_seed_keeps_the_promises() {

@@ -1,5 +1,13 @@
 //! Tests of the state machines without processes, sockets or a real clock: simulators that run random seeds, a search
 //! through all orders of events, and the messages as bytes.
+#![allow(
+    clippy::unwrap_used,
+    clippy::wildcard_imports,
+    reason = "clippy allows both only in programs with the standard harness"
+)]
+
+#[macro_use]
+extern crate harness;
 
 #[path = "../support"]
 mod support {
@@ -18,3 +26,7 @@ mod leadership;
 mod queues;
 mod scale;
 mod streams;
+
+fn main() -> std::process::ExitCode {
+    harness::main()
+}

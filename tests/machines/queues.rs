@@ -16,7 +16,7 @@ use world::World;
 
 use crate::support::seeds::{BrokenPromise, Simulator, Summary};
 
-const SIMULATOR: Simulator = Simulator { name: "queues", run };
+const SIMULATOR: Simulator = Simulator { run };
 
 fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let plan = Plan::new(seed);

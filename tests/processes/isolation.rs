@@ -1,5 +1,6 @@
 //! The harness of the tests. Each test here starts this program again, for itself alone, and then plays the test that is examined.
 
+use std::path::Path;
 use std::{env, fs};
 
 use crate::support::host::{Host, Start, eventually};
@@ -14,7 +15,41 @@ fn examine(shell: &str, test: &str) -> Start {
     Start::new("sh", &["-c", &script]).arg(program).env(EXAMINED, "1")
 }
 
+/// The folder that the harness names in the output of a failed test.
+fn evidence(output: &str) -> &Path {
+    let folder = output.lines().find_map(|line| line.strip_prefix("its logs are in "));
+    Path::new(folder.unwrap_or_else(|| panic!("no evidence: {output}")))
+}
+
 #[test]
+fn a_failed_test_keeps_its_logs_and_names_the_command_that_repeats_it() {
+    const NAME: &str = "a_failed_test_keeps_its_logs_and_names_the_command_that_repeats_it";
+    if env::var_os(EXAMINED).is_some() {
+        let mut host = Host::serving(1, &["--pool", "doomed"]);
+        host.worker().wait_for_stderr("serves pool doomed");
+        fs::write(host.room().join("note"), "a file of the host").expect("a file");
+        panic!("the seed was 4711");
+    }
+    let output = examine("export ZHIT_STORM_SEED=4711", NAME).run().code(101).text();
+    let command = format!("ZHIT_STORM_SEED='4711' cargo test --test processes -- --exact isolation::{NAME}\n");
+    assert!(output.contains(&command), "{output}");
+    let folder = evidence(&output);
+    let failures = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("test-failures");
+    assert_eq!(folder.parent(), failures.canonicalize().ok().as_deref());
+    for (files, text) in [
+        ("report.txt", "the seed was 4711"),
+        ("*.log", "serves pool doomed"),
+        ("note", "a file of the host"),
+    ] {
+        Start::new("grep", &["-r", "--include", files, text])
+            .arg(folder)
+            .run()
+            .code(0);
+    }
+    fs::remove_dir_all(folder).expect("cannot remove the evidence");
+}
+
+#[test(wide("real time"))]
 fn a_test_that_hangs_is_named_described_and_ended() {
     const NAME: &str = "a_test_that_hangs_is_named_described_and_ended";
     if env::var_os(EXAMINED).is_some() {
@@ -24,6 +59,7 @@ fn a_test_that_hangs_is_named_described_and_ended() {
         }
     }
     let output = examine("export ZHIT_TEST_SECONDS=3", NAME).run().code(101).text();
+    fs::remove_dir_all(evidence(&output)).expect("cannot remove the evidence");
     let limit = format!("the test isolation::{NAME} has made no progress for 3 s");
     for expected in [&limit, "serves pool stuck", "1 worker, 3 slots: 3 idle"] {
         assert!(output.contains(expected), "{expected}: {output}");

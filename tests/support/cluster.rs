@@ -7,8 +7,6 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
 
-use tempfile::TempDir;
-
 use super::host::{Host, eventually};
 
 /// The port of all brokers. Their addresses differ.
@@ -39,8 +37,6 @@ pub(crate) const fn short_patience(patience: &str) -> [&str; 6] {
 pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Host>,
     pub(crate) layout: PathBuf,
-    #[expect(dead_code, reason = "removed when this is dropped")]
-    dir: TempDir,
 }
 
 /// Returns an address for each host that no other test uses, in any process.
@@ -95,14 +91,14 @@ pub(crate) fn wait_until_connected(hosts: &[Host]) {
 impl Cluster {
     /// Creates hosts with these names. No process runs there yet.
     pub(crate) fn new(names: &[&str]) -> Self {
-        let dir = tempfile::tempdir().expect("cannot create a directory");
-        let path = dir.path().join("layout.yaml");
+        // The harness removes it with the test's room.
+        let dir = tempfile::tempdir().expect("cannot create a directory").keep();
+        let path = dir.join("layout.yaml");
         fs::write(&path, layout(names, &addresses(names))).expect("cannot write the layout");
         let hosts = names.iter().map(|name| Host::of_cluster(name, &path, None));
         Self {
             hosts: hosts.collect(),
             layout: path,
-            dir,
         }
     }
 

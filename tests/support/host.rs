@@ -459,6 +459,8 @@ impl Drop for Host {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprint!("{}", self.describe());
+            // The harness saves these files as evidence, and then removes them.
+            self.base.disable_cleanup(true);
         }
         self.workers.clear();
         self.broker = None;

@@ -49,8 +49,6 @@ pub(crate) struct Summary {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Simulator {
-    /// Its module in `tests/machines`, for the command that repeats a seed.
-    pub(crate) name: &'static str,
     /// Runs a seed to its end. If the second argument is true, prints all events.
     pub(crate) run: fn(u64, bool) -> Result<Summary, BrokenPromise>,
 }
@@ -84,6 +82,7 @@ fn number_from(variable: &str) -> Option<u64> {
 
 impl Simulator {
     fn run(self, seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
+        harness::note_progress();
         store_panic_messages();
         PANIC_MESSAGE.set(Some(None));
         let result = catch_unwind(AssertUnwindSafe(|| (self.run)(seed, is_traced)));
@@ -100,10 +99,9 @@ impl Simulator {
     fn replay(self, seed: u64) {
         match self.run(seed, true) {
             Ok(summary) => println!("{summary:#?}"),
-            Err(BrokenPromise { invariant, detail }) => panic!(
-                "seed {seed} breaks \"{invariant}\": {detail}\nto repeat it: ZHIT_SIM_SEED={seed} cargo test --test machines {}::every_seed",
-                self.name
-            ),
+            Err(BrokenPromise { invariant, detail }) => {
+                panic!("seed {seed} breaks \"{invariant}\": {detail}\nto run only this seed, set ZHIT_SIM_SEED={seed}")
+            }
         }
     }
 

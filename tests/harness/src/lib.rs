@@ -3,6 +3,7 @@
 //! A test program has `harness = false`, imports this crate with `#[macro_use]`, and calls [`main`]. Its `#[test]` is then the attribute
 //! of this crate. The program takes the usual arguments, and starts itself once for each test, with `--in-this-process NAME`.
 
+mod evidence;
 mod once;
 mod process;
 mod room;

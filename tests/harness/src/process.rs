@@ -12,8 +12,8 @@ use std::{env, io, thread};
 use libtest_mimic::{Completion, Failed};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::IN_THIS_PROCESS;
 use crate::room::{self, Room};
+use crate::{IN_THIS_PROCESS, evidence};
 
 /// How many seconds a test may take without progress, on a machine that may be busy. `$ZHIT_TEST_SECONDS` replaces both limits.
 const SECONDS_MAX: u32 = 180;
@@ -45,11 +45,15 @@ const FOREIGN: [&str; 9] = [
 ];
 
 /// Variables that are meant for the tests.
-const FOR_TESTS: [&str; 4] = [
+pub(crate) const FOR_TESTS: [&str; 8] = [
     "ZHIT_GENERATE",
     "ZHIT_LAYOUTS_WRITE",
+    "ZHIT_SCALE",
+    "ZHIT_SIM_SEED",
+    "ZHIT_SIM_SEEDS",
     "ZHIT_STORM",
     "ZHIT_STORM_PROGRAM",
+    "ZHIT_STORM_SEED",
 ];
 
 /// Runs a test in a new process of this program. `captures`: show its output only if it fails.
@@ -87,7 +91,8 @@ pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completi
             .map_or(Completion::Completed, Completion::ignored_with));
     };
     let output = fs::read(output).unwrap_or_default();
-    Err(format!("{}{failure}", String::from_utf8_lossy(&output)).into())
+    let report = format!("{}{failure}", String::from_utf8_lossy(&output));
+    Err(evidence::keep(name, room.path(), &report)?.into())
 }
 
 /// The command for a test. Nothing that zhit reads comes from the user or the machine.

@@ -41,7 +41,7 @@ impl Test {
         self
     }
 
-    /// Moves the test to the wide run, because it repeats a promise in other surroundings. `what` names these, such as "wine".
+    /// Moves the test to the wide run, because it is slow, needs accurate timing, or depends on other programs. `what` names its group.
     #[must_use]
     pub fn wide(mut self, what: &str) -> Self {
         self.wide = Some(what.to_owned());

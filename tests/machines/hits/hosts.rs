@@ -33,10 +33,7 @@ const MOVED_WITHIN: Duration = Duration::from_millis(1100);
 /// Pause between two ticks of all state machines.
 const TICK: Duration = Duration::from_millis(10);
 
-const SIMULATOR: Simulator = Simulator {
-    name: "hits::hosts",
-    run,
-};
+const SIMULATOR: Simulator = Simulator { run };
 
 #[derive(Clone, Copy, Debug)]
 enum To {

@@ -12,10 +12,7 @@ use super::world::World;
 use crate::support::rng::Rng;
 use crate::support::seeds::{BrokenPromise, Simulator, Summary, Verdict, require};
 
-const SIMULATOR: Simulator = Simulator {
-    name: "hits::slow_links",
-    run,
-};
+const SIMULATOR: Simulator = Simulator { run };
 
 /// The slow link. The messages of the direct route and of the route through the broker share it.
 #[derive(Clone, Copy, Debug)]
