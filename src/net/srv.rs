@@ -323,7 +323,7 @@ mod tests {
         ask(server, "_zhit._tcp.shop").map(|listed| listed.len())
     }
 
-    #[test]
+    #[test(wide("real time"))]
     fn an_answer_that_is_cut_without_a_flag_is_not_the_whole_list() {
         // So many records fill an answer over UDP.
         let full = 31;
@@ -359,7 +359,7 @@ mod tests {
         }
     }
 
-    #[test]
+    #[test(wide("real time"))]
     fn a_broken_search_domain_does_not_hide_the_records() {
         for targets in [&[("zhit-0.shop", 7420)][..], &[]] {
             let (server, _by_tcp) = sockets();
@@ -410,7 +410,7 @@ mod tests {
     }
 
     /// The first message over UDP answers another question, and the second one says that the answer is too long.
-    #[test]
+    #[test(wide("real time"))]
     fn a_long_answer_is_read_over_tcp() {
         let by_tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = by_tcp.local_addr().unwrap();

@@ -218,7 +218,7 @@ fn a_huge_frame_disconnects_only_its_sender() {
 }
 
 /// libzmq must not block other connections while it still tries to connect to a silent host.
-#[test]
+#[test(wide("slow repetitions"))]
 fn dropping_a_silent_connection_does_not_block_others() {
     let (_dir, context, mut router, path) = listener();
     let (silent, _waiting) = silent_host();

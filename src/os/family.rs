@@ -545,7 +545,7 @@ mod tests {
 
     use super::*;
 
-    #[test]
+    #[test(wide("real time"))]
     fn a_process_keeps_its_mark_while_it_starts_other_programs() {
         let again = r#"exec /bin/sh -c "$0" "$0""#;
         let mut command = Command::new("/bin/sh");

@@ -159,16 +159,34 @@ fn a_role_belongs_to_one_process() {
     assert_eq!(broker_of(dir.place()).unwrap(), None);
 }
 
+/// A C program that locks the bytes of the broker and of workers 1 and 3, and holds them until its stdin ends.
+const TAKES_ROLES: &str = r#"
+#include <fcntl.h>
+#include <unistd.h>
+
+int main(int argc, char **argv) {
+    int file = open(argv[1], O_RDWR), bytes[] = {0, 17, 19};
+    for (int i = 0; i < 3; i++)
+        if (lseek(file, bytes[i], SEEK_SET) < 0 || lockf(file, F_LOCK, 1)) return 1;
+    return write(1, "locked\n", 7) < 0 || read(0, bytes, 1) < 0;
+}
+"#;
+
 /// The kernel reports the owner of a lock, and releases the lock when the owner ends.
 #[test]
 fn roles_of_other_processes_are_visible_until_they_end() {
-    let (_base, dir) = opened();
+    let (base, dir) = opened();
     let lock = HostLock::open(&dir).unwrap();
     let _ours = lock.try_take(Role::worker(WorkerId(2))).unwrap().unwrap();
-    // Bytes 17 and 19 are the roles of workers 1 and 3.
-    let script = "import fcntl, sys, time\nf = open(sys.argv[1], 'r+')\nfor byte in (0, 17, 19): fcntl.lockf(f, fcntl.LOCK_EX, 1, byte)\nprint('locked', flush=True)\nsys.stdin.read()";
-    let mut other = process::Command::new("python3")
-        .args(["-c", script])
+    let (source, program) = (base.path().join("lock.c"), base.path().join("lock"));
+    fs::write(&source, TAKES_ROLES).unwrap();
+    let compiled = process::Command::new("cc")
+        .arg(&source)
+        .arg("-o")
+        .arg(&program)
+        .status();
+    assert!(compiled.unwrap().success());
+    let mut other = process::Command::new(program)
         .arg(dir.path().join("host.lock"))
         .stdin(process::Stdio::piped())
         .stdout(process::Stdio::piped())

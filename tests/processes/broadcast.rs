@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::cluster::{LONG_SILENCE, short_silence};
-use crate::support::host::{Host, NEVER, Process, Start, eventually, signal};
+use crate::support::host::{AMPLE, Host, NEVER, Process, Start, eventually, signal};
 
 /// For the tests that wait until a worker counts as hung.
 const SHORT_SILENCE: [&str; 4] = short_silence("1s");
@@ -118,13 +118,13 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
         w6) until [ -e $ROOM/go ]; do sleep 0.01; done; echo late;;
         *) echo fine;;
     esac";
-    let mut all = workers_with(&host, &SHORT_SILENCE, 6, script);
+    let mut all = workers_with(&host, &[], 6, script);
     all[4].signal(Signal::STOP);
-    let mut command = broadcast_with(&host, &SHORT_SILENCE, &["x"]).start();
+    let mut command = broadcast_with(&host, &[], &["x"]).start();
     for file in ["w2", "w3", "w4", "w6"] {
         host.wait_for_file(file);
     }
-    let late = worker(&host, &SHORT_SILENCE, script);
+    let late = worker(&host, &[], script);
     host.wait_for("the late worker", |pong| pong.workers.len() == 7);
     all.remove(2).end_by(Signal::KILL);
     // This worker has no grace. On SIGTERM, it ends its handler and leaves.
@@ -230,7 +230,7 @@ fn an_interrupted_broadcast_names_the_workers_that_have_not_answered() {
     command.wait_for_stdout("alpha/w1: fine\nalpha/w3: fine\n".len());
     let ended = command.end_by(Signal::INT).died_by(Signal::INT);
     ended.says("outstanding: alpha/w2\n").says("+ 1 outstanding in ");
-    let timed = patient_broadcast(&host, &["--timeout", "300ms", "x"]).run();
+    let timed = patient_broadcast(&host, &["--timeout", AMPLE, "x"]).run();
     timed.code(124).says("outstanding");
     end(all);
     host.stop();
@@ -355,7 +355,7 @@ fn impossible_broadcasts_fail_with_the_reason() {
 }
 
 /// Rule B1: a new broker also lists workers that hang, or have not registered with it yet.
-#[test]
+#[test(wide("real time"))]
 fn a_new_broker_lists_all_workers_of_the_last_one() {
     let host = Host::new();
     let mut all = workers_with(&host, &SHORT_SILENCE, 6, "cat");
@@ -408,7 +408,7 @@ fn a_broadcast_reports_whether_a_killed_worker_had_begun() {
 }
 
 /// Rule A2: a broadcast that waits behind a stopped handler counts as hung, too. Otherwise the command would wait forever.
-#[test]
+#[test(wide("real time"))]
 fn a_broadcast_behind_a_stopped_handler_counts_as_hung() {
     let host = Host::new();
     let script = r#"read x; [ "$x" != s ] || [ $ZHIT_WORKER = w2 ] || kill -STOP $$; echo fine"#;
@@ -429,7 +429,7 @@ fn a_broker_replaces_its_removed_socket() {
     let broker = host.elected_broker().expect("a broker");
     fs::remove_file(host.runtime_dir().join("broker.sock")).expect("a socket");
     broadcast(&host, &["x"]).run().code(0).says("expected 2 = 2 ok");
-    host.client(&["--wait", "5s", "x"]).run().code(0).wrote("World\n");
+    host.client(&["--wait", NEVER, "x"]).run().code(0).wrote("World\n");
     assert_eq!(host.elected_broker(), Some(broker));
     end(all);
     host.stop();
@@ -444,7 +444,7 @@ fn the_error_of_a_nested_broadcast_names_the_reason() {
     let asks = format!("{zhit} broadcast --fold x");
     host.start_worker(&["--pool", "askers", "--", "sh", "-c", &asks]);
     host.wait_for_slots(3);
-    host.client(&["--pool", "askers", "--wait", "5s", "x"])
+    host.client(&["--pool", "askers", "--wait", NEVER, "x"])
         .run()
         .code(0)
         .wrote("alpha/w[1-2] (2)\n  fine\n");

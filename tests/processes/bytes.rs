@@ -89,7 +89,7 @@ fn each_line_is_a_request() {
     host.stop();
 }
 
-#[test]
+#[test(wide("floods"))]
 fn a_hundred_thousand_lines_come_back_in_order() {
     let host = Host::serving(1, &["--builtin", "echo"]);
     let lines = (1..=100_000).fold(String::new(), |mut lines, number| {

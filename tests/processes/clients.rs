@@ -35,7 +35,7 @@ fn exits_after_two_seconds(mut client: Process) -> Ended {
     ended
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_with_a_short_ttl_keeps_its_place_in_the_queue() {
     let host = Host::with_script(1, &[], WAITS_FOR_GO);
     let first = host.client(&["a"]).start();
@@ -52,7 +52,7 @@ fn a_client_with_a_short_ttl_keeps_its_place_in_the_queue() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
     let mut host = Host::new();
     host.start_broker(&[]);
@@ -71,7 +71,7 @@ fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
 }
 
 /// In `zhit client x | less`, the reply has arrived long before the user reads it.
-#[test(alone)]
+#[test(alone, wide("real time"))]
 fn a_client_prints_a_received_reply_after_its_slot_and_broker_have_exited() {
     let script = "echo started > $ROOM/started; head -c 3000000 /dev/zero";
     let mut host = Host::with_script(1, &["--grace", "0s"], script);

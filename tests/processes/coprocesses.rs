@@ -28,7 +28,7 @@ fn resident_kib(pid: u32) -> u64 {
 }
 
 /// If the worker kept the memory, each handler would start more slowly, because a fork copies the page tables.
-#[test]
+#[test(wide("floods"))]
 fn a_worker_returns_the_memory_of_large_bodies() {
     const BODY_BYTES: usize = 20_000_000;
     const RESIDENT_KIB_MAX: u64 = 32 * 1024;
@@ -55,7 +55,7 @@ fn a_worker_returns_the_memory_of_large_bodies() {
     host.stop();
 }
 
-#[test(alone)]
+#[test(alone, wide("floods"))]
 fn two_hundred_hits_on_four_slots_each_have_their_own_process() {
     let host = host_with_framing(4, &[], "lines", COUNTER);
     let start = |number: u32| {
@@ -124,11 +124,13 @@ fn unrequested_output_ends_the_hit_and_is_part_of_the_error() {
         1,
         &[],
         "lines",
-        "while read -r line; do echo yes; sleep 0.2; echo more; done",
+        "while read -r line; do echo yes; until [ -e $ROOM/go ]; do sleep 0.01; done; echo more; done",
     );
     let mut client = host.client(&["--lines"]).hold_stdin().start();
     let stdin = client.stdin.as_mut().expect("stdin is a pipe");
     stdin.write_all(b"a\n").expect("the client reads");
+    client.wait_for_line("yes\n");
+    host.make_file("go");
     let ended = client.wait().code(6).wrote("yes\n");
     ended
         .says("wrote \"more\" without a request")

@@ -4,6 +4,8 @@
 use std::fs;
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -21,7 +23,7 @@ use zhit_core::protocol::message::{
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status, Term, mesh};
 
 use crate::support::cluster::{LONG_SILENCE, short_silence};
-use crate::support::host::{Ended, Host, NEVER, Process, eventually};
+use crate::support::host::{AMPLE, Ended, Host, NEVER, Process, eventually};
 use crate::support::relay::Relay;
 use crate::support::site::{Site, text};
 
@@ -55,7 +57,7 @@ fn body() -> Vec<u8> {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         state.to_le_bytes()
     });
-    words.take(BODY_BYTES / 8).flatten().collect()
+    words.take(BODY_BYTES / 8).collect::<Vec<_>>().into_flattened()
 }
 
 /// Longer than everything else that passes the relay in a round, so its counters show whether the line did.
@@ -159,7 +161,7 @@ fn a_client_resumes_its_hit_after_its_socket_has_reconnected() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_returns_to_a_repaired_direct_route() {
     let host = echo_host();
     let relay = start_relay(&host);
@@ -225,7 +227,16 @@ fn large_body_survives_with(flags: &[&str], fails: impl FnOnce(&Relay)) {
     let body = body();
     let digest = xxh3_64(&body);
     let arguments = [flags, &name[..]].concat();
-    let client = host.client(&arguments).stdin(body).digest_stdout().start();
+    let mut client = host.client(&arguments).hold_stdin().digest_stdout().start();
+    let mut stdin = client.stdin.take().expect("stdin is a pipe");
+    // The second half is held back, so the body cannot end before the route fails.
+    let (failed, failure) = mpsc::channel();
+    let writer = thread::spawn(move || {
+        let (first, second) = body.split_at(BODY_BYTES / 2);
+        stdin.write_all(first)?;
+        failure.recv().expect("the test goes on");
+        stdin.write_all(second)
+    });
     eventually("a part of the body on the direct route", || {
         let (to_slot, to_client) = relay.forwarded_bytes();
         (to_slot > SOME_BYTES && to_client > SOME_BYTES).then_some(())
@@ -236,8 +247,10 @@ fn large_body_survives_with(flags: &[&str], fails: impl FnOnce(&Relay)) {
         to_slot < BODY_BYTES as u64,
         "the route must fail before the end of the body"
     );
+    failed.send(()).expect("the client reads");
     let (digested, ended) = finish(client);
     ended.code(0).quiet();
+    writer.join().expect("no panic").expect("the client reads");
     assert_eq!(digested, (BODY_BYTES, digest));
     if let [name] = name[..] {
         host.client(&["--close", name]).run().code(0);
@@ -260,17 +273,17 @@ fn a_body_continues_through_the_broker_if_its_connection_breaks() {
     large_body_survives(Relay::close_and_refuse);
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_body_in_a_shared_hit_continues_through_the_broker() {
     large_body_survives_with(&[&LONG_SILENCE[..], &["--hit"]].concat(), Relay::close_and_refuse);
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_body_continues_through_the_broker_if_its_connection_is_silent() {
     large_body_survives_with(&short_silence("5s"), Relay::discard_all);
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_slow_connection_carries_a_body_once() {
     let host = echo_host();
     let relay = start_relay(&host);
@@ -290,7 +303,7 @@ fn a_slow_connection_carries_a_body_once() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_interrupt_passes_a_body_on_a_slow_connection() {
     const BYTES_PER_SECOND: u64 = 500_000;
     let script = "read -r line; [ \"$line\" = x ] && echo x && exit; exec 3<&0; trap 'echo > $ROOM/ended; exit' TERM; cat <&3 > /dev/null & wait";
@@ -311,7 +324,7 @@ fn an_interrupt_passes_a_body_on_a_slow_connection() {
     host.stop();
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_client_reaches_a_slot_without_its_socket_through_the_broker() {
     let host = echo_host();
     host.client(&["x"]).run().code(0);
@@ -348,10 +361,10 @@ fn the_route_flag_forces_a_route() {
     assert!(to_slot > 6000 && to_client > 6000, "all lines took the direct route");
     host.wait_for_slots(1);
     relay.discard_all();
-    let arguments = ["--route", "direct", "--wait", "300ms", "x"];
+    let arguments = ["--route", "direct", "--wait", AMPLE, "x"];
     let refused = host.client(&arguments).run().code(6).wrote("");
     refused
-        .says("its slot's own socket did not answer within --wait (300ms)")
+        .says(&format!("its slot's own socket did not answer within --wait ({AMPLE})"))
         .says("request 1 and later never ran");
     host.wait_for_slots(1);
     drop(relay);
@@ -596,7 +609,7 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
 }
 
 /// The broker reads only the heads of these messages and forwards them. The slot cannot decode them.
-#[test]
+#[test(wide("floods"))]
 fn a_flood_of_invalid_messages_gives_a_few_log_lines_and_a_count() {
     const FLOOD: usize = 20_000;
     let mut host = Host::serving(1, &["--builtin", "echo"]);

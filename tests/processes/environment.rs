@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{AMPLE, Host, eventually};
 
 #[test]
 fn handlers_get_the_original_limit_of_open_files() {
@@ -73,7 +73,7 @@ fn suggested_commands_are_quoted_and_keep_the_cluster() {
     shown.code(2).says(&format!("chmod o= '{}'", key.display()));
     let mut broker = host.zhit(&["broker", "--cluster", "test"]).start();
     broker.wait_for_stderr("serves");
-    let ping = host.zhit(&["ping", "--cluster", "test", "--wait-ready", "1s"]).run();
+    let ping = host.zhit(&["ping", "--cluster", "test", "--wait-ready", AMPLE]).run();
     ping.says("zhit --cluster test worker");
     broker.end_by(rustix::process::Signal::TERM).code(0);
 }

@@ -191,7 +191,7 @@ fn a_process_without_traces_ends_with_the_last_request_that_can_have_started_it(
 }
 
 /// The slot finds one generation after the other, and needs several attempts for so many.
-#[test]
+#[test(wide("floods"))]
 fn a_finished_request_ends_a_long_chain_of_processes() {
     let link = "if [ $1 = 0 ]; then echo $$ > $ROOM/last; exec sleep 1000; fi; sh -c \"$0\" \"$0\" $(($1 - 1)); :";
     let script = format!(

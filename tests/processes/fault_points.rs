@@ -136,7 +136,7 @@ fn a_client_learns_the_truth_if_worker_and_broker_die_together() {
 
 /// Workers recognise a stopped broker by its lock, even if it has not written its state file yet. They replace a dead
 /// broker at once.
-#[test]
+#[test(wide("real time"))]
 fn a_broker_that_stops_or_dies_after_taking_the_lock_is_replaced() {
     for fault in ["stop", "kill"] {
         let mut host = Host::new();
@@ -161,7 +161,7 @@ fn a_broker_that_stops_or_dies_after_taking_the_lock_is_replaced() {
 }
 
 /// If an exiting broker stops before it releases its lock, the workers kill it. If it dies, they replace it at once.
-#[test]
+#[test(wide("real time"))]
 fn a_broker_that_stops_or_dies_before_releasing_the_lock_is_replaced() {
     for fault in ["stop", "kill"] {
         let mut host = Host::new();
@@ -243,7 +243,7 @@ fn a_broker_waits_to_learn_how_a_starting_broker_was_started() {
 }
 
 /// Rule L14: workers do not kill a broker that has started to serve shortly before.
-#[test]
+#[test(wide("real time"))]
 fn a_slow_broker_that_starts_to_serve_is_not_killed() {
     let host = Host::new();
     let mut broker = start_with_fault(

@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// No process may need more memory than this, however large a body is.
 const PEAK_KIB_MAX: u64 = 32 * 1024;
 
-#[test(alone)]
+#[test(alone, wide("floods"))]
 fn two_hundred_clients_on_four_slots_never_start_a_fifth_handler() {
     // Each handler holds one of four locks until it exits, so a fifth one would find no free lock.
     // The first handlers wait until the fourth has started.
@@ -98,7 +98,7 @@ fn a_deadline_ends_a_handler_that_neither_reads_nor_answers() {
     host.stop();
 }
 
-#[test]
+#[test(wide("floods"))]
 fn a_reply_of_a_hundred_megabytes_needs_little_memory() {
     let host = Host::with_script(1, &[], "head -c 100000000 /dev/zero");
     let ended = host.client(&["x"]).run().code(0).quiet();
@@ -272,8 +272,8 @@ fn a_large_body_needs_little_memory() {
     for _ in 0..PIECES {
         let piece: Vec<u8> = std::iter::repeat_with(|| next_random(&mut state).to_le_bytes())
             .take(8192)
-            .flatten()
-            .collect();
+            .collect::<Vec<_>>()
+            .into_flattened();
         sent.update(&piece);
         stdin.write_all(&piece).expect("the client reads");
     }

@@ -3,7 +3,7 @@
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::host::{Host, eventually};
+use crate::support::host::{Host, NEVER, eventually};
 use crate::support::site::Site;
 
 /// Runs until the file `go` exists.
@@ -58,6 +58,15 @@ fn operators_see_who_holds_a_slot_and_for_how_long() {
 
 #[test]
 fn a_client_learns_who_has_ended_its_hit() {
+    close_hit_of_client(NEVER);
+}
+
+#[test(wide("real time"))]
+fn the_slot_of_a_closed_hit_is_free_at_once() {
+    close_hit_of_client("0s");
+}
+
+fn close_hit_of_client(wait_of_next: &str) {
     let host = Host::with_script(1, &["--grace", "0s"], WAITS);
     let client = host.client(&["x"]).start();
     let listed = &hits(&host, 1)[0];
@@ -74,7 +83,7 @@ fn a_client_learns_who_has_ended_its_hit() {
     let reason = format!("the Hit was lost: {} on alpha closed it; ", user.trim_end());
     client.wait().code(6).says(&reason);
     // The command waits until the slot is free.
-    let next = host.client(&["--wait", "0s", "--timeout", "100ms", "x"]).run();
+    let next = host.client(&["--wait", wait_of_next, "--timeout", "100ms", "x"]).run();
     next.code(124);
     let gone = host.client(&["--close", &format!("alpha/{hit}")]).run().code(6);
     gone.says("there is no such Hit here");

@@ -88,6 +88,15 @@ fn requests_run_once_for_each_round_and_route_and_only_with_the_flag() {
     assert_eq!(runs(), "ran\n".repeat(6));
     assert_measured(&all, "handler", 3);
     assert_measured(&all, "direct", 3);
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn the_hop_to_a_handler_takes_longer_than_the_hop_to_its_slot() {
+    let host = host_with_notes();
+    let long = "x".repeat(100_000);
+    let asked = hops(&host, &["--count", "3", "--request", &long, "--format", "json"]);
+    let all = object(&asked.run().code(0).quiet());
     let least = |name| hop(&all, name)["min_us"].as_i64();
     assert!(
         least("handler") > least("client-slot"),
@@ -110,7 +119,7 @@ fn without_broker_worker_or_slot_the_errors_are_those_of_a_client() {
     let without_broker = hops(&host, &["--wait", "300ms"]).run().code(4).wrote("");
     without_broker.says("no broker reached");
     let mut host = Host::serving(1, &[]);
-    let without_worker = hops(&host, &["--wait", "300ms", "--pool", "none"])
+    let without_worker = hops(&host, &["--wait", AMPLE, "--pool", "none"])
         .run()
         .code(5)
         .wrote("");
@@ -126,7 +135,7 @@ fn without_broker_worker_or_slot_the_errors_are_those_of_a_client() {
     host.wait_for_slots(2);
     let client = host.client(&["--pool", "busy", "x"]).start();
     host.wait_for_file("ran");
-    let without_slot = hops(&host, &["--wait", "300ms", "--pool", "busy"])
+    let without_slot = hops(&host, &["--wait", AMPLE, "--pool", "busy"])
         .run()
         .code(5)
         .wrote("");
@@ -162,7 +171,7 @@ fn a_signal_ends_the_measurement_with_the_results_so_far() {
     }
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_stopped_worker_is_named_and_ends_the_measurement() {
     let mut host = host_with_notes();
     let process = start_measuring(&host, &["--wait", "1s"]);
@@ -177,7 +186,7 @@ fn a_stopped_worker_is_named_and_ends_the_measurement() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_stopped_broker_is_named_and_the_slot_becomes_free() {
     // With this interval, the worker does not replace the broker during the test.
     let mut host = Host::with_script(1, &["--interval", "5s"], "echo > $ROOM/ran; cat");

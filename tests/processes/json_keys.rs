@@ -6,7 +6,6 @@ use rustix::process::Signal;
 use serde_json::Value;
 use zhit::cli;
 
-use crate::support::cluster::short_silence;
 use crate::support::host::{Ended, Host, eventually, signal};
 use crate::support::manual::json_objects;
 
@@ -122,13 +121,7 @@ impl Keys {
 /// Adds the keys that `zhit ping` prints after the workers have replaced a hung broker.
 fn add_keys_of_incident(keys: &mut Keys) {
     let mut host = Host::new();
-    host.start_worker(
-        &[
-            &short_silence("500ms")[..],
-            &["--server", "--", crate::support::site::server()],
-        ]
-        .concat(),
-    );
+    host.start_worker(&["--server", "--", crate::support::site::server()]);
     host.wait_for_slots(1);
     signal(host.elected_broker().expect("a broker"), Signal::STOP);
     eventually("a new broker", || {

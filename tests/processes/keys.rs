@@ -81,7 +81,8 @@ fn key_of(host: &Host) -> PathBuf {
 
 #[test]
 fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
-    let mut site = Site::with_short_silence();
+    let cluster = Site::new().cluster.with_default_timing();
+    let mut site = Site { cluster };
     let [(web, web_key), (ann, ann_key), (eve, _)] = ["web", "ann", "eve"].map(|name| site.guest(name));
     site.change(|layout| {
         let web = format!("  web: {{key: {web_key}, pools: [render], hits: 1}}\n");
@@ -131,7 +132,7 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
 }
 
 /// A web server with an entry under `access`. It has no worker, and so no broker.
-#[test]
+#[test(wide("real time"))]
 fn a_guest_needs_no_broker_and_uses_all_hosts() {
     let mut site = Site::with_short_silence();
     let (web, web_key) = site.guest("web");
@@ -224,7 +225,7 @@ fn the_longest_answer_to_a_broadcast_passes_between_hosts() {
 }
 
 /// Frequent mistakes. Each error names the cause.
-#[test]
+#[test(wide("real time"))]
 fn errors_explain_why_access_is_refused() {
     let mut site = Site::new();
     let (web, web_key) = site.guest("web");
@@ -472,7 +473,7 @@ fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
     site.cluster.hosts[1].wait_for("the Hit's end", |pong| {
         pong.workers.iter().map(|worker| worker.busy).sum::<u32>() == 1
     });
-    web.client(&["--hit", &removed, "--wait", "1s", "x"])
+    web.client(&["--hit", &removed, "--wait", AMPLE, "x"])
         .run()
         .code(7)
         .says("does not know your key");
@@ -508,7 +509,7 @@ fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
     let open = site.cluster.layout.with_extension("open");
     fs::write(&open, crate::support::cluster::layout(&["alpha"], &[address])).expect("a layout");
     let eve = Host::of_cluster("eve", &open, None);
-    eve.client(&["--wait", "1s", "x"])
+    eve.client(&["--wait", AMPLE, "x"])
         .run()
         .code(7)
         .says("alpha wants a key");
@@ -516,7 +517,7 @@ fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
 }
 
 /// The layout lists both keys, then the host uses the new one, then the layout drops the old one. Clients run all the time.
-#[test]
+#[test(wide("long storms"))]
 fn replacing_the_key_of_a_host_loses_no_hit() {
     let mut site = Site::new();
     site.serve();
@@ -574,7 +575,7 @@ fn replacing_the_key_of_a_host_loses_no_hit() {
     site.cluster.stop();
 }
 
-#[test(alone)]
+#[test(alone, wide("floods"))]
 fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
     const QUESTIONS: u64 = 50_000;
     let mut site = Site::new();
@@ -598,7 +599,7 @@ fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
 }
 
 /// The broker cannot keep all these small replies. It drops some, and the slot sends them again.
-#[test(alone)]
+#[test(alone, wide("floods"))]
 fn a_stopped_guest_gets_all_replies_when_it_continues() {
     let mut site = Site::new();
     let (web, web_key) = site.guest("web");
@@ -670,7 +671,7 @@ fn unknown_connections_do_not_block_clients_of_the_same_host() {
     site.cluster.stop();
 }
 
-#[test(alone)]
+#[test(alone, wide("floods"))]
 fn four_thousand_invalid_connections_do_not_disturb_clients() {
     const CONNECTIONS: usize = 4000;
     raise_descriptor_limit();

@@ -379,7 +379,7 @@ pools:
   p:
     handler: [sh, -c, 'while read line; do [ $line = hang ] && exec sleep 1000; echo ${#line}; done']
     framing: lines
-    limits: {timeout: 1s, frame_max: 10}
+    limits: {timeout: 2s, frame_max: 10}
 ";
     fs::write(&file, layout).expect("a layout");
     let mut worker = start_detached_worker(&host, &file);
@@ -390,10 +390,10 @@ pools:
         .code(1)
         .says("longer than 10 bytes")
         .says("frame_max");
-    ask(&["hang"]).code(124).says("deadline of 1s passed");
+    ask(&["hang"]).code(124).says("deadline of 2s passed");
     ask(&["--timeout", NEVER, "hang"])
         .code(124)
-        .says("deadline of 1s passed");
+        .says("deadline of 2s passed");
     worker.signal(Signal::TERM);
     worker.wait().code(0);
     host.stop();

@@ -73,7 +73,7 @@ fn a_failed_test_shows_log_and_ping_of_its_host() {
 /// because the broker then knows the result.
 #[test]
 fn a_host_without_a_broker_is_unreachable() {
-    let mut cluster = Cluster::new(&["alpha", "beta"]).with_short_silence();
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     serve(&mut cluster.hosts[0], 2, "cat");
     let first = broadcast(&cluster.hosts[0], &["x"]).run().code(3);
     first.says("expected 3 = 2 ok + 1 unreachable in ");
@@ -88,7 +88,7 @@ fn a_host_without_a_broker_is_unreachable() {
 }
 
 /// Rules B1, B2: the list of workers stays the same, and no worker runs the broadcast twice.
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_broadcast_survives_the_brokers_of_all_hosts() {
     let script = "echo $ZHIT_HOST/$ZHIT_WORKER >>$ROOM/ran; until [ -e $ROOM/go ]; do sleep 0.01; done; echo done";
     let cluster = serving(&["alpha", "beta", "gamma"], 3, script);
@@ -198,7 +198,7 @@ fn both_brokers_log_that_their_layouts_differ() {
 }
 
 /// Beta's layout has a wrong address for alpha. Only alpha's operator may be able to see that.
-#[test]
+#[test(wide("real time"))]
 fn a_host_learns_from_the_others_that_they_cannot_connect() {
     let names = ["alpha", "beta"];
     let mut cluster = Cluster::new(&names).with_short_silence();
@@ -223,7 +223,7 @@ fn a_host_learns_from_the_others_that_they_cannot_connect() {
 }
 
 /// While another process uses its address, a broker serves its own host. It listens as soon as the address is free.
-#[test]
+#[test(wide("real time"))]
 fn a_host_whose_address_is_in_use_serves_its_own_clients() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_short_silence();
     let text = fs::read_to_string(&cluster.layout).expect("a layout");
@@ -262,7 +262,7 @@ fn a_host_whose_address_is_in_use_serves_its_own_clients() {
 }
 
 /// If the broker of a host is missing or hangs, commands ask through another host.
-#[test]
+#[test(wide("real time"))]
 fn commands_without_a_working_broker_ask_through_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_short_silence();
     for host in &mut cluster.hosts[1..] {
@@ -334,7 +334,7 @@ fn commands_skip_hosts_without_a_broker() {
     cluster.stop();
 }
 
-#[test(alone)]
+#[test(alone, wide("long storms"))]
 fn concurrent_broadcasts_do_not_mix() {
     assert_own_answers(40);
 }
@@ -342,6 +342,11 @@ fn concurrent_broadcasts_do_not_mix() {
 #[test(alone, wide("long storms"))]
 fn two_hundred_concurrent_broadcasts_do_not_mix() {
     assert_own_answers(201);
+}
+
+#[test]
+fn broadcasts_from_three_hosts_do_not_mix() {
+    assert_own_answers(3);
 }
 
 /// Each of this many broadcasts from three hosts gets its own answers.
@@ -389,7 +394,7 @@ fn a_broker_finds_the_layout_of_the_worker_that_has_started_it() {
 
 #[test]
 fn ping_shows_every_host_and_any_worker_or_slot() {
-    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_short_silence();
+    let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_default_timing();
     for host in &mut cluster.hosts[..2] {
         serve(host, 2, "cat");
     }
@@ -499,7 +504,7 @@ fn survive_idle_connections<T>(connect: impl Fn(&Host) -> Vec<T>) {
 }
 
 /// On a busy machine, timers are due too often for a look at sleeping processes.
-#[test(alone)]
+#[test(alone, wide("real time"))]
 fn broker_and_worker_survive_idle_connections_to_their_unix_sockets() {
     survive_idle_connections(|host| {
         let sockets = ["broker.sock", "members/w1.1"].map(|name| host.runtime_dir().join(name));
@@ -508,7 +513,7 @@ fn broker_and_worker_survive_idle_connections_to_their_unix_sockets() {
     });
 }
 
-#[test(alone)]
+#[test(alone, wide("real time"))]
 fn a_broker_survives_idle_connections_to_its_port() {
     survive_idle_connections(|host| {
         let address = eventually("its address", || {

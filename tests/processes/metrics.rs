@@ -155,7 +155,7 @@ fn wait_for_metrics(host: &Host, lines: &[&str]) {
     });
 }
 
-#[test]
+#[test(wide("real time"))]
 fn each_client_without_a_slot_counts_once() {
     let site = Site::new(1, &[], &["--limit", "1", "--wait", "200ms"]);
     let host = &site.host;

@@ -10,6 +10,7 @@ use zhit_core::protocol::message::ServerState;
 
 use crate::support::cluster::{Cluster, broker_log};
 use crate::support::host::{Host, Process, eventually, signal};
+use crate::support::site::server;
 
 /// A limit for waits that must succeed.
 const LONG: &str = "2m";
@@ -209,13 +210,9 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
 #[test]
 fn a_rollout_goes_on_only_after_the_trial_of_a_new_server() {
     let mut site = Site::new();
-    site.change("[./program]", "{server: [python3, server.py]}");
+    site.change("[./program]", "{server: [sh, server]}");
     for host in &site.0.hosts {
-        fs::copy(
-            concat!(env!("CARGO_MANIFEST_DIR"), "/examples/server.py"),
-            host.room().join("server.py"),
-        )
-        .unwrap();
+        fs::write(host.room().join("server"), format!("exec '{}'", server())).unwrap();
     }
     site.start();
     let [alpha, beta] = site.hosts();
@@ -236,7 +233,7 @@ fn a_rollout_goes_on_only_after_the_trial_of_a_new_server() {
     });
     let done = "alpha/broker: done\nalpha/w1 (default): done\nbeta/broker: done\nbeta/w1 (default): done\n";
     rollout.wait().code(0).wrote(done);
-    fs::write(beta.room().join("server.py"), "raise SystemExit(9)").unwrap();
+    fs::write(beta.room().join("server"), "exit 9").unwrap();
     let text = alpha.zhit(&["reload", "beta", "--wait", LONG]).run().code(3).text();
     assert!(
         text.contains("(default): refused: ") && text.contains("the old server stays in use"),

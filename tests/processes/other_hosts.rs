@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use crate::support::cluster::Cluster;
-use crate::support::host::{Host, Process, eventually};
+use crate::support::host::{AMPLE, Host, Process, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
@@ -59,7 +59,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
         })
         .collect();
     assert_eq!(slots.len(), 6, "each Hit has its own slot: {slots:?}");
-    let full = alpha.client(&["--wait", "300ms", "x"]).run().code(5).wrote("");
+    let full = alpha.client(&["--wait", AMPLE, "x"]).run().code(5).wrote("");
     full.says(
         "no slot of pool default became free within --wait: 2 of 2 are leased, with 0 clients ahead in the queue",
     );
@@ -73,7 +73,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
 }
 
 /// The handler fails if another one runs on the same slot.
-#[test(alone)]
+#[test(alone, wide("floods"))]
 fn many_clients_of_all_hosts_share_all_slots() {
     let script = "mkdir $ROOM/${ZHIT_SLOT#*/} || exit 1; cat; rmdir $ROOM/${ZHIT_SLOT#*/}";
     let cluster = serving(2, &["--", "sh", "-c", script]);
@@ -153,7 +153,7 @@ fn hits_on_other_hosts_can_be_held_used_and_closed() {
 }
 
 /// The Hit is on beta, whose worker cannot watch the holder's process on alpha.
-#[test]
+#[test(wide("real time"))]
 fn a_hit_with_its_holder_on_another_host_survives_a_hung_broker() {
     let mut cluster = Cluster::new(&NAMES[..2]).with_short_silence();
     cluster.hosts[1].start_worker(&["--grace", "0s", "--builtin", "whoami"]);

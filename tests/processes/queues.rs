@@ -17,7 +17,7 @@ const USERS: [Option<&str>; 16] = {
 const PAGES: usize = 192;
 
 /// Each user comes again after each reply. An ideal queue gives each user as many pages as the others, and each host half of them.
-#[test(alone)]
+#[test(alone, wide("real time"))]
 fn all_users_and_both_hosts_get_their_share_of_the_pages() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     let script = "sleep 0.06; echo $ZHIT_HOST";

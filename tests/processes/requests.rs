@@ -11,7 +11,7 @@ use zhit::cli;
 use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::Work;
 
-use crate::support::host::{Host, Start, eventually};
+use crate::support::host::{AMPLE, Host, Start, eventually};
 use crate::support::manual::json_objects;
 use crate::support::site::{Reply, Site, compile, server, text};
 
@@ -199,7 +199,7 @@ fn the_access_log_has_requests_that_the_server_answers_alone() {
 fn the_access_log_has_clients_that_run_nothing() {
     let (host, log) = with_log(&["--builtin", "echo"]);
     let name = host.client(&["--open"]).run().code(0).text();
-    host.client(&["--label", "/late", "--wait", "300ms", "x"]).run().code(5);
+    host.client(&["--label", "/late", "--wait", AMPLE, "x"]).run().code(5);
     host.client(&["--close", name.trim_end()]).run().code(0);
     let all = lines(&log, |lines| lines.len() == 2);
     let (late, unused): (Vec<&Value>, _) = all.iter().partition(|line| line["label"] == "/late");

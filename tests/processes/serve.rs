@@ -236,7 +236,7 @@ fn other_hosts_reach_it_only_if_it_has_a_pool() {
     save_version(alpha, "b", 2);
     let all = [serve(alpha, "a", &[]), serve(alpha, "b", &["--pool", "open"])];
     cluster.wait_until_connected();
-    let workers = alpha.pong_now().unwrap().workers;
+    let workers = eventually("an answer of the broker", || alpha.pong_now()).workers;
     let private = &workers.iter().find(|worker| worker.pool != "open").unwrap().pool;
     assert_eq!(version(&mut connect(alpha, "a")), 1);
     let ask = |host: &Host, pool| {
@@ -247,7 +247,7 @@ fn other_hosts_reach_it_only_if_it_has_a_pool() {
     };
     assert!(ask(alpha, private).starts_with("process 1"));
     assert!(ask(beta, "open").starts_with("process 2"));
-    beta.client(&["--pool", private, "--wait", "0s", "N"]).run().code(5);
+    beta.client(&["--pool", private, "--wait", AMPLE, "N"]).run().code(5);
     for command in [&["ping", "alpha"][..], &["broadcast", "--all", "--to", "alpha", "x"]] {
         let seen = beta.zhit(command).run().code(0).text();
         assert!(seen.contains("w2") && !seen.contains("w1"), "{seen}");
@@ -326,7 +326,7 @@ fn the_module_of_a_class_is_watched() {
     host.stop();
 }
 
-#[test]
+#[test(wide("floods"))]
 fn waiting_pages_leave_the_worker_enough_files_to_replace_its_server() {
     let host = Host::new();
     save(&host, "a", "echo \"$LISTEN_PIDFDID.\" >$ROOM/inherited");

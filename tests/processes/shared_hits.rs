@@ -192,7 +192,7 @@ fn separate_commands_can_open_use_and_close_a_hit() {
 #[test]
 fn an_unused_hit_ends_after_its_ttl() {
     let host = host_with_counter();
-    let name = open(&host, &["--ttl", "1s"]);
+    let name = open(&host, &["--ttl", AMPLE]);
     wait_for_idle(&host);
     host.client(&["--hit", &name, "a"])
         .run()
@@ -313,7 +313,7 @@ fn a_deadline_ends_a_request_but_not_the_shared_hit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_hit_has_the_ttl_of_its_current_client() {
     let host = Host::with_script(1, &[], "sleep 3.5; echo $ZHIT_SEQ");
     let name = open(&host, &["--ttl", AMPLE]);
@@ -323,7 +323,7 @@ fn a_hit_has_the_ttl_of_its_current_client() {
 }
 
 /// ^Z stops the holder. Its process still exists, and the slot watches only that.
-#[test]
+#[test(wide("real time"))]
 fn a_stopped_holder_keeps_its_hit() {
     let host = host_with_counter();
     let script = "$ZHIT client a; echo up > $ROOM/up; until [ -e $ROOM/go ]; do sleep 0.02; done; sleep 2.5; $ZHIT client b; \

@@ -24,7 +24,7 @@ fn threads(ended: &Ended) -> Vec<(u64, u64)> {
 }
 
 /// Rule O3: OPENs are often on their way to a worker that exits.
-#[test]
+#[test(wide("long storms"))]
 fn pages_do_not_notice_that_workers_are_restarted() {
     const RESTARTS: usize = 10;
     let mut host = Host::new();

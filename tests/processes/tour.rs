@@ -32,7 +32,7 @@ fn output_of<'a>(text: &'a str, command: &str) -> Vec<&'a str> {
 }
 
 /// The tour waits for hangs, so its patience is short.
-#[test(alone)]
+#[test(alone, wide("real time"))]
 fn the_tour_shows_what_it_says() {
     let host = Host::new();
     let text = tour(&host).run().code(0).text();
@@ -57,7 +57,7 @@ fn the_tour_shows_what_it_says() {
     assert_nothing_left(&host);
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_interrupted_tour_leaves_nothing_behind() {
     let host = Host::new();
     let mut running = tour(&host).start();

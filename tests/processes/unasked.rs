@@ -118,7 +118,7 @@ fn the_advice_for_another_cluster_has_its_layout() {
     }
 }
 
-#[test]
+#[test(wide("long waits"))]
 fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
     let cluster = cluster();
     let lap = Host::of_cluster("lap", &cluster.layout, None);

@@ -1,29 +1,49 @@
 //! How long clients wait for a broker, a worker and a slot.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 use zhit::os::clock;
 use zhit_core::protocol::limits::WAIT;
 
-use crate::support::host::{Host, eventually, wait_until_asleep};
+use crate::support::host::{AMPLE, Host, eventually, wait_until_asleep};
+
+#[test]
+fn a_client_without_a_broker_exits_with_code_4() {
+    ask_without_broker(Duration::MAX);
+}
 
 /// The client looks at all processes of the machine for its advice, which takes long beside other tests.
-#[test(alone)]
-fn a_client_without_a_broker_exits_with_code_4() {
+#[test(alone, wide("real time"))]
+fn a_short_wait_for_a_broker_ends_sooner_than_the_default() {
+    ask_without_broker(WAIT);
+}
+
+fn ask_without_broker(limit: Duration) {
     let host = Host::new();
     let ended = host.client(&["--wait", "300ms", "x"]).run().code(4).wrote("");
     ended
         .says("no broker reached")
         .says("zhit worker -- CMD")
-        .sooner_than(WAIT);
-    host.client(&["--wait", "0s", "x"]).run().code(4).sooner_than(WAIT);
+        .sooner_than(limit);
+    host.client(&["--wait", "0s", "x"]).run().code(4).sooner_than(limit);
     assert!(!host.runtime_base().exists(), "a client creates no directory");
 }
 
 #[test]
 fn a_client_of_a_pool_without_workers_exits_with_code_5() {
+    ask_pool_without_workers(AMPLE, Duration::MAX);
+}
+
+#[test(wide("real time"))]
+fn a_short_wait_for_a_worker_ends_sooner_than_the_default() {
+    ask_pool_without_workers("300ms", WAIT);
+}
+
+fn ask_pool_without_workers(wait: &str, limit: Duration) {
     let host = Host::serving(1, &[]);
     let ended = host
-        .client(&["--pool", "empty", "--wait", "300ms", "x"])
+        .client(&["--pool", "empty", "--wait", wait, "x"])
         .run()
         .code(5)
         .wrote("");
@@ -31,7 +51,7 @@ fn a_client_of_a_pool_without_workers_exits_with_code_5() {
         .says("no worker serves pool")
         .says("zhit worker --pool")
         .says("there are: default")
-        .sooner_than(WAIT);
+        .sooner_than(limit);
     host.stop();
 }
 
@@ -44,14 +64,14 @@ fn a_client_of_a_full_pool_exits_with_code_5_and_counts_the_slots() {
     );
     let first = host.client(&["x"]).start();
     host.wait_for_file("started");
-    let ended = host.client(&["--wait", "300ms", "x"]).run().code(5).wrote("");
+    let ended = host.client(&["--wait", AMPLE, "x"]).run().code(5).wrote("");
     ended.says("1 of 1 are leased").says("--wait");
     host.make_file("go");
     first.wait().code(0);
     host.stop();
 }
 
-#[test]
+#[test(wide("long waits"))]
 fn by_default_a_client_waits_longer_for_a_slot_than_for_a_worker() {
     let host = Host::with_script(1, &[], "until [ -e $ROOM/go ]; do sleep 0.01; done; cat");
     let clients = ["a", "b"].map(|request| (request, host.client(&[request]).start()));
@@ -80,7 +100,7 @@ fn by_default_a_client_waits_5s_for_a_worker_or_broker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_that_does_not_wait_still_gets_an_idle_slot() {
     let host = Host::serving(1, &[]);
     host.client(&["--wait", "0s", "x"]).run().code(0).wrote("World\n");
@@ -88,7 +108,7 @@ fn a_client_that_does_not_wait_still_gets_an_idle_slot() {
 }
 
 /// On a busy machine, the broker may not run for a while.
-#[test]
+#[test(wide("real time"))]
 fn a_client_that_does_not_wait_gets_an_idle_slot_from_a_slow_broker() {
     // With this liveness, worker and client wait for the broker for longer than the test lasts.
     let mut host = Host::serving(1, &["--liveness", "100"]);

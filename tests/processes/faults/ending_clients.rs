@@ -1,6 +1,7 @@
 //! SIGINT and SIGTERM end a client at once, whatever it waits for.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -96,6 +97,15 @@ fn a_client_whose_request_is_not_read_ends() {
 
 #[test]
 fn a_local_client_ends_and_removes_its_files() {
+    end_local_client(Duration::MAX);
+}
+
+#[test(wide("real time"))]
+fn a_local_client_ends_without_waiting_for_the_grace() {
+    end_local_client(GRACE);
+}
+
+fn end_local_client(limit: Duration) {
     for (signal, _) in END_SIGNALS {
         let host = Host::new();
         let client = host.client(&["--local", "--handler", WAITS_FOR_GO, "x"]);
@@ -103,7 +113,7 @@ fn a_local_client_ends_and_removes_its_files() {
         std::fs::create_dir(&temporary).expect("a directory");
         let client = client.env("TMPDIR", &temporary).start();
         host.wait_for_file("started");
-        client.end_by(signal).died_by(signal).sooner_than(GRACE);
+        client.end_by(signal).died_by(signal).sooner_than(limit);
         assert_eq!(std::fs::read_dir(&temporary).expect("a directory").count(), 0);
         host.assert_nothing_left();
     }

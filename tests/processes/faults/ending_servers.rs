@@ -1,12 +1,14 @@
 //! SIGINT and SIGTERM to broker and worker. After the first signal, running requests may finish within the grace. A second one ends
 //! them.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 use zhit::os::clock;
 use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, IGNORES_SIGTERM, WAITS_FOR_GO};
-use crate::support::host::{Host, NEVER, eventually};
+use crate::support::host::{AMPLE, Host, NEVER, eventually};
 
 /// A host with a grace longer than any test. If broker or worker ends, it has not waited for the grace.
 fn with_endless_grace(worker: &[&str]) -> Host {
@@ -29,7 +31,7 @@ fn idle_workers_and_brokers_end_at_once() {
     }
 }
 
-#[test]
+#[test(wide("long waits"))]
 fn workers_and_brokers_end_although_their_log_is_not_read() {
     for (signal, _) in END_SIGNALS {
         let host = Host::new();
@@ -44,7 +46,7 @@ fn workers_and_brokers_end_although_their_log_is_not_read() {
     }
 }
 
-#[test]
+#[test(wide("long waits"))]
 fn a_worker_does_not_wait_for_the_broker_that_it_has_started() {
     for (signal, _) in END_SIGNALS {
         let mut host = Host::new();
@@ -78,7 +80,7 @@ fn a_worker_lets_running_requests_finish() {
         host.wait_for_file("started");
         host.worker().signal(signal);
         host.worker().wait_for_stderr("exiting");
-        host.client(&["--wait", "300ms", "late"]).run().code(5);
+        host.client(&["--wait", AMPLE, "late"]).run().code(5);
         host.make_file("go");
         client.wait().code(0).wrote("x\n");
         host.take_worker().wait().code(0);
@@ -88,11 +90,20 @@ fn a_worker_lets_running_requests_finish() {
 
 #[test]
 fn a_worker_ends_requests_that_exceed_the_grace() {
+    end_worker_during_request(Duration::MAX);
+}
+
+#[test(wide("real time"))]
+fn a_short_grace_ends_requests_sooner_than_the_default() {
+    end_worker_during_request(GRACE);
+}
+
+fn end_worker_during_request(limit: Duration) {
     for (signal, _) in END_SIGNALS {
         let mut host = Host::with_script(1, &["--grace", "500ms"], WAITS_FOR_GO);
         let client = host.client(&["a", "b"]).start();
         host.wait_for_file("started");
-        host.take_worker().end_by(signal).code(0).sooner_than(GRACE);
+        host.take_worker().end_by(signal).code(0).sooner_than(limit);
         let lost = client.wait().code(6).wrote("");
         lost.says("its worker was asked to end")
             .says("request 1 ran without a complete answer")
@@ -102,7 +113,7 @@ fn a_worker_ends_requests_that_exceed_the_grace() {
 }
 
 /// The handler has had the whole grace to finish. After SIGTERM it does not get the same time again.
-#[test]
+#[test(wide("real time"))]
 fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
     let mut host = Host::with_script(1, &["--grace", "5s"], IGNORES_SIGTERM);
     let client = host.client(&["x"]).start();
@@ -125,11 +136,20 @@ fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
 
 #[test]
 fn a_worker_ends_although_its_client_does_not_read() {
+    end_worker_with_unread_reply(Duration::MAX);
+}
+
+#[test(wide("real time"))]
+fn a_client_that_does_not_read_does_not_extend_the_grace() {
+    end_worker_with_unread_reply(GRACE);
+}
+
+fn end_worker_with_unread_reply(limit: Duration) {
     for (signal, _) in END_SIGNALS {
         let mut host = Host::with_script(1, &["--grace", "500ms"], "echo $$ > $ROOM/started; cat /dev/zero");
         let client = host.client(&["x"]).leave_stdout_unread().start();
         host.wait_for_file("started");
-        host.take_worker().end_by(signal).code(0).sooner_than(GRACE);
+        host.take_worker().end_by(signal).code(0).sooner_than(limit);
         client.end_by(signal);
         host.stop();
     }

@@ -12,7 +12,7 @@ use crate::support::pages;
 
 /// A host with this many workers, which have started the broker. The first worker runs `script` for each request.
 fn host_with_workers(workers: usize, script: &str) -> Host {
-    host_with_workers_and_times(&SHORT_SILENCE, workers, script)
+    host_with_workers_and_times(&[], workers, script)
 }
 
 fn host_with_workers_and_times(timing: &[&str], workers: usize, script: &str) -> Host {
@@ -40,7 +40,7 @@ fn wait_for_incident(host: &Host, text: &str) -> String {
 
 #[test]
 fn eight_workers_replace_a_stopped_broker_and_lose_no_hit() {
-    let host = host_with_workers_and_times(&[], 8, WAITS_FOR_GO);
+    let host = host_with_workers(8, WAITS_FOR_GO);
     let client = host.client(&["a", "b"]).start();
     host.wait_for_file("started");
     let broker = host.elected_broker().expect("a broker");
@@ -66,7 +66,7 @@ fn eight_workers_replace_a_stopped_broker_and_lose_no_hit() {
 }
 
 /// One command uses the Hit while its broker hangs, and another one afterwards.
-#[test]
+#[test(wide("real time"))]
 fn a_held_hit_survives_a_hung_broker() {
     let script = "echo $$ > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; echo $ZHIT_SEQ";
     let host = host_with_workers_and_times(&SHORT_SILENCE, 2, script);
@@ -85,9 +85,9 @@ fn a_held_hit_survives_a_hung_broker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn stopped_workers_delay_the_kill_of_a_hung_broker() {
-    let mut host = host_with_workers(8, WAITS_FOR_GO);
+    let mut host = host_with_workers_and_times(&SHORT_SILENCE, 8, WAITS_FOR_GO);
     let broker = host.elected_broker().expect("a broker");
     let mut stopped: Vec<Process> = (0..5).map(|_| host.take_worker()).collect();
     for worker in &mut stopped {
@@ -111,9 +111,9 @@ fn stopped_workers_delay_the_kill_of_a_hung_broker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn one_worker_replaces_a_hung_broker_if_the_other_worker_is_stopped() {
-    let mut host = host_with_workers(2, "cat");
+    let mut host = host_with_workers_and_times(&SHORT_SILENCE, 2, "cat");
     let broker = host.elected_broker().expect("a broker");
     let mut other = host.take_worker();
     other.signal(Signal::STOP);
@@ -127,7 +127,7 @@ fn one_worker_replaces_a_hung_broker_if_the_other_worker_is_stopped() {
 }
 
 /// On a busy machine, a client can take so long that the stop is no longer brief.
-#[test(alone)]
+#[test(alone, wide("real time"))]
 fn a_broker_that_is_stopped_briefly_is_not_killed() {
     // Each stop lasts a quarter of a second, which is how long the client waits. Together the stops exceed the silence limit of 2.4 s.
     let host = host_with_workers_and_times(&["--interval", "800ms"], 3, "cat");
@@ -191,7 +191,7 @@ fn a_client_learns_of_a_killed_worker_after_all_handler_processes_have_ended() {
 }
 
 /// The broker reads the directory and the list of processes once for all dead workers. Meanwhile its loop still turns.
-#[test]
+#[test(wide("floods"))]
 fn the_files_of_a_thousand_dead_workers_do_not_block_the_next_broker() {
     const BUSY_SLOTS: u32 = 500;
     /// Higher than the number of any process (`PID_MAX_LIMIT`).

@@ -144,7 +144,7 @@ fn a_body_survives_killed_brokers() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_without_broker_and_worker_reports_what_ran() {
     let mut host = Host::with_script(1, &LONG_SILENCE, HANGS_IN_THE_SECOND);
     let arguments = [&SHORT_SILENCE[..], &["--ttl", "1s", "a", "b"]].concat();

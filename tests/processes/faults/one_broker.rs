@@ -62,7 +62,7 @@ fn a_takeover_ends_the_first_broker_but_no_hit() {
 
 #[test]
 fn only_force_replaces_a_stopped_broker() {
-    let mut host = Host::with_script(1, &["--interval", "3s"], WAITS_FOR_GO);
+    let mut host = Host::with_script(1, &["--liveness", "100"], WAITS_FOR_GO);
     let client = host.client(&["a", "b"]).start();
     host.wait_for_file("started");
     let mut first = host.take_broker();
@@ -78,7 +78,7 @@ fn only_force_replaces_a_stopped_broker() {
 
 /// Rule L6: otherwise workers would start a broker a few milliseconds after the kill. Each round has a new host, because workers pause
 /// after several deaths.
-#[test]
+#[test(wide("real time"))]
 fn a_forced_takeover_leaves_no_time_for_another_broker() {
     for _ in 0..5 {
         let mut host = host_with_elected_broker("cat");
@@ -171,7 +171,7 @@ fn workers_replace_a_killed_broker_and_lose_no_hit() {
 }
 
 /// It would cost a process every few milliseconds.
-#[test]
+#[test(wide("real time"))]
 fn a_broker_that_dies_each_time_it_serves_is_started_after_a_pause_that_is_logged() {
     let mut host = host_with_elected_broker("cat");
     let log = host.runtime_dir().join("broker.log");

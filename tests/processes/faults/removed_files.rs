@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::process::Signal;
 
 use super::WAITS_FOR_GO;
-use crate::support::host::{Host, eventually, signal};
+use crate::support::host::{AMPLE, Host, eventually, signal};
 
 /// Appends each request to the file `ran`, then answers with it.
 const NOTES_REQUESTS: &str = "read n; echo $n >>$ROOM/ran; echo $n";
@@ -93,7 +93,7 @@ fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
     fs::remove_file(host.room().join("started")).expect("a file");
     let second = host.client(&["y"]).start();
     host.wait_for_file("started");
-    let mut third = host.client(&["--wait", "1s", "z"]).start();
+    let mut third = host.client(&["--wait", AMPLE, "z"]).start();
     third.wait_for_stderr("no slot of pool default became free");
     third.wait().code(5).says("2 of 2 are leased");
     host.make_file("go");

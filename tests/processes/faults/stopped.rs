@@ -2,9 +2,9 @@
 
 use rustix::process::Signal;
 
-use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
+use super::{SECOND, WAITS_FOR_GO};
 use crate::support::cluster::short_patience;
-use crate::support::host::{Host, signal};
+use crate::support::host::{AMPLE, Host, signal};
 
 /// For the tests about handlers, in which no process of zhit is silent.
 const SHORT_PATIENCE: [&str; 6] = short_patience("500ms");
@@ -12,10 +12,10 @@ const SHORT_PATIENCE: [&str; 6] = short_patience("500ms");
 #[test]
 fn a_client_warns_about_a_silent_worker_and_waits() {
     let mut host = Host::new();
-    host.start_broker(&SHORT_SILENCE);
-    host.start_worker(&[&SHORT_SILENCE[..], &["--", "sh", "-c", WAITS_FOR_GO]].concat());
+    host.start_broker(&[]);
+    host.start_worker(&["--", "sh", "-c", WAITS_FOR_GO]);
     host.wait_for_slots(1);
-    let mut client = host.client(&[&SHORT_SILENCE[..], &["x"]].concat()).start();
+    let mut client = host.client(&["--patience", AMPLE, "x"]).start();
     host.wait_for_file("started");
     // The slot has sent its first message to the client before it answers this ping. Both pass the broker, in order.
     host.zhit(&["ping", "alpha/w1/1"]).run().code(0);
@@ -52,7 +52,7 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
     host.stop();
 }
 
-#[test]
+#[test(wide("long waits"))]
 fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
     let mut host = Host::new();
     // The timing is the default one, because a broker that stalls for an interval counts the silence anew (rule A3).
@@ -91,7 +91,7 @@ fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
     let shown = host.zhit(&["ping"]).run().code(3);
     assert!(shown.text().contains("hung"), "{}", shown.text());
     // The worker's other slot is idle. The broker does not lease it, because the worker could not serve.
-    let second = host.client(&["--wait", "300ms", "x"]).run().code(5);
+    let second = host.client(&["--wait", AMPLE, "x"]).run().code(5);
     second.says("1 of 2 are leased");
     host.make_file("go");
     host.worker().signal(Signal::CONT);
@@ -105,7 +105,7 @@ fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
 }
 
 /// A handler may compute for longer than the patience, without any output.
-#[test]
+#[test(wide("real time"))]
 fn a_slow_handler_is_not_hung() {
     let host = Host::with_script(1, &SHORT_PATIENCE, WAITS_FOR_GO);
     let client = host.client(&[&SHORT_PATIENCE[..], &["x"]].concat()).start();
@@ -135,8 +135,8 @@ fn a_stopped_client_continues() {
 
 #[test]
 fn a_briefly_stopped_broker_continues() {
-    // The stop is too short for workers to suspect that the broker hangs.
-    let mut host = Host::with_script(1, &[], WAITS_FOR_GO);
+    // With this liveness, the worker does not suspect that the broker hangs.
+    let mut host = Host::with_script(1, &["--liveness", "100"], WAITS_FOR_GO);
     let client = host.client(&["x"]).start();
     host.wait_for_file("started");
     host.broker().signal(Signal::STOP);

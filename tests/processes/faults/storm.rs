@@ -105,12 +105,12 @@ fn replies(client: usize, count: usize) -> String {
     (1..=count).fold(String::new(), |all, number| format!("{all}{client} {number}\n"))
 }
 
-#[test]
+#[test(wide("long storms"))]
 fn every_request_runs_once_while_brokers_are_killed() {
     storm("auto");
 }
 
-#[test]
+#[test(wide("long storms"))]
 fn killed_brokers_do_not_disturb_the_direct_route() {
     storm("direct");
 }
@@ -155,7 +155,7 @@ fn unanswered_request(error: &str) -> Option<u64> {
     before.rsplit(' ').next()?.parse().ok()
 }
 
-#[test]
+#[test(wide("long storms"))]
 fn clients_of_a_killed_worker_report_exactly_what_ran() {
     // No Hit may end before the worker is killed.
     let script = format!("[ $ZHIT_SEQ != 40 ] || until [ -e $ROOM/go ]; do sleep 0.01; done; {NOTES}");

@@ -113,8 +113,8 @@ impl Ended {
         self
     }
 
-    /// Fails if the process took longer than this. Allow ten times the usual duration, because the machine may be busy.
-    /// If a flag sets a timeout, set it to [`NEVER`](super::NEVER) instead.
+    /// Fails if the process took longer than this. A busy machine can exceed any limit, so only the wide run may set one.
+    /// In the default run, set the timeout that must not expire to [`NEVER`](super::NEVER) instead.
     #[track_caller]
     pub(crate) fn sooner_than(self, timeout: Duration) -> Self {
         let (what, took) = (&self.what, self.took);
@@ -126,7 +126,7 @@ impl Ended {
         self
     }
 
-    /// Fails if the process took longer than this plus [`SLACK`].
+    /// Fails if the process took longer than this plus [`SLACK`]. Only for the wide run.
     #[track_caller]
     pub(crate) fn within(self, span: Duration) -> Self {
         let (what, took) = (&self.what, self.took);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Even on a busy machine, a shell has set its traps by then.
+/// A shell has set its traps by then, unless the machine is busy.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 #[test]
@@ -35,9 +35,18 @@ fn after_the_exit_the_output_waits_for_room() {
 
 #[test]
 fn a_daemon_that_holds_the_pipes_is_killed_soon() {
-    let bench = Bench::shell("sleep 30 & echo $!").run();
+    run_with_silent_daemon(LIMIT);
+}
+
+#[test(wide("real time"))]
+fn a_silent_daemon_delays_the_end_by_less_than_two_seconds() {
+    run_with_silent_daemon(Duration::from_secs(2));
+}
+
+fn run_with_silent_daemon(limit: Duration) {
+    let bench = Bench::shell("sleep 1000 & echo $!").run();
     assert_eq!(bench.status(), Status::Ok);
-    assert!(bench.elapsed() < Duration::from_secs(2), "{:?}", bench.elapsed());
+    assert!(bench.elapsed() < limit, "{:?}", bench.elapsed());
     let daemon: u32 = bench.text().trim().parse().unwrap();
     eventually("the daemon is killed", || {
         std::fs::read_to_string(format!("/proc/{daemon}/stat")).map_or(true, |stat| stat.contains(") Z "))
@@ -46,9 +55,18 @@ fn a_daemon_that_holds_the_pipes_is_killed_soon() {
 
 #[test]
 fn a_daemon_that_keeps_writing_delays_the_end_only_briefly() {
+    run_with_writing_daemon(LIMIT);
+}
+
+#[test(wide("real time"))]
+fn a_writing_daemon_delays_the_end_by_less_than_four_seconds() {
+    run_with_writing_daemon(Duration::from_secs(4));
+}
+
+fn run_with_writing_daemon(limit: Duration) {
     let bench = Bench::shell("yes & echo hi").run();
     assert_eq!(bench.status(), Status::Ok);
-    assert!(bench.elapsed() < Duration::from_secs(4), "{:?}", bench.elapsed());
+    assert!(bench.elapsed() < limit, "{:?}", bench.elapsed());
 }
 
 #[test]
@@ -102,7 +120,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
     assert!(status == Status::NotStarted && note.contains("scratch"), "{note}");
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_handler_gets_sigterm_at_its_deadline() {
     let limits = Limits {
         timeout: Some(TIMEOUT),
@@ -118,7 +136,7 @@ fn a_handler_gets_sigterm_at_its_deadline() {
     );
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
     let limits = Limits {
         timeout: Some(TIMEOUT),
@@ -141,6 +159,15 @@ fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
 
 #[test]
 fn a_stopped_handler_is_reported_and_can_be_ended() {
+    end_stopped_handler(LIMIT);
+}
+
+#[test(wide("real time"))]
+fn a_stopped_handler_ends_without_waiting_for_the_grace() {
+    end_stopped_handler(Duration::from_secs(5));
+}
+
+fn end_stopped_handler(limit: Duration) {
     let mut bench = Bench::shell("echo up; exec sleep 60");
     bench.until_reply(b"up\n");
     assert_eq!(bench.running.state(), WorkState::Running);
@@ -152,7 +179,7 @@ fn a_stopped_handler_is_reported_and_can_be_ended() {
     let bench = bench.run();
     assert_eq!(bench.status(), Status::Cancelled);
     assert!(bench.note().ends_with(": cancelled"), "{}", bench.note());
-    assert!(bench.elapsed() < Duration::from_secs(5));
+    assert!(bench.elapsed() < limit);
 }
 
 #[test]
