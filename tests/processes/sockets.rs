@@ -17,6 +17,7 @@ mod listener_counts;
 mod memory;
 mod offers;
 mod places;
+mod preload;
 mod processes;
 mod raw;
 mod ready;
@@ -24,11 +25,13 @@ mod records;
 mod replacement;
 mod reports;
 mod routes;
+mod sandbox;
 mod servers;
 mod sessions;
 mod storm;
 mod supervision;
 mod tcp;
+mod tls;
 mod under_load;
 mod without_broker;
 
@@ -60,7 +63,7 @@ fn each_connection_is_a_hit_on_one_thread() {
     site.stop();
 }
 
-#[test(alone)]
+#[test(alone, wide("slow repetitions"))]
 fn two_hundred_pages_share_sixteen_slots() {
     let site = Site::new(16, &[], &[]);
     let path = site.path();
@@ -191,17 +194,7 @@ fn raw_framing_passes_any_protocol() {
 fn a_listener_relays_hits_on_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
-    let worker = [
-        "--pool",
-        "web",
-        "--slots",
-        "2",
-        "--grace",
-        "1s",
-        "--server",
-        "--",
-        server(),
-    ];
+    let worker = ["--pool", "web", "--slots", "2", "--server", "--", server()];
     cluster.hosts[1].start_worker(&worker);
     cluster.hosts[1].wait_for_slots(2);
     cluster.wait_until_connected();
@@ -231,17 +224,7 @@ fn a_listener_relays_hits_on_another_host() {
 fn a_listener_sleeps_while_hits_of_another_host_ask_nothing() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
-    let worker = [
-        "--pool",
-        "web",
-        "--slots",
-        "8",
-        "--grace",
-        "1s",
-        "--server",
-        "--",
-        server(),
-    ];
+    let worker = ["--pool", "web", "--slots", "8", "--server", "--", server()];
     cluster.hosts[1].start_worker(&worker);
     cluster.hosts[1].wait_for_slots(8);
     cluster.wait_until_connected();
@@ -266,7 +249,7 @@ fn a_listener_sleeps_while_hits_of_another_host_ask_nothing() {
 fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
-    cluster.hosts[1].start_worker(&["--pool", "web", "--grace", "1s", "--server", "--", server()]);
+    cluster.hosts[1].start_worker(&["--pool", "web", "--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);
     cluster.wait_until_connected();
     let path = cluster.hosts[0].room().join("socket");
@@ -289,7 +272,7 @@ fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
 #[test]
 fn a_listener_without_a_broker_uses_one_connection_to_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
-    cluster.hosts[1].start_worker(&["--grace", "1s", "--server", "--", server()]);
+    cluster.hosts[1].start_worker(&["--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);
     let listener = listen(&cluster.hosts[0], "socket", &[]);
     let path = cluster.hosts[0].room().join("socket");

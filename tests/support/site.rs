@@ -53,8 +53,13 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn new(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
-        let all = [&["--grace", "1s", "--server"], worker, &["--", server()]].concat();
+        let all = [&["--server"], worker, &["--", server()]].concat();
         Self::of(Host::serving(slots, &all), listener)
+    }
+
+    /// For tests that wait until the worker's grace is over.
+    pub(crate) fn with_short_grace(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
+        Self::new(slots, &[&["--grace", "1s"], worker].concat(), listener)
     }
 
     pub(crate) fn of(host: Host, options: &[&str]) -> Self {

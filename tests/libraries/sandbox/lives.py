@@ -90,12 +90,12 @@ with Site() as site:
     equal(site.log("run").count("the command has failed") >= 2, True)
 
     # Only without a sandbox does a server get the page's own connection.
-    count_sockets = b"ls -l /proc/$PPID/fd | grep -c socket:"
-    for name, flags, count in ("lent", [], 3), ("unlent", ["--sandbox"], 2):
-        site.worker("--pool", name, *flags, "--server", "--", SERVER)
+    for name, flags, is_lent in ("lent", [], True), ("unlent", ["--sandbox"], False):
+        worker = site.worker("--pool", name, *flags, "--server", "--", SERVER)
         with zhit.Hit(site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")) as hit:
-            # The server may not have closed the worker's probe yet.
-            eventually(f"the server has {count} sockets", lambda hit=hit, count=count: int(hit.ask(count_sockets)) == count)
+            for _ in range(2):  # A loan could also begin after the first request.
+                peers = set(map(int, hit.ask(b"peers").split()))
+                equal((name, worker.pid in peers, os.getpid() in peers), (name, True, is_lent))
 
     # A server that has only peeked at a request may have run it.
     start("peek", "--server", "--", SERVER, "peek")

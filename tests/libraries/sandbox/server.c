@@ -26,6 +26,18 @@ static void hold_itself(void) {
     hang_in_library();
 }
 
+/** Replies with the process at the other end of each socket that this server has. */
+static void list_peers(zhit_hit *hit) {
+    for (int fd = 0; fd < FD_SETSIZE; fd++) {
+        struct ucred peer;
+        socklen_t size = sizeof peer;
+        if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0) {
+            char line[BUFSIZ];
+            zhit_write(hit, line, (size_t)snprintf(line, sizeof line, "%d\n", peer.pid));
+        }
+    }
+}
+
 static void call(void *state, zhit_hit *hit) {
     (void)state;
     const char *request = zhit_read_all(hit, NULL);
@@ -35,6 +47,8 @@ static void call(void *state, zhit_hit *hit) {
         hang_in_library();
     } else if (strcmp(request, "hold") == 0) {
         hold_itself();
+    } else if (strcmp(request, "peers") == 0) {
+        list_peers(hit);
     } else {
         char output[BUFSIZ];
         FILE *shell = popen(request, "r"); // NOLINT(cert-env33-c): the test sends the commands

@@ -52,9 +52,9 @@ fn all_server_processes_answer_while_all_slots_are_busy() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
-    let mut site = Site::new(1, &impatient(), &[]);
+    let mut site = Site::with_short_grace(1, &impatient(), &[]);
     let mut client = site.connect();
     let pid = text(client.ask(b"i"));
     let fails = |request, code, why: &str| {
@@ -108,7 +108,7 @@ fn a_broadcast_reports_how_a_server_has_ended() {
 }
 
 /// It may need a minute to start, or never take a connection.
-#[test]
+#[test(wide("real time"))]
 fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
     let mut host = Host::new();
     let script = format!(
@@ -132,7 +132,7 @@ fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
 }
 
 /// The broadcast waits in the queue of the server, like a Hit that a hung server does not take.
-#[test]
+#[test(wide("real time"))]
 fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
     let mut host = Host::new();
     let worker = [

@@ -29,7 +29,7 @@ fn a_report_does_not_deny_a_crash_below_a_wrapper() {
 /// This page gets no message from the slot, but the answer of the broker. So does a page whose message from the slot is lost.
 #[test]
 fn the_next_page_of_a_session_on_another_host_learns_the_cause() {
-    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     cluster.hosts[0].start_broker(&[]);
     cluster.hosts[1].start_worker(&["--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);

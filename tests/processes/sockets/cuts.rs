@@ -28,7 +28,7 @@ fn on_each_route(check: impl Fn(&Host, &Path, bool)) {
     }
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_server_runs_no_request_that_is_cut() {
     let parts: [&[u8]; 2] = [b"r0 DELETE FROM t", b" WHERE id=7\n"];
     let heads = [0, 1].map(|at| frame::head_of_body(parts[at].len(), at == 1));
@@ -83,15 +83,25 @@ fn count_whole_replies(bytes: Vec<u8>) -> usize {
         .count()
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_client_accepts_no_reply_that_is_cut() {
+    cut_replies(1);
+}
+
+#[test]
+fn a_client_notices_that_a_reply_is_cut() {
+    cut_replies(30);
+}
+
+/// Cuts the replies after each multiple of `step` bytes.
+fn cut_replies(step: usize) {
     let program = compile("cc", "examples/c/ask.c", &[]);
     let lines = ["parts\n", "failed: as you asked\n", "parts\n"];
     on_each_route(|host, path, _| {
         let entrance_path = host.room().join("entrance");
         let entrance = UnixListener::bind(&entrance_path).expect("a socket");
         let words = [entrance_path.to_str().expect("a path"), "d", "f", "d"];
-        for length in 0.. {
+        for length in (0..).step_by(step) {
             let client = host.run_program(&program, &words).start();
             let whole = count_whole_replies(pass_replies(&entrance, path, length));
             let ended = client.wait().wrote(&lines[..whole].concat());

@@ -75,7 +75,7 @@ fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
 #[test]
 fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
     let once = r#"mkdir "$ROOM/once" && exec "$0""#;
-    let mut host = Host::serving(1, &["--grace", "1s", "--server", "--", "sh", "-c", once, server()]);
+    let mut host = Host::serving(1, &["--server", "--", "sh", "-c", once, server()]);
     let pid = host.client(&["i"]).run().code(0).text();
     host.wait_for_slots(1);
     host.make_file("closed");
@@ -91,7 +91,7 @@ fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
     host.stop();
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_page_outlives_a_worker_whose_library_has_not_started() {
     // The first worker may need seconds to exit, because it reads the stacks of its server.
     let mut site = Site::new(1, &[], &["--wait", NEVER]);
@@ -119,7 +119,7 @@ fn a_page_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started()
     });
     site.host.take_worker().end_by(Signal::KILL);
     finish_start(&site);
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     assert!(text(client.reply()).ends_with("request 1"));
     drop(client);
     site.stop();
@@ -187,7 +187,7 @@ fn lose_server_before(site: &Site, request: &[u8]) {
 /// The worker counts the server as hung, and tells the client.
 #[test]
 fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
-    let site = Site::new(1, &[], &[]);
+    let site = Site::with_short_grace(1, &[], &[]);
     let (mut client, _) = with_library_that_starts(&site);
     client.cancel(1);
     let over = client.over();
@@ -209,7 +209,7 @@ fn a_page_that_no_process_has_read_outlives_its_host() {
     wait_until_passed(&site);
     site.host.take_broker().end_by(Signal::KILL);
     site.host.take_worker().end_by(Signal::KILL);
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     assert!(text(client.reply()).ends_with("request 1"));
     drop(client);
     site.stop();
@@ -246,7 +246,7 @@ fn with_silent_page(worker: &[&str]) -> (Site, Client) {
 }
 
 fn answer_on_next_worker(mut site: Site, mut client: Client, worker: &[&str]) {
-    site.host.start_worker(&[&["--grace", "1s"], worker].concat());
+    site.host.start_worker(worker);
     let reply = client.ask(b"t");
     assert!(matches!(reply, Reply::Answer(_)), "{reply:?}");
     drop(client);
@@ -349,16 +349,16 @@ fn a_hit_that_is_lost_after_its_broker_no_longer_counts_towards_the_limit() {
     });
     site.host.take_worker().end_by(Signal::KILL);
     assert_eq!(client.reply(), Reply::End);
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     let mut next = site.connect();
     assert!(text(next.ask(b"t")).ends_with("request 1"));
     drop(next);
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_exiting_worker_lets_its_hits_finish() {
-    let mut site = Site::new(2, &[], &[]);
+    let mut site = Site::with_short_grace(2, &[], &[]);
     let mut clients = open(&site, 2);
     let mut worker = site.host.take_worker();
     worker.signal(Signal::TERM);
@@ -372,11 +372,24 @@ fn an_exiting_worker_lets_its_hits_finish() {
     site.stop();
 }
 
+#[test]
+fn a_worker_exits_after_its_last_hit() {
+    let mut site = Site::new(1, &["--grace", NEVER], &[]);
+    let mut clients = open(&site, 1);
+    let mut worker = site.host.take_worker();
+    worker.signal(Signal::TERM);
+    worker.wait_for_stderr("exiting");
+    assert!(text(clients[0].ask(b"t")).ends_with("request 2"));
+    drop(clients);
+    worker.wait().code(0);
+    site.stop();
+}
+
 /// The new sockets have the names of the old ones, and must survive the end of the old server.
 #[test]
 fn a_worker_whose_directory_is_removed_creates_new_sockets() {
     let mut host = Host::new();
-    host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    host.start_worker(&["--server", "--", server()]);
     host.wait_for_slots(1);
     host.client(&["t"]).run().code(0);
     host.while_stopped(|| fs::remove_dir_all(host.runtime_base()).expect("the directory"));

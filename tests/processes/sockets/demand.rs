@@ -70,6 +70,20 @@ fn page(mut client: Client) -> (Client, String) {
 }
 
 #[test]
+fn a_server_wakes_for_a_page_and_exits_after_it() {
+    let mut host = Host::new();
+    host.start_worker(&flags("1", "0"));
+    wait_for_sleep(&host, 1);
+    let site = Site::of(host, &["--wait", NEVER]);
+    let (open, pid) = page(site.connect());
+    wait_for_sleep(&site.host, 0);
+    drop(open);
+    wait_for_sleep(&site.host, 1);
+    assert!(!Path::new("/proc").join(pid).exists());
+    site.stop();
+}
+
+#[test(wide("real time"))]
 fn one_page_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
     let mut host = Host::new();
     (0..3).for_each(|_| _ = host.start_worker(&flags("2", "0")));
@@ -96,7 +110,7 @@ fn one_page_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_page_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
     let mut host = Host::new();
     host.start_worker(&flags("3", "1"));
@@ -140,7 +154,7 @@ fn a_client_that_gives_up_learns_that_the_server_still_wakes() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn another_host_wakes_a_server_only_if_this_one_is_full() {
     let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_default_timing();
     for host in &mut cluster.hosts {

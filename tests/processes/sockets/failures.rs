@@ -5,6 +5,7 @@ use std::path::Path;
 use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
+use crate::support::host::AMPLE;
 use crate::support::site::{Client, Reply, Site, listen, server, text};
 
 /// Connects a client with these options.
@@ -26,7 +27,7 @@ fn the_log_names_clients_without_a_slot_and_lost_ones() {
         matches!(second.ask(b"t"), Reply::Over(over) if over.code == 2),
         "a label has one line"
     );
-    let mut third = connect(&site.path(), "wait=100ms\nlabel=/third\u{7}");
+    let mut third = connect(&site.path(), &format!("wait={AMPLE}\nlabel=/third\u{7}"));
     assert!(matches!(third.ask(b"t"), Reply::Over(over) if over.code == 5));
     site.listener
         .wait_for_stderr("/third\\x07: no slot of pool web became free within --wait");
@@ -42,7 +43,7 @@ fn the_log_names_clients_without_a_slot_and_lost_ones() {
 fn the_log_names_lost_clients_that_the_listener_relays() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
-    cluster.hosts[1].start_worker(&["--pool", "web", "--grace", "1s", "--server", "--", server()]);
+    cluster.hosts[1].start_worker(&["--pool", "web", "--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);
     cluster.wait_until_connected();
     let mut listener = listen(&cluster.hosts[0], "socket", &["--pool", "web"]);

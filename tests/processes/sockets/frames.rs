@@ -173,7 +173,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     // The key of a kept Hit: a host, a slash and 32 hexadecimal digits.
     let mut client = connect(&site.host.room().join("any"));
     client
-        .write_all(b"H\0\0\0\x12ttl=1s\npool=digits\x45\0\0\0\x011")
+        .write_all(b"H\0\0\0\x12ttl=1h\npool=digits\x45\0\0\0\x011")
         .expect("a listener");
     let head = read(&mut client, 5);
     assert_eq!(head, b"K\0\0\0\x26");
@@ -184,14 +184,18 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     // That Hit has the only slot, and no worker serves the second pool.
     for (pool, busy) in [("digits", &b"B\0\0\0\x04full"[..]), ("absent", b"B\0\0\0\x05other")] {
         let mut refused = connect(&site.host.room().join("any"));
-        let request = format!("H\0\0\0\x13wait=1s\npool={pool}E\0\0\0\x011");
+        let request = format!("H\0\0\0\x13wait=2s\npool={pool}E\0\0\0\x011");
         refused.write_all(request.as_bytes()).expect("a listener");
         assert_eq!(read(&mut refused, busy.len()), busy);
         let over = read(&mut refused, 9);
         assert_eq!((over[0], over[8]), (b'X', 5));
     }
     types.insert('B');
-    client.write_all(b"C\0\0\0\x03abc").expect("a listener");
+    drop(client);
+    site.host
+        .client(&["--close", &String::from_utf8_lossy(&key)])
+        .run()
+        .code(0);
 
     types.extend(play_label_and_wait());
     types.insert(play_ready(&page));

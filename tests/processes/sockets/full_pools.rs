@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use zhit_core::protocol::message::Pong;
 
 use super::offers::leases;
-use crate::support::host::eventually;
+use crate::support::host::{AMPLE, eventually, wait_until_asleep};
 use crate::support::site::{Client, Site, listen, server, text};
 
 const PATIENT: [&str; 2] = ["--wait", "1h"];
@@ -27,6 +27,8 @@ fn fill(site: &Site, count: usize) -> Vec<Client> {
     first.send(b"t");
     let mut pages = vec![first, page(site)];
     wait_for_waiting(site, 1);
+    // The listener has read its permit.
+    wait_until_asleep(&[site.listener.pid()]);
     pages.extend((1..count).map(|_| page(site)));
     wait_for_waiting(site, count);
     pages
@@ -37,32 +39,51 @@ fn finish_in_order(pages: impl IntoIterator<Item = Client>) {
     pages.into_iter().for_each(|mut page| _ = text(page.reply()));
 }
 
+fn place_with_slot(pages: &[Client]) -> usize {
+    eventually("a page with the slot", || pages.iter().position(Client::has_input))
+}
+
 /// Finishes the one of these pages that gets the slot, and returns its place among them. The broker learns how long a page has waited in
 /// whole milliseconds, and a little late. So two pages that came at almost the same time can change places when they ask it (rule Q2).
 fn finish_next(pages: &mut Vec<Client>) -> usize {
-    let place = eventually("a page with the slot", || pages.iter().position(Client::has_input));
+    let place = place_with_slot(pages);
     text(pages.remove(place).reply());
     place
 }
 
-/// Finishes these pages in the order in which they get the slot. Returns whether this is their own order.
-fn finish_all(mut pages: Vec<Client>) -> bool {
-    let places: Vec<_> = (0..pages.len()).map(|_| finish_next(&mut pages)).collect();
-    places.iter().all(|place| *place == 0)
+/// Finishes these pages in the order in which they get the slot. Returns the place of each among those that were left.
+fn finish_all(mut pages: Vec<Client>) -> Vec<usize> {
+    (0..pages.len()).map(|_| finish_next(&mut pages)).collect()
 }
 
-#[test(alone)]
+/// If the machine stalls, the listener's permit runs out. Then the broker decides the order, and gives each page a lease.
+#[test]
+fn a_page_without_a_lease_overtakes_no_other() {
+    let site = Site::new(1, &[], &PATIENT);
+    let mut pages = fill(&site, 8);
+    let mut before = leases(&site);
+    while !pages.is_empty() {
+        let place = place_with_slot(&pages);
+        let now = leases(&site);
+        assert!(
+            place == 0 || now > before,
+            "a page has overtaken {place} in the listener"
+        );
+        before = now;
+        text(pages.remove(place).reply());
+    }
+    site.stop();
+}
+
+/// All pages must be served within the second for which the listener has its permit.
+#[test(alone, wide("real time"))]
 fn pages_are_served_in_their_order_and_most_need_no_lease() {
     let site = Site::new(1, &[], &PATIENT);
-    // If the machine stalls, more pages ask the broker.
-    eventually("pages without leases", || {
-        let (pages, before) = (fill(&site, 20), leases(&site));
-        let is_in_order = finish_all(pages);
-        wait_for_waiting(&site, 0);
-        let leased = leases(&site) - before;
-        assert!(is_in_order || leased > 1, "pages have changed places in the listener");
-        (is_in_order && leased <= 5).then_some(())
-    });
+    let (pages, before) = (fill(&site, 20), leases(&site));
+    assert_eq!(finish_all(pages), [0; 21], "how many pages each one has overtaken");
+    wait_for_waiting(&site, 0);
+    let leased = leases(&site) - before;
+    assert!(leased <= 5, "{leased} leases");
     let waits = |pong: &Pong| pong.pools.iter().flat_map(|pool| &pool.waits).sum::<u64>();
     site.host.wait_for("the waits in the metrics", |pong| waits(pong) >= 15);
     site.stop();
@@ -99,8 +120,7 @@ fn another_client_waits_for_at_most_two_later_pages() {
 fn waiting_pages_use_the_slots_of_a_new_worker() {
     let mut site = Site::new(1, &[], &PATIENT);
     let mut pages = fill(&site, 12);
-    site.host
-        .start_worker(&["--slots", "12", "--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--slots", "12", "--server", "--", server()]);
     for page in &mut pages {
         text(page.reply());
     }
@@ -114,7 +134,7 @@ fn a_page_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away()
     let mut pages = fill(&site, 3);
     drop(pages.pop());
     let mut impatient = site.connect();
-    impatient.choose("wait=1s");
+    impatient.choose(&format!("wait={AMPLE}"));
     impatient.send(b"t");
     let over = impatient.over();
     assert!(over.code == 5 && over.text.contains("1 of 1"), "{over:?}");

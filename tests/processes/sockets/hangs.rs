@@ -11,7 +11,7 @@ use crate::support::host::{AMPLE, Host, NEVER, eventually};
 use crate::support::site::{Reply, Site, compile, server, text};
 
 /// The kernel still takes connections for a stopped server.
-#[test]
+#[test(wide("real time"))]
 fn pages_avoid_a_stopped_server_until_it_answers_again() {
     let mut host = Host::serving(2, &["--server", "--", server()]);
     let path = host.room().join("other");
@@ -66,7 +66,7 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_new_version_that_never_reads_does_not_replace_the_old_one() {
     let mut host = Host::new();
     let command = host.room().join("server");

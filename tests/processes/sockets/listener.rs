@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 
 use rustix::process::{Gid, getegid, geteuid, getgroups};
 
-use crate::support::host::Host;
+use crate::support::host::{AMPLE, Host};
 use crate::support::site::{Client, Reply, Site, compile, text};
 
 #[test]
@@ -155,7 +155,7 @@ fn the_log_names_each_page_of_a_burst_that_got_no_slot() {
     let labels: Vec<_> = (0..40).map(|number| format!("/order/{number}")).collect();
     let ask = |label: &String| {
         let mut page = site.connect();
-        page.choose(&format!("wait=100ms\nlabel={label}"));
+        page.choose(&format!("wait={AMPLE}\nlabel={label}"));
         page.send(b"t");
         page
     };
@@ -192,7 +192,7 @@ fn clients_can_choose_pool_and_wait() {
     };
     let mut first = connect("pool=web\nlabel=page /orders");
     assert!(text(first.ask(b"t")).ends_with("request 1"));
-    let mut second = connect("pool=web\nwait=100ms");
+    let mut second = connect(&format!("pool=web\nwait={AMPLE}"));
     let Reply::Over(over) = second.ask(b"t") else {
         panic!("there is no slot");
     };

@@ -13,7 +13,7 @@ use crate::support::site::{Client, Reply, Site, text};
 const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
 
 /// The stopped worker still has the connection, so closing it does not remove it from epoll.
-#[test]
+#[test(wide("real time"))]
 fn a_listener_sleeps_after_it_has_ended_the_page_of_a_stopped_worker() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
@@ -53,7 +53,7 @@ fn keys_that_end_in_zeros_are_only_unknown_hits() {
 }
 
 /// The listener sends nothing else to the broker, so it does not notice the new one.
-#[test]
+#[test(wide("real time"))]
 fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
     let (quick, mut host) = (short_patience("5s"), Host::new());
     host.start_broker(&quick);

@@ -157,7 +157,7 @@ fn the_limit_holds_without_a_main_thread_and_for_broadcasts() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn bombs_never_get_a_release_refused() {
     let mut site = site_on(Host::new(), &["--grace", "100ms"]);
     let old = text(site.connect().ask(b"i"));

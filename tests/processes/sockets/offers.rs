@@ -11,8 +11,8 @@ use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_asleep};
 use crate::support::site::{Client, Reply, Site, server, text};
 
-/// Several of these intervals pass while a test keeps a worker stopped. The silence limit stays long.
-const SHORT_INTERVAL: [&str; 4] = ["--interval", "50ms", "--liveness", "80"];
+/// Several of these intervals pass while a test keeps a worker stopped. The silence limit and the wait stay long.
+const SHORT_INTERVAL: [&str; 6] = ["--interval", "50ms", "--liveness", "80", "--wait", "30s"];
 
 /// Number of leases that the broker has recorded.
 pub(super) fn leases(site: &Site) -> usize {
@@ -48,7 +48,7 @@ fn a_slot_that_waits_for_a_page_counts_as_idle_and_serves_others() {
 /// The worker notices this by connections that the server does not accept.
 #[test]
 fn a_page_at_an_offered_slot_outlives_a_stopped_server() {
-    let site = Site::new(1, &short_patience("500ms"), &[]);
+    let site = Site::new(1, &short_patience(AMPLE), &[]);
     let server: u32 = text(site.connect().ask(b"i")).parse().expect("a number");
     site.host.wait_for_slots(1);
     try_signal(server, Signal::STOP);
@@ -59,11 +59,11 @@ fn a_page_at_an_offered_slot_outlives_a_stopped_server() {
 }
 
 /// Slots of the busy worker have offered themselves last.
-#[test]
+#[test(wide("real time"))]
 fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
     let mut site = Site::new(4, &[], &[]);
     let first = site.host.worker().pid();
-    let flags = ["--slots", "4", "--grace", "1s", "--server", "--", server()];
+    let flags = ["--slots", "4", "--server", "--", server()];
     // The broker shows a slot as idle before the slot has told the listener.
     let all = [first, site.host.start_worker(&flags).pid(), site.listener.pid()];
     for _ in 0..5 {
@@ -99,7 +99,7 @@ fn the_listener_learns_that_a_page_without_a_lease_is_lost() {
     site.host.take_worker().end_by(Signal::KILL);
     assert_eq!(client.reply(), Reply::End);
     site.listener.wait_for_stderr("the Hit was lost");
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     site.stop();
 }
@@ -114,7 +114,7 @@ fn a_page_for_the_slot_of_a_replaced_worker_gets_another_one() {
     drop(client);
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::TERM).code(0);
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     // From its first Hit on, the new slot takes connections of listeners.
     site.host.client(&["t"]).run().code(0);
     site.listener.signal(Signal::CONT);
@@ -140,12 +140,12 @@ fn replace_worker_of_page(site: &mut Site, before: impl FnOnce(&mut Process)) {
     drop(second);
     before(&mut site.listener);
     worker.end_by(Signal::KILL);
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     assert!(text(client.reply()).ends_with("request 1"));
 }
 
 /// Each dead worker leaves a state file, and the next one has the same number.
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_page_that_a_dead_worker_has_not_begun_gets_another_slot() {
     let mut site = Site::new(1, &[], &SHORT_INTERVAL);
     for _ in 0..5 {
@@ -160,7 +160,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     replace_worker_of_page(&mut site, |_| {});
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::KILL);
-    site.host.start_worker(&["--grace", "1s", "--server", "--", server()]);
+    site.host.start_worker(&["--server", "--", server()]);
     site.host.wait_for_slots(1);
     wait_until_asleep(&[site.listener.pid()]);
     // There is room for the connection of one client.
@@ -227,7 +227,7 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
 }
 
 /// The connection waits in the worker, which does not run.
-#[test]
+#[test(wide("real time"))]
 fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
@@ -244,7 +244,7 @@ fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
 }
 
 /// The listener has dropped the beginning of the request, and the worker has the connection, too.
-#[test]
+#[test(wide("real time"))]
 fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();

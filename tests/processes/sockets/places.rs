@@ -3,7 +3,7 @@
 use crate::support::host::{AMPLE, Host, NEVER};
 use crate::support::site::{Site, server, text};
 
-#[test]
+#[test(wide("real time"))]
 fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
     let mut host = Host::new();
     // Later servers do not start before the file exists.
@@ -32,7 +32,7 @@ fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
 }
 
 /// The client learns at once that its Hit is over, because the request is incomplete.
-#[test]
+#[test(wide("real time"))]
 fn no_hit_enters_a_process_that_still_reads_a_request_after_its_deadline() {
     let site = Site::of(Host::serving(1, &["--grace", NEVER, "--server", "--", server()]), &[]);
     let mut late = site.connect();

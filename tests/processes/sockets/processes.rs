@@ -84,11 +84,20 @@ fn a_process_that_retires_finishes_its_page_and_gets_no_other() {
 }
 
 #[test]
+fn a_crash_costs_one_page() {
+    crash_beside_a_page(1);
+}
+
+/// With pauses, these crashes would exceed the time limit of the test.
+#[test(wide("slow repetitions"))]
 fn a_crash_costs_one_page_and_causes_no_pause() {
+    crash_beside_a_page(50);
+}
+
+fn crash_beside_a_page(crashes: u32) {
     let mut site = site_with(2, &["--processes", "2"]);
     let (mut other, pid) = page(&site);
-    // With pauses, these would exceed the time limit of the test.
-    for _ in 0..50 {
+    for _ in 0..crashes {
         assert!(matches!(site.connect().ask(b"x"), Reply::Over(_)));
     }
     assert_eq!(text(other.ask(b"i")), pid);
@@ -141,13 +150,13 @@ fn a_call_whose_page_has_left_may_run_until_its_deadline() {
         hits.contains("runs").then_some(())
     });
     drop(leaving);
-    site.host.client(&["--wait", "1s", "i"]).run().code(5);
+    site.host.client(&["--wait", AMPLE, "i"]).run().code(5);
     site.host.make_file("go");
     assert_eq!(page(&site).1, pid);
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_hanging_call_whose_page_has_left_is_killed_at_its_deadline() {
     let mut site = site_with(1, &["--processes", "1"]);
     let mut leaving = site.connect();
@@ -225,7 +234,7 @@ fn a_new_version_that_only_fails_is_a_trouble_also_without_an_old_server() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_new_version_that_has_lost_three_pages_is_refused_until_the_next_reload() {
     let script = r#"[ ! -e "$ROOM/broken" ] || export BROKEN=1; exec "$0""#;
     let flags = ["--grace", "300ms", "--server", "--", "sh", "-c", script, server()];
@@ -302,9 +311,9 @@ fn a_stop_waits_for_the_group_of_a_wrapper() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn one_slow_call_on_a_quiet_site_blocks_no_other_page() {
-    let site = Site::new(4, &[], &[]);
+    let site = Site::with_short_grace(4, &[], &[]);
     let mut slow = site.connect();
     slow.choose(&format!("timeout={AMPLE}"));
     assert!(matches!(slow.ask(b"h"), Reply::Failed(124, _)));

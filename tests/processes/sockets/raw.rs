@@ -142,8 +142,17 @@ fn talk(client: &mut UnixStream) -> usize {
 }
 
 /// After some messages, the worker's relay forwards the bytes. It leaves large bodies and the end to the slot.
-#[test]
+#[test(wide("slow repetitions"))]
 fn a_busy_connection_loses_no_byte() {
+    alternate_messages_and_bodies(3, 600_000);
+}
+
+#[test]
+fn a_busy_connection_gets_a_relay() {
+    alternate_messages_and_bodies(1, 30_000);
+}
+
+fn alternate_messages_and_bodies(rounds: u32, lines: u32) {
     let mut host = Host::new();
     let path = host.room().join("server");
     let server = UnixListener::bind(&path).expect("a socket");
@@ -166,9 +175,9 @@ fn a_busy_connection_loses_no_byte() {
         let mut names = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok());
         names.any(|name| name == "relay\n").then_some(())
     });
-    let body: Vec<String> = (0..600_000).map(|number| format!("{number}\n")).collect();
+    let body: Vec<String> = (0..lines).map(|number| format!("{number}\n")).collect();
     let body = body.concat();
-    for _ in 0..3 {
+    for _ in 0..rounds {
         sent += talk(&mut client);
         let ping = site.host.zhit(&["ping", "--format", "json", "alpha/w1/1"]);
         let (ping, counts) = (

@@ -79,7 +79,7 @@ fn a_replayed_hit_is_compared_with_its_record() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_replay_succeeds_after_the_server_is_repaired() {
     let (mut host, records) = host("--record");
     host.start_worker(&["--pool", "repaired", "--", "cat"]);
@@ -94,7 +94,7 @@ fn a_replay_succeeds_after_the_server_is_repaired() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_request_that_never_was_complete_is_not_replayed() {
     let (host, records) = host("--record-failed");
     let mut client = host

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -9,6 +10,15 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::host::{Host, Process, eventually};
 use crate::support::site::{Client, Site, listen, server, text};
+
+/// Connects a client that asks later. An exiting listener waits only a second for one that has not even sent its options.
+fn connect_early(path: &Path, is_silent: bool) -> Client {
+    let mut client = Client::connect(path);
+    if !is_silent {
+        client.choose("label=early");
+    }
+    client
+}
 
 /// The socket of a service manager.
 struct Manager(UnixDatagram);
@@ -50,12 +60,21 @@ impl Manager {
 
 #[test]
 fn the_next_process_takes_over_the_socket_while_hits_go_on() {
-    let host = Host::serving(3, &["--grace", "1s", "--server", "--", server()]);
+    take_over(false);
+}
+
+#[test(wide("real time"))]
+fn a_silent_client_outlives_a_takeover() {
+    take_over(true);
+}
+
+fn take_over(is_silent: bool) {
+    let host = Host::serving(3, &["--server", "--", server()]);
     let path = host.room().join("socket");
     let (manager, mut first) = Manager::start(&host, &["--limit", "3"]);
     let mut before = Client::connect(&path);
     assert!(text(before.ask(b"t")).ends_with("request 1"));
-    let mut silent = Client::connect(&path);
+    let mut silent = connect_early(&path, is_silent);
     first.signal(Signal::HUP);
     let second = manager.next_process();
     let mut after = Client::connect(&path);
@@ -83,11 +102,20 @@ fn the_next_process_takes_over_the_socket_while_hits_go_on() {
 
 #[test]
 fn sighup_creates_a_deleted_socket_again() {
+    create_socket_again(false);
+}
+
+#[test(wide("real time"))]
+fn a_silent_client_outlives_its_deleted_socket() {
+    create_socket_again(true);
+}
+
+fn create_socket_again(is_silent: bool) {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     let path = host.room().join("socket");
     let (manager, mut first) = Manager::start(&host, &[]);
     // It has connected before the deletion.
-    let mut early = Client::connect(&path);
+    let mut early = connect_early(&path, is_silent);
     fs::remove_file(&path).expect("a socket");
     first.signal(Signal::HUP);
     let second = manager.next_process();
@@ -173,12 +201,22 @@ fn sighup_is_for_the_command_of_a_listener() {
 
 #[test]
 fn after_sigterm_a_listener_serves_the_clients_that_wait() {
+    serve_after_sigterm(false);
+}
+
+#[test(wide("real time"))]
+fn a_silent_client_may_still_ask_after_sigterm() {
+    serve_after_sigterm(true);
+}
+
+fn serve_after_sigterm(is_silent: bool) {
     let mut site = Site::new(1, &[], &[]);
     let mut first = site.connect();
     assert!(text(first.ask(b"t")).ends_with("request 1"));
     let mut waiting = site.connect();
     waiting.send(b"t");
-    let mut silent = site.connect();
+    site.host.wait_for("a client in the queue", |pong| pong.queued == 1);
+    let mut silent = connect_early(&site.path(), is_silent);
     // The listener has seen this client after the others.
     let mut wrong = site.connect();
     wrong.write_raw(b"H\0\0\0\x01?");
@@ -197,11 +235,11 @@ fn after_sigterm_a_listener_serves_the_clients_that_wait() {
 }
 
 /// A listener may exit right after it has passed a connection to a slot.
-#[test]
+#[test(wide("slow repetitions"))]
 fn no_client_is_lost_while_listeners_are_restarted() {
     const RESTARTS: u32 = 25;
     const CLIENTS_EACH: u32 = 20;
-    let host = Host::serving(4, &["--grace", "1s", "--server", "--", server()]);
+    let host = Host::serving(4, &["--server", "--", server()]);
     let (path, served, is_over) = (host.room().join("socket"), AtomicU32::new(0), AtomicBool::new(false));
     let ask = || {
         while !is_over.load(Ordering::Relaxed) {
@@ -235,7 +273,7 @@ fn no_client_is_lost_while_listeners_are_restarted() {
 
 #[test]
 fn the_next_process_refuses_another_address_than_that_of_its_socket() {
-    let host = Host::serving(1, &["--grace", "1s", "--server", "--", server()]);
+    let host = Host::serving(1, &["--server", "--", server()]);
     let layout = host.room().join("moved.yaml");
     let write = |name: &str| {
         let address = host.room().join(name);

@@ -19,7 +19,7 @@ fn a_server_can_forbid_its_core_file() {
     stop(site);
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_crash_after_the_last_request_is_traced_to_its_page() {
     let mut site = site("1", "");
     let pid = text(site.connect().ask(b"i"));
@@ -37,7 +37,7 @@ fn a_crash_after_the_last_request_is_traced_to_its_page() {
 }
 
 /// A thread that hangs in one request gets the next ones only later.
-#[test]
+#[test(wide("real time"))]
 fn a_hung_request_is_named_although_the_page_has_gone_on() {
     let host = Host::serving(1, &["--grace", "5s", "--server", "--", server()]);
     let site = Site::of(host, &["--timeout", AMPLE]);
@@ -63,7 +63,7 @@ fn a_hung_request_is_named_although_the_page_has_gone_on() {
 }
 
 /// The report about a killed process comes after its slot has gone on.
-#[test]
+#[test(wide("real time"))]
 fn a_hung_page_is_named_although_its_slot_has_the_next_page() {
     let script = r#"ulimit -S -c 0; exec "$0""#;
     let host = Host::serving(1, &["--processes", "1", "--server", "--", "sh", "-c", script, server()]);
@@ -104,13 +104,13 @@ fn the_report_about_a_server_that_exits_has_its_last_output() {
 #[test]
 fn a_hang_after_the_last_request_is_traced_to_its_page() {
     let mut site = site("1", "");
-    let pid = text(site.connect().ask(b"i"));
     let mut page = site.connect();
+    let pid = text(page.ask(b"i"));
     page.ask(b"H");
     drop(page);
     site.host.worker().wait_for_stderr("see the report");
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
-    wait_for_text(&report, "Slot w1/1 ends after request 1 of Hit");
+    wait_for_text(&report, "Slot w1/1 ends after request 2 of Hit");
     stop(site);
 }
 

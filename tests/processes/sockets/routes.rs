@@ -1,16 +1,18 @@
 //! A page gets the same results on each route of its requests ("The routes of a request" in docs/life-of-a-page.md).
 
+use std::cell::Cell;
+
 use rustix::process::Signal;
 use serde_json::Value;
 use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
 
 use crate::support::cluster::addresses;
-use crate::support::host::{Host, eventually, wait_until_asleep};
+use crate::support::host::{Host, NEVER, eventually, wait_until_asleep};
 use crate::support::site::{Client, Reply, Site, server, text};
 
-/// Calls `check` with a site and a way to connect to it, for each route.
-fn on_each_route(listener: &[&str], check: impl Fn(&mut Site, &dyn Fn(&Site) -> Client)) {
-    for (route, is_recorded, options) in [("lent", false, ""), ("slot", true, ""), ("listener", false, "ttl=1s")] {
+/// Calls `check` with a site and a way to connect to it, for each route. The listener relays sessions, which have this `ttl`.
+fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut Site, &dyn Fn(&Site) -> Client)) {
+    for (route, is_recorded, is_session) in [("lent", false, false), ("slot", true, false), ("listener", false, true)] {
         eprintln!("route: {route}");
         let mut host = Host::new();
         let records = host.room().join("records");
@@ -19,15 +21,19 @@ fn on_each_route(listener: &[&str], check: impl Fn(&mut Site, &dyn Fn(&Site) -> 
         host.start_worker(&[record, &["--slots", "1", "--grace", "30s", "--server", "--", server()]].concat());
         host.wait_for_slots(1);
         let mut site = Site::of(host, listener);
+        let session = Cell::new(None);
         let connect = |site: &Site| {
             let mut page = site.connect();
-            if !options.is_empty() {
-                page.choose(options);
-                page.key();
+            if is_session {
+                page.choose(&format!("ttl={ttl}"));
+                session.set(Some(page.key()));
             }
             page
         };
         check(&mut site, &connect);
+        if let Some(key) = session.take().filter(|_| ttl == NEVER) {
+            site.host.client(&["--close", &key]).run().code(0);
+        }
         site.host.wait_for_slots(1);
         site.stop();
     }
@@ -35,7 +41,7 @@ fn on_each_route(listener: &[&str], check: impl Fn(&mut Site, &dyn Fn(&Site) -> 
 
 #[test]
 fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
-    on_each_route(&[], |site, connect| {
+    on_each_route(NEVER, &[], |site, connect| {
         let mut page = connect(site);
         for request in [1, 3, 5] {
             page.send(&[b"c".as_slice(), &vec![b'.'; 1_000_000]].concat());
@@ -48,7 +54,7 @@ fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
 
 #[test]
 fn a_failure_has_its_code_and_text() {
-    on_each_route(&[], |site, connect| {
+    on_each_route(NEVER, &[], |site, connect| {
         let mut page = connect(site);
         for (code, length, expected) in [
             (7, 3005, (7, "x".repeat(3005))),
@@ -62,16 +68,16 @@ fn a_failure_has_its_code_and_text() {
     });
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_page_that_does_not_read_its_reply_loses_its_slot_after_the_idle_time() {
-    on_each_route(&["--idle", "1s", "--wait", "1m"], |site, connect| {
+    on_each_route("1s", &["--idle", "1s", "--wait", "1m"], |site, connect| {
         let mut stuck = connect(site);
         stuck.send(b"b50000000");
         assert!(text(connect(site).ask(b"t")).ends_with("request 1"));
     });
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_idle_session_is_told_that_it_is_kept() {
     let site = Site::of(Host::serving(1, &["--builtin", "whoami"]), &["--idle", "1s"]);
     let mut first = site.connect();
@@ -140,14 +146,15 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     let mut listener = host.client(&["--listen", &address]).start();
     listener.wait_for_stderr("is a Hit");
     // The second page takes an offer, and the listener relays the third.
-    for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1s")] {
+    for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1h")] {
         let mut page = Client::connect_to(&address);
         page.choose(options);
-        if options.contains("ttl") {
-            page.key();
-        }
+        let session = options.contains("ttl").then(|| page.key());
         assert_eq!(text(page.ask(b"x")), "x");
         drop(page);
+        if let Some(key) = session {
+            host.client(&["--close", &key]).run().code(0);
+        }
         let line: Value = eventually("a line", || {
             let lines = std::fs::read_to_string(&log).ok()?;
             serde_json::from_str(lines.lines().nth(count - 1)?).ok()
@@ -196,7 +203,7 @@ fn a_page_that_leaves_in_a_request_has_one_line_in_the_access_log() {
 
 #[test]
 fn an_idle_page_learns_that_its_worker_was_asked_to_end() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = Site::with_short_grace(1, &[], &[]);
     let mut page = site.connect();
     text(page.ask(b"t"));
     site.host.take_worker().end_by(Signal::TERM).code(0);
@@ -207,7 +214,7 @@ fn an_idle_page_learns_that_its_worker_was_asked_to_end() {
 
 #[test]
 fn each_request_reports_its_progress_although_it_is_the_same() {
-    on_each_route(&[], |site, connect| {
+    on_each_route(NEVER, &[], |site, connect| {
         let mut page = connect(site);
         for request in 1..=2 {
             page.send(b"p");

@@ -13,7 +13,7 @@ use crate::support::site::{Client, Reply, Site, server, text};
 
 #[test]
 fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
-    let mut site = Site::new(3, &[], &[]);
+    let mut site = Site::with_short_grace(3, &[], &[]);
     let mut other = site.connect();
     let before = text(other.ask(b"i"));
     // A single one could be a slow call.
@@ -55,9 +55,9 @@ fn a_signal_for_the_server_starts_no_thread() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
-    let site = Site::new(1, &[], &["--timeout", AMPLE]);
+    let site = Site::with_short_grace(1, &[], &["--timeout", AMPLE]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     // After the deadline, zhit cancels the request, and the server stops.
@@ -75,8 +75,8 @@ fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
 #[test]
 fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
     let worker = ["--grace", NEVER, "--server", "--", server()];
-    let mut site = Site::of(Host::serving(1, &worker), &["--timeout", "200ms"]);
-    let late = Reply::Failed(124, "the deadline of 200ms passed".to_owned());
+    let mut site = Site::of(Host::serving(1, &worker), &["--timeout", AMPLE]);
+    let late = Reply::Failed(124, format!("the deadline of {AMPLE} passed"));
     assert_eq!(site.connect().ask(b"h"), late);
     // After SIGTERM, the worker would give the server its long grace.
     site.host.take_worker().end_by(Signal::KILL);
@@ -84,7 +84,7 @@ fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
     site.stop();
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn replacing_servers_under_load_loses_no_hit() {
     const SERVERS: usize = 5;
     let mut site = Site::new(4, &["--max-hits", "20"], &[]);
@@ -275,9 +275,9 @@ fn a_client_that_has_sent_its_last_request_gets_the_reply() {
 }
 
 /// The client sends one request after another, each with a short deadline.
-#[test]
+#[test(wide("real time"))]
 fn a_hung_server_is_detected_under_constant_requests() {
-    let mut site = Site::new(1, &[], &["--timeout", "100ms"]);
+    let mut site = Site::with_short_grace(1, &[], &["--timeout", "100ms"]);
     let mut client = site.connect();
     assert!(matches!(client.ask(b"h"), Reply::Failed(124, _)));
     let ended = (0..100).find_map(|_| match client.ask(b"t") {

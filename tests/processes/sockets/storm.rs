@@ -12,11 +12,11 @@ mod page;
 mod plan;
 mod processes;
 mod request;
-mod tls;
 mod together;
 mod verdict;
 mod wire;
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -38,6 +38,14 @@ const RELOAD_EVERY: Duration = Duration::from_millis(1500);
 
 const ON_DEMAND: [&str; 6] = ["--processes", "8", "--min-processes", "0", "--shrink-after", "50ms"];
 
+/// Decides the plans of the pages and the order of the faults, but not how they interleave.
+static SEED: LazyLock<u64> = LazyLock::new(|| {
+    let seed =
+        std::env::var("ZHIT_STORM_SEED").map_or(0, |seed| seed.parse().expect("ZHIT_STORM_SEED is not a number"));
+    eprintln!("ZHIT_STORM_SEED={seed}");
+    seed
+});
+
 /// How many pages are served at the same time, and how many faults disturb them.
 fn scale() -> (u64, u64) {
     if std::env::var_os("ZHIT_STORM").is_some_and(|scale| scale == "full") {
@@ -47,7 +55,7 @@ fn scale() -> (u64, u64) {
     }
 }
 
-#[test(alone)]
+#[test(alone, wide("long storms"))]
 fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
     storm(SLOTS, &["--max-hits", "60"]);
 }
@@ -116,12 +124,12 @@ fn storm(slots: u32, flags: &[&str]) {
 }
 
 /// The storm accepts any loss that is reported truthfully. So only this test notices if zhit loses Hits needlessly.
-#[test(alone)]
+#[test(alone, wide("long storms"))]
 fn pages_keep_their_hits_when_no_process_fails() {
     calm(SLOTS, &[], None);
 }
 
-#[test(alone)]
+#[test(alone, wide("long storms"))]
 fn pages_keep_their_hits_when_servers_sleep_wake_and_reload() {
     // On a busy machine, a server could miss the usual time after a deadline. Then its Hit would be lost.
     let flags = [&ON_DEMAND[..], &["--kill-after", NEVER]].concat();

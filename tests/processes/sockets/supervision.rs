@@ -50,7 +50,7 @@ fn pages_avoid_workers_whose_server_does_not_work() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_slow_server_is_reported_and_not_killed() {
     let mut host = Host::new();
     let script = r#"until [ -e "$ROOM/go" ]; do sleep 0.05; done; exec "$0""#;
@@ -112,7 +112,7 @@ fn a_page_that_a_dead_server_has_not_taken_moves_to_another_worker() {
 }
 
 /// With `--record`, the requests pass the worker, which cannot end them.
-#[test]
+#[test(wide("real time"))]
 fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
     let mut host = Host::new();
@@ -135,7 +135,7 @@ fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
 }
 
 /// Hits that it has taken go on when it does. The new server gets the others.
-#[test]
+#[test(wide("real time"))]
 fn a_server_that_takes_no_more_connections_is_replaced() {
     let mut site = Site::new(4, &short_patience("300ms"), &[]);
     let mut taken = site.connect();
@@ -163,7 +163,7 @@ fn a_server_that_takes_no_more_connections_is_replaced() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_address_that_closes_connections_at_once_gets_no_hits() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("a port").to_string();
@@ -195,7 +195,7 @@ fn a_worker_finds_its_server_when_the_socket_appears_or_is_replaced() {
     let path = host.room().join("server");
     host.start_worker(&["--connect", path.to_str().expect("a path")]);
     wait_for_servers(&host, 1, ServerState::Failed);
-    let error = host.client(&["--wait", "100ms", "x"]).run().code(5).stderr;
+    let error = host.client(&["--wait", AMPLE, "x"]).run().code(5).stderr;
     assert!(error.contains("can serve: cannot connect to the server at"), "{error}");
     assert!(error.ends_with("start it, or correct its address\n"), "{error}");
     for _ in 0..2 {
@@ -309,7 +309,7 @@ fn a_new_server_starts_in_the_latest_release() {
 }
 
 /// A Hit that has reached a server may have run. All others get another server.
-#[test]
+#[test(wide("slow repetitions"))]
 fn killing_servers_under_load_loses_only_running_hits() {
     const SERVERS: usize = 5;
     let site = Site::new(4, &[], &[]);
@@ -366,7 +366,7 @@ fn ping_names_no_thread_of_a_server_that_the_worker_has_not_started() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_slot_of_an_address_stays_taken_while_its_call_runs() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("a port").to_string();

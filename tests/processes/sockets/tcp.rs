@@ -7,12 +7,12 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::support::cluster::addresses;
-use crate::support::host::{Host, Process};
+use crate::support::host::{Ended, Host, Process};
 use crate::support::site::{Client, Reply, server, text};
 
 /// A host with the test server and a listener on a port.
 fn site(slots: u32, options: &[&str]) -> (Host, Process, String) {
-    let host = Host::serving(slots, &["--grace", "1s", "--server", "--", server()]);
+    let host = Host::serving(slots, &["--server", "--", server()]);
     let address = addresses(&["listener"]).remove(0);
     let mut listener = host.client(&[&["--listen", &address], options].concat()).start();
     listener.wait_for_stderr("is a Hit");
@@ -77,6 +77,16 @@ fn only_programs_of_this_machine_may_connect_without_encryption() {
 
 #[test]
 fn a_session_outlives_its_connections_and_can_be_continued_elsewhere() {
+    continue_session_elsewhere();
+}
+
+#[test(wide("real time"))]
+fn a_listener_exits_promptly_after_it_has_continued_a_session() {
+    continue_session_elsewhere().sooner_than(Duration::from_secs(10));
+}
+
+/// Returns how the second listener has ended.
+fn continue_session_elsewhere() -> Ended {
     let (host, listener, address) = site(2, &["--wait", "5s"]);
     let other = addresses(&["other"]).remove(0);
     let mut second = host.client(&["--listen", &other]).start();
@@ -113,8 +123,9 @@ fn a_session_outlives_its_connections_and_can_be_continued_elsewhere() {
     drop(client);
     host.wait_for_slots(2);
     assert!(matches!(begin(&address, &last).ask(b"t"), Reply::Over(over) if over.code == 6));
-    second.end_by(Signal::TERM).code(0).sooner_than(Duration::from_secs(10));
+    let ended = second.end_by(Signal::TERM).code(0);
     stop(host, listener);
+    ended
 }
 
 #[test]

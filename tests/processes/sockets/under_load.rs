@@ -39,7 +39,7 @@ fn under_load(path: &Path, act: impl FnOnce(&dyn Fn() -> usize)) {
     });
 }
 
-#[test]
+#[test(wide("slow repetitions"))]
 fn each_sighup_replaces_the_server_and_disturbs_no_page() {
     let mut site = Site::new(CLIENTS, &[], &[]);
     under_load(&site.path(), |servers| {
@@ -75,7 +75,7 @@ fn version(site: &Site) -> u32 {
     version.expect("a version")
 }
 
-#[test]
+#[test(wide("real time"))]
 fn trouble_with_one_page_disturbs_no_other() {
     let mut host = Host::new();
     let (layout, slots) = (write_layout(&host, 1), (CLIENTS + 2).to_string());

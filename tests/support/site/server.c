@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 
 static int open_now, open_most;
+static long loader;
 static char piece[65536];
 void *leaked;
 
@@ -131,6 +132,13 @@ static void call(void *state, zhit_hit *hit) {
         if (hit->slot && !fstat(hit->line, &line)) say(hit, "%ld", (long)line.st_ino, 0);
         break;
     }
+    case 'P': say(hit, "%ld", loader, 0); break; /* return the process that has begun main() */
+    case 'V': say(hit, "%ld", syscall(444, NULL, 0L, 1L), 0); break; /* return the kernel's version of Landlock, or -1 */
+    case 'o': { /* open this file, and return the error number */
+        int file = open(rest, O_RDONLY | O_CLOEXEC);
+        say(hit, "%ld", file < 0 ? errno : close(file), 0);
+        break;
+    }
     case 'R': say(hit, "%ld", zhit_retire(hit), 0); break;
     case 'i': say(hit, "%ld", own_pid(), 0); break;
     case 'N': say(hit, "process %ld with %ld", atol(getenv("ZHIT_PROCESS")), atol(getenv("ZHIT_SLOTS"))); break;
@@ -193,6 +201,7 @@ int main(int count, char **words) {
     if (lock && lockf(open(lock, O_RDWR | O_CREAT | O_CLOEXEC, 0600), F_TLOCK, 0)) return 9;
     struct sigaction interrupt = {.sa_handler = do_nothing}; /* without SA_RESTART */
     sigaction(SIGUSR1, &interrupt, 0);
+    loader = getpid();
     memset(piece, '.', sizeof piece);
     if (count > 1) unlink(words[1]);
     fprintf(stderr, "server up\n");

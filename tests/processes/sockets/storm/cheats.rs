@@ -58,7 +58,7 @@ fn assert_noticed(cheat: &str, act: Act, message: &str) {
     }
 }
 
-#[test]
+#[test(wide("long storms"))]
 fn a_cut_request_that_runs_is_noticed() {
     assert_noticed(
         "cut",
@@ -67,12 +67,12 @@ fn a_cut_request_that_runs_is_noticed() {
     );
 }
 
-#[test]
+#[test(wide("long storms"))]
 fn a_request_that_runs_twice_is_noticed() {
     assert_noticed("twice", Act::Ask, "request 0.0.0.1 ran twice");
 }
 
-#[test]
+#[test(wide("long storms"))]
 fn a_wrong_reply_is_noticed() {
     assert_noticed("wrong", Act::Ask, "wrong reply to request 1");
 }

@@ -86,7 +86,7 @@ impl Crowd<'_> {
         let _ending = Ending(progress);
         let mut records = Vec::new();
         for hit in (0..).take_while(|_| !progress.is_over()) {
-            let (mut rng, mut key) = (Rng::of([1, client, hit]), None);
+            let (mut rng, mut key) = (Rng::of([1 ^ super::SEED.rotate_left(2), client, hit]), None);
             for (at, page) in self.plan(progress, &mut rng).into_iter().enumerate() {
                 let record = self.play(Record::new(format!("{client}.{hit}.{at}"), page, key), &mut rng)?;
                 progress.kinds().count(&record);

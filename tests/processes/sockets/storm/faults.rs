@@ -67,7 +67,7 @@ impl Default for Faults {
             missing: BTreeSet::new(),
             count: 0,
             stopped: Vec::new(),
-            rng: Rng::of([2, 0, 0]),
+            rng: Rng::of([2, *super::SEED, 0]),
         }
     }
 }

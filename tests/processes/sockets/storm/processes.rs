@@ -7,8 +7,8 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use super::plan::Language;
-use super::tls::Tls;
 use super::wire::Addresses;
+use crate::sockets::tls::Tls;
 use crate::support::cluster::{self, Cluster};
 use crate::support::host::{Host, Process};
 use crate::support::site::compile;

@@ -11,7 +11,7 @@ use rustls::StreamOwned;
 use zhit_core::frame::{Decoder, Frame};
 
 use super::plan::Transport;
-use super::tls::Tls;
+use crate::sockets::tls::Tls;
 use crate::support::host::eventually;
 use crate::support::rng::Rng;
 

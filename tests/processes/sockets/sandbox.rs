@@ -1,0 +1,38 @@
+//! `--sandbox`: a server is confined, or does not start. `tests/libraries/sandbox` has the details.
+
+use rustix::io::Errno;
+
+use crate::support::host::NEVER;
+use crate::support::site::{Site, server, text};
+
+#[test]
+fn a_server_in_a_sandbox_gets_only_allowed_files_and_no_loan() {
+    let plain = Site::new(1, &[], &["--wait", NEVER]);
+    let [allowed, secret] = ["allowed", "secret"].map(|name| {
+        plain.host.make_file(name);
+        plain.host.room().join(name).display().to_string()
+    });
+    // Returns the error number for each file, and whether the server has the page's own connection.
+    let probe = |site: &Site| {
+        let mut page = site.connect();
+        let open = |path| {
+            text(page.ask(format!("o{path}").as_bytes()))
+                .parse::<i32>()
+                .expect("a number")
+        };
+        let errors = [&allowed, &secret].map(open);
+        (errors, !text(page.ask(b"L")).is_empty())
+    };
+    assert_eq!(probe(&plain), ([0, 0], true));
+    let has_landlock = text(plain.connect().ask(b"V")) != "-1";
+    if has_landlock {
+        let flags = ["--sandbox", "--allow-read", &allowed, "--allow-env", "ROOM"];
+        let confined = Site::new(1, &flags, &["--wait", NEVER]);
+        assert_eq!(probe(&confined), ([0, Errno::ACCESS.raw_os_error()], false));
+        confined.stop();
+    } else {
+        let worker = plain.host.zhit(&["worker", "--sandbox", "--server", "--", server()]);
+        worker.run().code(2).says("cannot use a sandbox: ").says("Landlock");
+    }
+    plain.stop();
+}
