@@ -561,8 +561,17 @@ fn describe(start: &World, steps: &[(usize, usize)]) -> Vec<String> {
 }
 
 #[test]
+fn no_hit_starts_twice_in_a_small_search() {
+    assert_no_hit_starts_twice(&World::new(1, 0));
+}
+
+#[test(alone, wide("exhaustive searches"))]
 fn no_hit_starts_twice() {
-    let (states, twice) = search(&World::new(1, 1));
+    assert_no_hit_starts_twice(&World::new(1, 1));
+}
+
+fn assert_no_hit_starts_twice(start: &World) {
+    let (states, twice) = search(start);
     assert_eq!(twice, None);
     println!("{states} states");
     assert!(states > 10_000, "the search has visited only {states} states");

@@ -177,7 +177,7 @@ fn a_list_that_is_longer_than_its_frame_is_refused() {
     }
 }
 
-#[test]
+#[test(wide("exhaustive searches"))]
 fn a_message_with_a_changed_byte_is_refused_or_round_trips() {
     for Sample { name, message } in all_samples() {
         let Encoded { header, body } = message.encode();
