@@ -56,7 +56,7 @@ fn a_page_at_a_breakpoint_keeps_its_server() {
 }
 
 fn stop_at_a_breakpoint(listener: &[&str]) {
-    let mut site = Site::new(4, &[], listener);
+    let mut site = Site::with_short_grace(4, &[], listener);
     let pid = text(site.connect().ask(b"i"));
     let wait = format!(
         "shell until [ -e {}/go ]; do sleep 0.05; done",
