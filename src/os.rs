@@ -1,6 +1,6 @@
 //! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime directory.
 //!
-//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn`, `vfork` and `exec`. Each block says why it is sound.
+//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn`, `tcp`, `vfork` and `exec`. Each block says why it is sound.
 
 mod about;
 mod archive;
@@ -26,6 +26,8 @@ mod random;
 mod role_thread;
 pub mod signals;
 pub mod spawn;
+#[expect(unsafe_code, reason = "no safe wrapper reads TCP_INFO")]
+pub mod tcp;
 mod tree;
 mod user_files;
 mod vfork;

@@ -16,7 +16,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::report::{self, Report, ReportText};
 use super::{BroadcastOptions, omitted};
-use crate::net::broker_client::BrokerClient;
+use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
@@ -209,8 +209,9 @@ impl<'a> Runner<'a> {
         let now = clock::now();
         let silent = now.since(self.last_message_at);
         let silent_max = self.options.timing.silence_max();
+        let is_promising = self.brokers.has_route() || self.brokers.is_promising();
         let is_absent = || match self.brokers.other_host() {
-            Some(_) => Ok(!self.brokers.has_route() && silent >= CONNECT_TIMEOUT),
+            Some(_) => Ok(!is_promising && silent >= CONNECT_TIMEOUT),
             // A broker that hangs still counts here: workers replace it, or the silence limit passes.
             None => broker_of(self.home).map(|broker| broker.is_none()),
         };
@@ -305,7 +306,10 @@ impl<'a> Runner<'a> {
 
     fn wait(&mut self) -> Result<(), Failure> {
         let due = self.coordinator.next_deadline().since(clock::now());
-        let timeout = due.min(self.options.timing.interval / 4);
+        let mut timeout = due.min(self.options.timing.interval / 4);
+        if self.brokers.other_host().is_some() && !self.brokers.has_route() {
+            timeout = timeout.min(HANDSHAKE_CHECK_PAUSE);
+        }
         let mut poll = Poll::new();
         let broker = self.brokers.watch(&mut poll);
         poll.fd(&self.waker, Interest::READ);

@@ -11,7 +11,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::inquiry::{Answer, Inquiry};
 use super::{PingOptions, Task, failed_starts};
-use crate::net::broker_client::BrokerClient;
+use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
@@ -37,6 +37,8 @@ pub(super) struct Prober<'a> {
     waker: Waker,
     /// The number of the questions that were sent last.
     nonce: u64,
+    /// The user's limit for each answer.
+    wait_max: Duration,
     own_host: String,
     /// Whether this machine is outside the cluster.
     is_outside: bool,
@@ -67,6 +69,7 @@ impl<'a> Prober<'a> {
             stop,
             waker,
             nonce: 0,
+            wait_max: options.wait,
             target_host: target_host.clone(),
             own_host,
             is_outside: options.is_outside,
@@ -132,6 +135,8 @@ impl<'a> Prober<'a> {
     /// Asks until all answers have arrived, `wait` is over, or a signal arrives. With `needs_broker`, it ends early if
     /// this host has no broker and no worker that can start one.
     ///
+    /// The handshake with a distant host extends `wait`, up to the user's limit.
+    ///
     /// Repeated questions get a new number, so the round trip of an answer counts from the question that it belongs to.
     pub(super) fn ask(
         &mut self,
@@ -161,6 +166,7 @@ impl<'a> Prober<'a> {
                 inquiry.record(host, message, |nonce| Some(now.since(*sent_at.get(&nonce)?)));
             }
             let questions = inquiry.questions(self.nonce + 1);
+            let is_promising = sent_at.is_empty() && self.brokers.is_promising();
             // Read the clock before sending. Otherwise the round trip would look too short if this thread is
             // interrupted after sending.
             let now = clock::now();
@@ -184,9 +190,12 @@ impl<'a> Prober<'a> {
             let wake_at = match self.brokers.other_host() {
                 _ if !sent_at.is_empty() => ends_at,
                 None if self.brokers.lacks_directory() && !needs_broker => ends_at.min(now + DIRECTORY_CHECK_PAUSE),
-                Some(_) if waited >= CONNECT_TIMEOUT => break None,
-                // The poll does not notice if the host refuses the connection, so check this several times.
-                Some(_) => ends_at.min(now + CONNECT_TIMEOUT / 8),
+                Some(_) if waited < CONNECT_TIMEOUT => ends_at.min(now + HANDSHAKE_CHECK_PAUSE),
+                Some(_) if is_promising => {
+                    ends_at = ends_at.max((now + wait).min(began_at + self.wait_max));
+                    now + HANDSHAKE_CHECK_PAUSE
+                }
+                Some(_) => break refusal.map(Obstacle::Refusal),
                 None if needs_broker && waited >= BROKER_ABSENCE_MAX && !expects_broker(self.home())? => {
                     break Some(Obstacle::NoBroker);
                 }

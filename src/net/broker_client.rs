@@ -20,6 +20,9 @@ use crate::runtime::{Identity, RuntimeDir, RuntimePath, expects_broker, has_work
 /// Pause between two checks whether this host has another name.
 const NAME_CHECK_PAUSE: Duration = Duration::from_millis(500);
 
+/// Pause between two checks of a handshake. A poll notices neither its progress nor its failure.
+pub const HANDSHAKE_CHECK_PAUSE: Duration = Duration::from_millis(10);
+
 /// A host, and a message from its broker, or the reason why the host cannot be reached.
 pub type HostMessage = (String, Result<Message, String>);
 
@@ -256,17 +259,22 @@ impl BrokerClient {
 
     /// Whether there has been no connection for so long that a client should use another host. A dead broker is usually
     /// replaced within milliseconds, unless this host has no process that starts one.
-    pub fn is_unreachable(&self) -> bool {
+    pub fn is_unreachable(&mut self) -> bool {
         let Some(since) = self.unreachable_since else {
             return false;
         };
         let absent = clock::now().since(since);
         match self.other_host {
-            Some(_) if !self.was_reached => absent >= CONNECT_TIMEOUT,
+            Some(_) if !self.was_reached => absent >= CONNECT_TIMEOUT && !self.is_promising(),
             // If that is unknown, there may be one.
             None if !expects_broker(&self.runtime_dir).unwrap_or(true) => true,
             _ => absent >= BROKER_ABSENCE_MAX,
         }
+    }
+
+    /// Whether the other host is worth waiting for beyond [`CONNECT_TIMEOUT`], because it is distant rather than dead.
+    pub fn is_promising(&mut self) -> bool {
+        self.link.dealer.is_promising()
     }
 
     /// Waits until the broker of another host has read all messages, or for `longest`. Call this before the process exits. When
@@ -431,7 +439,7 @@ impl BrokerClient {
                     address: SocketAddr::new(broker.ip(), slot.port()).into(),
                     keys: remote.keys.clone(),
                 };
-                dealer.connect_to(&slot, self.silence_max)?;
+                dealer.connect_to_slot(&slot, self.silence_max)?;
             }
         }
         Ok(Some(Link::new(dealer)))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use zhit_core::key::PublicKey;
 
@@ -33,6 +34,8 @@ pub struct Context {
     pub(super) reconnect_ms: i32,
     /// `None`: connections to other hosts are not encrypted, and any host can connect.
     pub(super) keyring: Option<Keyring>,
+    /// Each monitor holds a weak reference, so that they can be counted.
+    pub(super) monitors: Arc<()>,
 }
 
 impl Context {
@@ -61,6 +64,7 @@ impl Context {
             zmq,
             reconnect_ms,
             keyring: None,
+            monitors: Arc::default(),
         })
     }
 

@@ -1,11 +1,19 @@
-//! Finds out why another host refuses a connection, from libzmq's events about the handshake.
+//! Follows libzmq's handshakes with another host: whether they make progress, and why they fail.
 
+use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use zhit_core::key::PublicKey;
+use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 use zmq::{DONTWAIT, Socket, SocketEvent};
 
 use super::{Context, NetError};
+use crate::os::tcp;
+
+/// Most monitors of a context that start before anybody asks for them. Each takes two sockets, and a broker may connect
+/// to thousands of hosts at once.
+const EARLY_MONITORS_MAX: usize = 16;
 
 /// Numbers the monitors of this process, because each needs its own endpoint.
 static MONITORS: AtomicU64 = AtomicU64::new(0);
@@ -46,17 +54,37 @@ impl Refusal {
 /// Receives the handshake events of a socket. Call [`zmq_ext::stop_monitor`] before you drop it.
 pub(super) struct Monitor {
     events: Socket,
+    attempt: Attempt,
+    /// The result of the last attempt that is over.
     refusal: Option<Refusal>,
+    _ticket: Weak<()>,
+}
+
+/// An attempt to reach a host. It has a connection for each key that the host may have.
+#[derive(Default)]
+struct Attempt {
+    /// How many connections the host has yet to accept. Any further ones are libzmq's retries after a failure.
+    expected: usize,
+    /// The connections that the host has accepted and not closed.
+    open: Vec<RawFd>,
+    failure: Option<Refusal>,
 }
 
 impl Monitor {
+    /// Whether this context can afford a monitor that may turn out to be unnecessary.
+    pub(super) fn has_room(context: &Context) -> bool {
+        Arc::weak_count(&context.monitors) < EARLY_MONITORS_MAX
+    }
+
     pub(super) fn new(context: &Context, socket: &Socket) -> Result<Self, NetError> {
         let endpoint = format!("inproc://monitor-{}", MONITORS.fetch_add(1, Ordering::Relaxed));
         let events = context.socket(zmq::PAIR)?;
         events.set_linger(0)?;
-        // If this queue were full, libzmq would stop all connections. Each attempt to connect causes only one event.
+        // If this queue were full, libzmq would stop all connections. Each attempt to connect causes at most three events.
         events.set_rcvhwm(0)?;
         let wanted = [
+            SocketEvent::CONNECTED,
+            SocketEvent::DISCONNECTED,
             SocketEvent::HANDSHAKE_SUCCEEDED,
             SocketEvent::HANDSHAKE_FAILED_AUTH,
             SocketEvent::HANDSHAKE_FAILED_NO_DETAIL,
@@ -67,25 +95,65 @@ impl Monitor {
             wanted.into_iter().fold(0, |all, event| all | i32::from(event as u16)),
         )?;
         events.connect(&endpoint)?;
-        Ok(Self { events, refusal: None })
+        Ok(Self {
+            events,
+            attempt: Attempt::default(),
+            refusal: None,
+            _ticket: Arc::downgrade(&context.monitors),
+        })
     }
 
-    /// Why the last handshake failed; `None` if it succeeded.
+    /// The socket is about to make this many connections, in place of the earlier ones.
+    pub(super) fn begin_attempt(&mut self, expected: usize) {
+        self.read_events();
+        self.attempt = Attempt {
+            expected,
+            ..Attempt::default()
+        };
+    }
+
+    /// Why the last attempt failed; `None` if it succeeded, or the first one is not over.
     pub(super) fn refusal(&mut self) -> Option<Refusal> {
-        // An event has two frames: a number of two bytes with a value, and the endpoint.
+        self.read_events();
+        self.refusal
+    }
+
+    /// Whether the host has answered a step of the handshake within [`CONNECT_TIMEOUT`]. An open connection alone proves
+    /// little, because the kernel accepts connections even for a stopped broker.
+    pub(super) fn sees_progress(&mut self) -> bool {
+        self.read_events();
+        let mut silences = self.attempt.open.iter().copied().filter_map(tcp::silence_of);
+        silences.any(|silence| silence < CONNECT_TIMEOUT)
+    }
+
+    fn read_events(&mut self) {
+        let attempt = &mut self.attempt;
         while let Ok(frames) = self.events.recv_multipart(DONTWAIT) {
-            let number = frames.first().and_then(|event| event.first_chunk::<2>());
-            let event = number.map(|number| SocketEvent::from_raw(u16::from_ne_bytes(*number)));
-            match event {
-                Some(SocketEvent::HANDSHAKE_SUCCEEDED) => self.refusal = None,
-                Some(SocketEvent::HANDSHAKE_FAILED_AUTH) => self.refusal = Some(Refusal::UnknownKey),
+            match parse(&frames) {
+                Some((SocketEvent::CONNECTED, socket)) if attempt.expected > 0 => {
+                    attempt.expected -= 1;
+                    attempt.open.push(socket);
+                }
+                Some((SocketEvent::DISCONNECTED, socket)) => attempt.open.retain(|open| *open != socket),
+                Some((SocketEvent::HANDSHAKE_SUCCEEDED, _)) => (attempt.failure, self.refusal) = (None, None),
+                Some((SocketEvent::HANDSHAKE_FAILED_AUTH, _)) => attempt.failure = Some(Refusal::UnknownKey),
                 // A host with another key cannot decrypt the greeting, and disconnects.
-                Some(SocketEvent::HANDSHAKE_FAILED_NO_DETAIL | SocketEvent::HANDSHAKE_FAILED_PROTOCOL) => {
-                    self.refusal = Some(Refusal::OtherKey);
+                Some((SocketEvent::HANDSHAKE_FAILED_NO_DETAIL | SocketEvent::HANDSHAKE_FAILED_PROTOCOL, _)) => {
+                    attempt.failure.get_or_insert(Refusal::OtherKey);
                 }
                 _ => {}
             }
         }
-        self.refusal
+        // Of two listed keys, the wrong one fails a round trip before the right one succeeds.
+        if attempt.expected == 0 && attempt.open.is_empty() {
+            self.refusal = attempt.failure;
+        }
     }
+}
+
+/// An event and its value, which are in the first frame. The second frame names the endpoint.
+fn parse(frames: &[Vec<u8>]) -> Option<(SocketEvent, i32)> {
+    let (number, value) = frames.first()?.split_first_chunk()?;
+    let event = SocketEvent::from_raw(u16::from_ne_bytes(*number));
+    Some((event, i32::from_ne_bytes(*value.first_chunk()?)))
 }

@@ -15,7 +15,9 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::head::Encoded;
-use zhit_core::protocol::limits::{FRAME_BYTES_MAX, LINGER, RECEIVE_MESSAGES_MAX, SOCKET_PATH_BYTES_MAX};
+use zhit_core::protocol::limits::{
+    CONNECT_TIMEOUT, FRAME_BYTES_MAX, LINGER, RECEIVE_MESSAGES_MAX, SOCKET_PATH_BYTES_MAX,
+};
 use zhit_core::protocol::{Moment, Peer};
 use zmq::{DONTWAIT, Error, Message, SNDMORE, Socket};
 
@@ -42,7 +44,7 @@ const CURVE_BYTES: usize = 64;
 /// Connections that may wait until the ROUTER accepts them. The kernel refuses more, and libzmq tries again later.
 const BACKLOG: i32 = 1024;
 
-/// After this time without a connection, find out whether the other host refuses it.
+/// After this time without a connection, a socket gets a monitor on request, however many others have one.
 pub(super) const MONITOR_AFTER: Duration = Duration::from_millis(50);
 
 /// Most unusable messages that one call reads and drops. Then the loop continues with other work, even if a peer floods
@@ -119,7 +121,20 @@ struct Target {
     address: Option<SocketAddr>,
     /// When the connection last worked, or was last attempted.
     used_at: Moment,
+    began_at: Moment,
+    /// Whether the first attempt has neither carried a message nor been replaced by another one.
+    is_first_attempt: bool,
+    wants_monitor: bool,
+    /// Runs until the connection works.
     monitor: Option<Monitor>,
+}
+
+impl Target {
+    /// Whether a handshake is under way, and the host keeps answering.
+    fn makes_progress(&mut self, now: Moment) -> bool {
+        let longest = Duration::from_millis(HANDSHAKE_MS_MAX.unsigned_abs().into());
+        self.monitor.as_mut().is_some_and(Monitor::sees_progress) && now.since(self.used_at) < longest
+    }
 }
 
 impl Dealer {
@@ -162,12 +177,24 @@ impl Dealer {
     /// Connects to the ROUTER of another host, as soon as its name is resolved, and again if the connection breaks. The
     /// connection counts as broken after a silence of `silence_max`.
     pub fn connect_to(&mut self, remote: &Remote, silence_max: Duration) -> Result<(), NetError> {
+        self.set_target(remote, silence_max, true)
+    }
+
+    /// The same for a slot. Its host has already accepted the key, so the handshake needs no monitor.
+    pub(super) fn connect_to_slot(&mut self, remote: &Remote, silence_max: Duration) -> Result<(), NetError> {
+        self.set_target(remote, silence_max, false)
+    }
+
+    fn set_target(&mut self, remote: &Remote, silence_max: Duration, wants_monitor: bool) -> Result<(), NetError> {
         self.stop_monitor();
         self.target = Some(Target {
             remote: remote.clone(),
             silence_max,
             address: None,
             used_at: Moment::ZERO,
+            began_at: clock::now(),
+            is_first_attempt: true,
+            wants_monitor,
             monitor: None,
         });
         self.dial()
@@ -178,18 +205,26 @@ impl Dealer {
     pub(super) fn dial(&mut self) -> Result<(), NetError> {
         let Some(target) = &mut self.target else { return Ok(()) };
         let now = clock::now();
-        let is_due = now.since(target.used_at) >= RETRY_AFTER;
+        let is_due = !target.makes_progress(now) && now.since(target.used_at) >= RETRY_AFTER;
         let address = target.remote.address.nearest();
         let Some(address) = address.filter(|address| is_due || target.address != Some(*address)) else {
             return Ok(());
         };
         target.used_at = now;
+        target.is_first_attempt &= target.address.is_none();
         for before in target.address.replace(address).into_iter().flat_map(endpoints_at) {
             // The connection may have ended already.
             let _ = self.zmq.disconnect(&before);
         }
         prepare_tcp(&self.zmq, address, target.silence_max)?;
+        if target.wants_monitor && target.monitor.is_none() && Monitor::has_room(&self.context) {
+            // If this fails, the reason for a refusal stays unknown.
+            target.monitor = Monitor::new(&self.context, &self.zmq).ok();
+        }
         let endpoints = endpoints_at(address);
+        if let Some(monitor) = &mut target.monitor {
+            monitor.begin_attempt(target.remote.keys.len().clamp(1, endpoints.len()));
+        }
         if target.remote.keys.is_empty() {
             return Ok(self.zmq.connect(&endpoints[0])?);
         }
@@ -218,8 +253,24 @@ impl Dealer {
         }
     }
 
-    /// Why the other host refuses the connection; `None`: it does not, or the reason is not known yet. The first call
-    /// starts to watch the handshakes, so call it repeatedly while there is no connection.
+    /// Whether the other host is connected, or its first handshake makes progress. With keys, that takes five round trips,
+    /// and each may last [`CONNECT_TIMEOUT`]. Later attempts do not count, so a dead host causes a delay only once.
+    pub(super) fn is_promising(&mut self) -> bool {
+        if self.address().is_none() {
+            // The name may be resolved by now. If this fails, the next message tries again.
+            let _ = self.dial();
+        }
+        let now = clock::now();
+        let first = self.target.as_mut().filter(|target| target.is_first_attempt);
+        first.is_some_and(|target| {
+            // Looking up the name is a step of its own.
+            let is_found = target.address.is_some() && target.used_at.since(target.began_at) < CONNECT_TIMEOUT;
+            (is_found && now.since(target.used_at) < CONNECT_TIMEOUT) || target.makes_progress(now)
+        }) || self.has_route()
+    }
+
+    /// Why the other host refuses the connection; `None`: it does not, or the reason is not known yet. This never
+    /// disturbs a connection, so a refusal that came before the monitor shows only after the next attempt.
     pub fn refusal(&mut self) -> Option<Refusal> {
         if self.has_route() {
             self.stop_monitor();
@@ -230,9 +281,6 @@ impl Dealer {
             if clock::now().since(target.used_at) >= MONITOR_AFTER {
                 // If this fails, the reason stays unknown.
                 target.monitor = Monitor::new(&self.context, &self.zmq).ok();
-                target.used_at = Moment::ZERO;
-                // If this fails, the next message tries again.
-                let _ = self.dial();
             }
             return None;
         };
@@ -252,7 +300,8 @@ impl Dealer {
         } else if let Some(target) = &mut self.target {
             // The connection works. If the next message finds no route, the queue is full, or libzmq connects again
             // itself.
-            target.used_at = clock::now();
+            (target.used_at, target.is_first_attempt) = (clock::now(), false);
+            self.stop_monitor();
         }
         Ok(sent)
     }
