@@ -14,7 +14,7 @@ use zhit_core::protocol::{Moment, Term};
 use zhit_core::text::human::span;
 
 use crate::os::Stat;
-use crate::runtime::state::BrokerState;
+use crate::runtime::state::BrokerFile;
 use crate::runtime::{RuntimeDir, RuntimeError, Workers};
 
 /// The JSON object. Programs read it: add fields, but never change one.
@@ -134,7 +134,8 @@ impl Incident {
 
     /// The latest incident of this host, from the state files of its workers and its broker.
     pub fn last(dir: &RuntimeDir) -> Result<Option<Self>, RuntimeError> {
-        let reported = BrokerState::read(dir)?.map(|broker| broker.incident);
+        // An incident remains true after the broker that reported it has ended.
+        let reported = BrokerFile::find(dir)?.map(|file| file.state().incident);
         let workers = Workers::read(dir, &BTreeSet::new())?.all.into_iter();
         let texts = workers.map(|worker| worker.incident).chain(reported);
         let all = texts.filter_map(|text| serde_json::from_str::<Self>(&text).ok());

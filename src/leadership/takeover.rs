@@ -11,7 +11,7 @@ use zhit_core::protocol::limits::GRACE;
 
 use crate::net::{Interest, Poll};
 use crate::os::signals::Stop;
-use crate::os::{Waker, WatchedProcess, clock, number_in_its_container};
+use crate::os::{Waker, WatchedProcess, clock};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
 use crate::term::exit::{Ended, Failure};
@@ -195,10 +195,7 @@ enum Broker {
 
 impl Broker {
     fn of(pid: u32, dir: &RuntimeDir) -> Result<Self, RuntimeError> {
-        // The number is 0 for a process that this container cannot see. Then the file is all that is known.
-        let is_its = |state: &BrokerState| pid == 0 || state.pid == number_in_its_container(pid);
-        let state = BrokerState::read(dir)?.filter(is_its);
-        Ok(state.map_or(Self::Starting(pid), Self::Recorded))
+        Ok(BrokerState::read(dir)?.map_or(Self::Starting(pid), Self::Recorded))
     }
 }
 

@@ -8,9 +8,9 @@ use zhit_core::protocol::{DirId, HitKey, Incarnation, Member, Moment, Term, Work
 use zhit_core::state::LeaseRecord;
 
 use super::{Shape, StateFile, WorkerFile, head};
-use crate::os::{Life, Words, clock};
+use crate::os::{Life, Words, clock, number_in_its_container};
 use crate::runtime::presence::{Workers, life_of_worker};
-use crate::runtime::{RoleLock, RuntimeDir, RuntimeError};
+use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
 
 const FILE: &str = "broker.state";
 
@@ -175,7 +175,7 @@ impl BrokerFile {
         self.0.is_in_place()
     }
 
-    /// The current state of the broker.
+    /// The content of the file, which may describe a dead broker. [`BrokerState::read`] checks that.
     pub fn state(&self) -> BrokerState {
         let header = self.0.header();
         BrokerState {
@@ -211,7 +211,7 @@ pub fn next_term(stored: Term, unix_seconds: u64) -> Term {
     Term(stored.0.saturating_add(1).max(unix_seconds))
 }
 
-/// The state of the last broker.
+/// The state of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerState {
     /// Number of its process.
@@ -233,8 +233,15 @@ pub struct BrokerState {
 }
 
 impl BrokerState {
-    /// Reads the file; `None`: it does not exist.
+    /// The state of the running broker; `None`: there is none, or it has not written the file yet. The file outlives its
+    /// broker, so only the lock shows whether it is current.
     pub fn read(dir: &RuntimeDir) -> Result<Option<Self>, RuntimeError> {
-        Ok(BrokerFile::find(dir)?.map(|file| file.state()))
+        let holder = HostLock::find(dir)?.map(|lock| lock.process_with(Role::BROKER));
+        let Some(pid) = holder.transpose()?.flatten() else {
+            return Ok(None);
+        };
+        // The number is 0 for a process that this container cannot see. Then the file is all that is known.
+        let is_current = |state: &Self| pid == 0 || state.pid == number_in_its_container(pid);
+        Ok(BrokerFile::find(dir)?.map(|file| file.state()).filter(is_current))
     }
 }
