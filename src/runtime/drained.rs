@@ -25,8 +25,12 @@ pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
     });
     read.map_err(RuntimeError::io("read", dir.path().join(FILE)))?;
     let text = String::from_utf8_lossy(&bytes);
-    let by = text.strip_prefix(&format!("{:x}\n", dir.boot()?));
-    Ok(by.map(|by| Drain { by: by.to_owned() }))
+    let Some((boot, by)) = text.split_once('\n') else {
+        return Ok(None);
+    };
+    // In memory, the ids do not matter. They differ if only one of two brokers could read the id.
+    let is_current = dir.is_in_memory() || boot == format!("{:x}", dir.boot()?);
+    Ok(is_current.then(|| Drain { by: by.to_owned() }))
 }
 
 /// Stores the drain of this host, or its end.
@@ -47,6 +51,14 @@ mod tests {
     use crate::runtime::RuntimePath;
 
     #[test]
+    fn a_drain_in_memory_needs_no_boot_id() {
+        let base = tempfile::tempdir_in("/dev/shm").unwrap();
+        let dir = RuntimeDir::open(&RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap()).unwrap();
+        fs::write(dir.path().join(FILE), "0\nann").unwrap();
+        assert_eq!(read_drain(&dir).unwrap(), Some(Drain { by: "ann".to_owned() }));
+    }
+
+    #[test]
     fn a_drain_ends_with_a_reboot() {
         let base = tempfile::tempdir().unwrap();
         let dir = RuntimeDir::open(&RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap()).unwrap();
@@ -55,7 +67,8 @@ mod tests {
         store_drain(&dir, Some(&drain)).unwrap();
         assert_eq!(read_drain(&dir).unwrap(), Some(drain.clone()));
         fs::write(dir.path().join(FILE), format!("{:x}\nann", dir.boot().unwrap() ^ 1)).unwrap();
-        assert_eq!(read_drain(&dir).unwrap(), None);
+        // In memory, the reboot itself removes the file.
+        assert_eq!(read_drain(&dir).unwrap().is_some(), dir.is_in_memory());
         store_drain(&dir, Some(&drain)).unwrap();
         assert_eq!(read_drain(&dir).unwrap(), Some(drain));
         store_drain(&dir, None).unwrap();
