@@ -1,7 +1,8 @@
 //! A listening socket: a Unix socket, to which from its first moment only those users can connect whom its mode and group
 //! allow, or a TCP port.
 
-use std::fs::File;
+use std::ffi::OsString;
+use std::fs::{File, TryLockError};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -12,7 +13,7 @@ use std::{fs, io};
 
 use nix::unistd::{Group, User};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{Mode, fchmod};
+use rustix::fs::{Mode, OFlags, fchmod};
 use rustix::io::{Errno, ioctl_fionbio};
 use rustix::net::{
     AddressFamily, Shutdown, SocketAddrUnix, SocketFlags, SocketType, accept_with, getsockname, sockopt,
@@ -182,17 +183,17 @@ impl Listening {
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = File::open(directory.unwrap_or(Path::new(".")));
         let directory = directory.map_err(RuntimeError::io("create the socket", path))?;
-        let name = format!(".zhit-{}.new", std::process::id());
+        // Processes in two containers can have the same number, so the name is random.
+        let random = getrandom::u64().map_err(RuntimeError::io("get random bytes for", path))?;
+        let name = format!(".zhit-{random:x}.new");
         let new = PathBuf::from(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()));
-        let _ = fs::remove_file(&new);
-        let socket = make(path, &new, mode, group).inspect_err(|_| {
+        let made = make(path, &new, mode, group).and_then(|socket| Ok((socket, claim(path, &new)?)));
+        let (socket, file) = made.inspect_err(|_| {
             let _ = fs::remove_file(&new);
         })?;
-        fs::rename(&new, path).map_err(RuntimeError::io("put a socket at", path))?;
-        let found = fs::symlink_metadata(path).map_err(RuntimeError::io("read the metadata of", path))?;
         Ok(Self {
             socket,
-            file: Some(PlacedFile::new(path.to_owned(), &found)),
+            file: Some(file),
             is_passed_on: false,
         })
     }
@@ -279,6 +280,32 @@ fn created_file(path: &Path, name: &str) -> Option<PlacedFile> {
     let (device, inode) = name.strip_prefix(CREATED)?.split_once('-')?;
     let id = (device.parse().ok()?, inode.parse().ok()?);
     Some(PlacedFile::with_id(path.to_owned(), id))
+}
+
+/// Renames the socket `new` to `path`, unless another process listens there or is about to. A short-lived lock file makes
+/// the check and the renaming one step. The directory cannot be the lock: workers hold shared locks on theirs.
+fn claim(path: &Path, new: &Path) -> Result<PlacedFile, ListenError> {
+    let mut name = OsString::from(".zhit-lock-");
+    name.push(path.file_name().unwrap_or_default());
+    let lock_path = path.with_file_name(name);
+    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let lock = rustix::fs::open(&lock_path, flags, Mode::RUSR | Mode::WUSR);
+    let lock = File::from(lock.map_err(RuntimeError::io("create", &lock_path))?);
+    let found = lock
+        .metadata()
+        .map_err(RuntimeError::io("read the metadata of", &lock_path))?;
+    let lock_file = PlacedFile::new(lock_path, &found);
+    // If the file is gone, another process has just finished its claim. On a file system without locks, the check must do.
+    if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || !lock_file.is_in_place() {
+        return Err(ListenError::Taken(path.to_owned()));
+    }
+    let placed = check_free(path).and_then(|()| {
+        fs::rename(new, path).map_err(RuntimeError::io("put a socket at", path))?;
+        let found = fs::symlink_metadata(path).map_err(RuntimeError::io("read the metadata of", path))?;
+        Ok(PlacedFile::new(path.to_owned(), &found))
+    });
+    lock_file.remove();
+    placed
 }
 
 /// Checks whether a socket can be created at this path. Connects to an existing socket to find out whether a process
@@ -417,6 +444,27 @@ mod tests {
         fs::write(&path, "a file").unwrap();
         assert!(matches!(listen(&path, None), Err(ListenError::NotASocket(_))));
         assert_eq!(fs::read_to_string(&path).unwrap(), "a file");
+    }
+
+    #[test]
+    fn one_of_several_simultaneous_listeners_gets_the_socket() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, together) = (dir.path().join("socket"), std::sync::Barrier::new(4));
+        let start = || {
+            together.wait();
+            listen(&path, None)
+        };
+        for round in 0..200 {
+            if round % 2 == 1 {
+                let stale = rustix::net::socket(AddressFamily::UNIX, SocketType::STREAM, None).unwrap();
+                rustix::net::bind(stale, &SocketAddrUnix::new(&path).unwrap()).unwrap();
+            }
+            let all = std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(start)).map(|one| one.join().unwrap()));
+            let refused = all.iter().filter(|one| matches!(one, Err(ListenError::Taken(_))));
+            assert_eq!(refused.count(), 3, "{all:?}");
+            assert!(all.iter().flatten().any(Listening::is_in_place));
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "only the socket is left");
+        }
     }
 
     #[test]
