@@ -9,7 +9,7 @@ use tracing::warn;
 use zhit_core::state::WorkerState;
 
 use crate::os::family::{all_processes, belongs_to_worker, outlives_handler};
-use crate::os::{Signalled, Stat, clock, signal_process};
+use crate::os::{Signalled, Stat, clock, is_running, signal_process};
 
 /// Most scans for the processes of a group. Each scan finds processes that were forked during the scan before.
 const SCANS_MAX: u32 = 8;
@@ -25,13 +25,17 @@ const END_WAIT: Duration = Duration::from_millis(500);
 /// there is no such process, the session distinguishes the group from a later one with the same number.
 pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -> usize {
     let dead: Vec<_> = dead.into_iter().filter(|worker| has_groups(worker)).collect();
-    let workers: Vec<_> = dead.iter().map(|worker| (worker.pid, worker.start_ticks)).collect();
+    if dead.is_empty() {
+        return 0;
+    }
+    // A worker that has left an entry may serve under a new one (rule L22), whose handlers have the same environment.
+    let exited = dead
+        .iter()
+        .filter(|worker| !(worker.left && is_running(worker.pid, worker.start_ticks)));
+    let workers: Vec<_> = exited.map(|worker| (worker.pid, worker.start_ticks)).collect();
     let mut groups: BTreeSet<Group> = dead.into_iter().flat_map(groups_of).collect();
     groups.retain(|group| Stat::of(group.number).is_none_or(|leader| leader.start_ticks == group.leader_started));
     let mut killed = BTreeSet::new();
-    if workers.is_empty() {
-        return 0;
-    }
     let is_theirs = |pid: u32| {
         if is_in(&groups, pid) {
             return !outlives_handler(pid);
@@ -146,6 +150,25 @@ mod tests {
             assert!(clock::now() < until, "not {count} processes in group {group}");
             std::thread::yield_now();
         }
+    }
+
+    #[test]
+    fn an_entry_that_a_worker_has_left_does_not_own_its_later_handlers() {
+        let (pid, start_ticks) = (std::process::id(), Stat::own().unwrap().start_ticks);
+        let mut handler = pipeline(&format!(
+            "ZHIT_OWNER={pid}-{start_ticks}-0 exec sh -c 'echo; sleep 1000; :'"
+        ));
+        handler.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        assert!(belongs_to_worker(handler.id(), (pid, start_ticks)));
+        let earlier = WorkerState {
+            pid,
+            start_ticks,
+            left: true,
+            ..dead(handler.id(), 0)
+        };
+        assert_eq!(kill_groups([&earlier]), 0);
+        kill_groups([&dead(handler.id(), Stat::of(handler.id()).unwrap().start_ticks)]);
+        handler.wait().unwrap();
     }
 
     #[test]

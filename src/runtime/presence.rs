@@ -139,7 +139,8 @@ impl Workers {
 /// Whether a worker lives. Its locks tell this, also if it runs in another container.
 ///
 /// A free byte of the lock file does not mean that the worker has ended: another program may have removed the file, and
-/// then the byte is locked in the removed one. So the lock of the worker's own directory counts more.
+/// then the byte is locked in the removed one. So the lock of the worker's own directory counts more. If that
+/// was removed, too, the process itself decides.
 pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
     let error = match File::open(scratch_of(dir, member)) {
         Ok(scratch) => {
@@ -154,6 +155,7 @@ pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
     let role = Role::worker(member.worker);
     let holder = HostLock::find(dir).and_then(|lock| lock.map(|lock| lock.process_with(role)).transpose());
     match holder {
+        Ok(Some(None)) if WorkerFile::has_process(dir, member) => Life::Runs,
         Ok(Some(None)) if error.kind() == io::ErrorKind::NotFound => Life::Ended,
         // A worker removes its directory when it exits.
         _ if WorkerFile::has_left(dir, member) => Life::Ended,

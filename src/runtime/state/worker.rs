@@ -114,6 +114,16 @@ impl WorkerFile {
         file.ok().flatten().is_some_and(|file| file.header().load(LEFT) != 0)
     }
 
+    /// Whether the process that the file names is known to run, and has not given up this entry.
+    pub(in crate::runtime) fn has_process(dir: &RuntimeDir, member: Member) -> bool {
+        let file = StateFile::open(dir, &path(member), MAGIC, |_| false).ok().flatten();
+        let state = file
+            .map(Self)
+            .filter(Self::is_in_this_container)
+            .and_then(|file| file.state(member));
+        state.is_some_and(|state| !state.left && is_running(state.pid, state.start_ticks))
+    }
+
     /// Whether this is the worker's entry now. If its files were removed, the worker gets another one.
     pub fn is_current(&self) -> bool {
         self.is_in_place() && self.0.header().load(LEFT) == 0
