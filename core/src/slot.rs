@@ -428,7 +428,7 @@ impl Slot {
     /// Does what is due at this time. An early or repeated call changes nothing.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         if let Some(hit) = &mut self.hit {
-            hit.check_for_pause(now, self.registration.interval);
+            hit.check_for_pause(now, &self.registration);
             hit.on_tick(now, out);
             if hit.unknown_to_broker_until.is_some_and(|at| at <= now) {
                 self.register_again(now);

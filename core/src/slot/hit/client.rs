@@ -36,6 +36,8 @@ pub(super) struct Client {
     /// Its connection to the slot's own socket; `None`: it uses the broker.
     pub(super) route: Option<Peer>,
     last_message_at: Moment,
+    /// When its ttl began: at its last message, plus the slot's pauses since then.
+    ttl_from: Moment,
     has_left: bool,
     /// Whether its listener has passed its connection, which may still wait for the server.
     has_come: bool,
@@ -46,9 +48,14 @@ impl Client {
         Self {
             route: None,
             last_message_at: now,
+            ttl_from: now,
             has_left: false,
             has_come: false,
         }
+    }
+
+    const fn on_heard(&mut self, now: Moment) {
+        (self.last_message_at, self.ttl_from) = (now, now);
     }
 }
 
@@ -78,7 +85,7 @@ impl Hit {
         registration: &Registration,
         out: &mut Vec<Action>,
     ) {
-        self.check_for_pause(now, registration.interval);
+        self.check_for_pause(now, registration);
         let attach = message.head().attach;
         let result = match message {
             Message::Open(_) | Message::Attach(_) | Message::KeepAlive(_) if self.is_over() => {
@@ -142,7 +149,7 @@ impl Hit {
             }
             _ => {}
         }
-        self.client.last_message_at = now;
+        self.client.on_heard(now);
         Ok(())
     }
 
@@ -170,7 +177,7 @@ impl Hit {
     /// Continues the Hit on this route, from the byte that the client needs next. Only the newest attempt counts (rule
     /// R1); returns whether this is the newest.
     fn change_route(&mut self, now: Moment, route: Option<Peer>, open: &Open) -> Result<bool, Violation> {
-        self.client.last_message_at = now;
+        self.client.on_heard(now);
         let is_passed = self.client.route == Some(Peer::SAME_THREAD) && route.is_none();
         if open.attempt <= self.opened.attempt || is_passed {
             return Ok(open.attempt == self.opened.attempt);
@@ -340,27 +347,33 @@ impl Hit {
         }
     }
 
-    /// Starts all silence limits anew, because the slot could not receive messages (rules A3, A4).
+    /// Starts all silence limits anew, because the slot could not receive messages (rule A4).
     pub fn restart_clocks(&mut self, now: Moment) {
-        self.client.last_message_at = now;
+        self.client.on_heard(now);
         self.holder_heard_at = self.holder_heard_at.map(|_| now);
     }
 
-    /// Rule A3: if the slot's own thread has paused, restart the clocks before judging the client. Without a pause, at
-    /// most an interval passes between two calls; the limit is two.
-    pub(in crate::slot) fn check_for_pause(&mut self, now: Moment, interval: Duration) {
+    /// Rule A3: a pause of the slot's own thread extends the ttl by its length, and leaves time for a heartbeat. Without a
+    /// pause, at most an interval passes between two calls; the limit is two.
+    pub(in crate::slot) fn check_for_pause(&mut self, now: Moment, registration: &Registration) {
         if self.is_over() {
             return;
         }
-        if now.since(self.checked_at) > interval * 2 && !is_off(Rule::A3) {
-            self.restart_clocks(now);
+        let pause = now.since(self.checked_at);
+        if pause > registration.interval * 2 && !is_off(Rule::A3) {
+            let oldest = (now + registration.silence_limit()).before(self.silence_max());
+            let extend = |from: Moment| (from + pause).max(oldest).min(now);
+            self.client.ttl_from = extend(self.client.ttl_from);
+            self.holder_heard_at = self.holder_heard_at.map(extend);
+            // No other client may take over before that heartbeat, either (rule O8).
+            self.client.last_message_at = now;
         }
         self.checked_at = now;
     }
 
     /// When the Hit ends unless its holder sends something, or its client, if there is no holder.
     fn expires_at(&self) -> Option<Moment> {
-        let client = Some(self.client.last_message_at).filter(|_| !self.has_holder());
+        let client = Some(self.client.ttl_from).filter(|_| !self.has_holder());
         Some(client.or(self.holder_heard_at)? + self.silence_max())
     }
 
