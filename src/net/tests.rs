@@ -472,3 +472,21 @@ fn a_host_is_found_by_its_name() {
     });
     assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("hello")));
 }
+
+/// The kernel accepts connections for a stopped broker. A second connection would cut off whatever the first one carries.
+#[test]
+fn a_stopped_host_is_given_up_without_a_second_connection() {
+    let stopped = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut dealer = Dealer::new(&Context::new().unwrap()).unwrap();
+    // libzmq itself must not try again, however slow this test is.
+    dealer.zmq.set_handshake_ivl(0).unwrap();
+    let (address, keys) = (stopped.local_addr().unwrap().into(), Vec::new());
+    dealer.connect_to(&Remote { address, keys }, LIMIT).unwrap();
+    let _first = stopped.accept().unwrap();
+    wait_until("a stopped host still seems to answer", || {
+        assert_eq!(dealer.refusal(), None);
+        !dealer.is_promising()
+    });
+    stopped.set_nonblocking(true).unwrap();
+    assert_eq!(stopped.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+}

@@ -407,9 +407,8 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
     site.cluster.stop();
 }
 
-/// A guest can end only its own Hits. Operators and other hosts can end all. On a busy machine, a guest gives up a host that is slow,
-/// and `--close` may report a Hit as unknown that it has just closed.
-#[test(alone)]
+/// A guest can end only its own Hits. Operators and other hosts can end all.
+#[test]
 fn keys_decide_which_hits_a_command_may_end() {
     let mut site = Site::new();
     let [(web, web_key), (tim, tim_key), (ann, ann_key)] = ["web", "tim", "ann"].map(|name| site.guest(name));

@@ -30,6 +30,7 @@ mod codes;
 mod coprocesses;
 mod direct;
 mod directory;
+mod distance;
 mod environment;
 mod families;
 #[cfg(debug_assertions)]
@@ -57,6 +58,7 @@ mod service;
 mod shared_hits;
 mod slots;
 mod sockets;
+mod stale_state;
 mod tour;
 mod unasked;
 mod waiting;

@@ -1,13 +1,16 @@
 //! A relay between clients and a slot's own socket. It counts the bytes, and can break connections or stop forwarding.
+//! [`delay_tcp`] makes a host seem distant.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::Shutdown;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
+
+use zhit::os::clock;
 
 /// Most bytes of one read.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -137,5 +140,42 @@ fn forward(shared: &Arc<Shared>, from: &UnixStream, to: &UnixStream, counter: fn
         }
         let _ = to.shutdown(Shutdown::Both);
         let _ = from.shutdown(Shutdown::Both);
+    });
+}
+
+/// Forwards connections from the address `front` to `behind` with this round trip, until the test's process exits.
+pub(crate) fn delay_tcp(front: &str, behind: String, round_trip: Duration) {
+    let listener = TcpListener::bind(front).expect("cannot listen in front of the host");
+    std::thread::spawn(move || {
+        while let Ok((client, _)) = listener.accept() {
+            if let Ok(host) = TcpStream::connect(&behind) {
+                forward_late(&client, &host, round_trip / 2);
+                forward_late(&host, &client, round_trip / 2);
+            }
+        }
+    });
+}
+
+/// Forwards all bytes after this delay, and then their end.
+fn forward_late(from: &TcpStream, to: &TcpStream, delay: Duration) {
+    let [mut from, mut to] = [from, to].map(|end| end.try_clone().expect("cannot duplicate a descriptor"));
+    to.set_nodelay(true).expect("a TCP socket");
+    let (wire, arrivals) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        while let Ok(count @ 1..) = from.read(&mut buffer)
+            && wire.send((clock::now() + delay, buffer[..count].to_vec())).is_ok()
+        {}
+        let _ = wire.send((clock::now() + delay, Vec::new()));
+    });
+    std::thread::spawn(move || {
+        for (at, bytes) in arrivals {
+            #[expect(clippy::disallowed_methods, reason = "this is the delay of the connection")]
+            std::thread::sleep(at.since(clock::now()));
+            if to.write_all(&bytes).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Write);
     });
 }

@@ -500,6 +500,20 @@ fn a_slot_that_was_stopped_does_not_end_its_hit() {
     assert_eq!(bench.state(), "Idle");
 }
 
+#[test]
+fn a_pause_extends_the_ttl_by_its_length_and_leaves_time_for_a_heartbeat() {
+    for (silent, left) in [(INTERVAL * 5, INTERVAL * 10), (INTERVAL * 14, INTERVAL * 3)] {
+        let mut bench = Bench::serving();
+        bench.pass(silent);
+        bench.now += INTERVAL * 4;
+        bench.slot.on_tick(bench.now, &mut bench.out);
+        bench.pass(left.saturating_sub(INTERVAL / 4));
+        assert_eq!(bench.state(), "Open");
+        bench.pass(INTERVAL / 4);
+        assert_eq!(bench.state(), "Idle");
+    }
+}
+
 /// Rule A3. The slot wakes up less than an interval after the client's ttl, which must still count as a pause.
 #[test]
 fn a_slot_that_was_stopped_for_almost_the_ttl_does_not_end_its_hit() {

@@ -261,6 +261,30 @@ fn hits_outlive_the_removal_of_the_lock_file() {
     host.stop();
 }
 
+/// An unfinished `rm -r` takes both locks that show a worker's life, and leaves the state file that names its handlers.
+#[test]
+fn a_hit_outlives_the_removal_of_both_locks_of_its_worker() {
+    let mut host = Host::new();
+    host.start_worker(&["--", "sh", "-c", WAITS_FOR_GO]);
+    host.wait_for_slots(1);
+    let client = host.client(&["--ttl", "1m", "x"]).start();
+    host.wait_for_file("started");
+    host.worker().signal(Signal::STOP);
+    signal(host.elected_broker().expect("a broker"), Signal::KILL);
+    host.wait_for_elected_broker_to_exit();
+    fs::remove_dir_all(host.runtime_dir().join("scratch")).expect("the directory");
+    fs::remove_file(host.runtime_dir().join("host.lock")).expect("the file");
+    // A broker cleans up after dead workers before it exits, at the latest.
+    host.start_broker(&["--grace", "1ms"]);
+    host.take_broker().end_by(Signal::TERM).code(0);
+    host.worker().signal(Signal::CONT);
+    host.worker().wait_for_stderr("are missing; registering anew");
+    host.make_file("go");
+    client.wait().code(0).wrote("x\n");
+    host.wait_for_slots(1);
+    host.stop();
+}
+
 /// Removes files as systemd-tmpfiles does, but of any age: a locked file or directory stays, with its content.
 fn clean(path: &Path) {
     let Ok(file) = File::open(path) else { return };
