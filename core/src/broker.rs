@@ -16,6 +16,7 @@
 //! | `guests` | checks the permissions of guests |
 
 mod backlogs;
+mod end_orders;
 mod ended_hits;
 mod guests;
 mod lease;
@@ -230,7 +231,7 @@ impl Machine {
         })
     }
 
-    /// Call this before CLOSED is [routed](Self::route), so that a client that misses it still learns the cause.
+    /// Call this before CLOSED is [routed](Self::route), so that a client that misses it still learns the cause, and which requests ran.
     pub fn on_closed(&mut self, from: Peer, closed: crate::protocol::message::Closed) {
         self.leasing.on_closed(&self.shared, from, closed);
     }
@@ -539,6 +540,9 @@ impl Machine {
                     return;
                 }
                 if let Some(reason) = guests::refusal(guest, open, &machine.leasing, &shared.registry) {
+                    if reason == RefusalReason::Limit {
+                        machine.leasing.bar_earlier_attempts(shared, open);
+                    }
                     return shared.refuse(from, open, reason);
                 }
             }

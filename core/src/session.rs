@@ -4,11 +4,14 @@
 //! which requests were answered, which may have run, and which never ran.
 //!
 //! The machine is pure: its callers send the returned messages and read the clock. `phase.rs` has the phases,
-//! `exchange.rs` the requests and replies, `inbound.rs` the received messages, and `outbound.rs` the sent ones.
+//! `exchange.rs` the requests and replies, `inbound.rs` the received messages, and `outbound.rs` the sent ones. `leaving.rs`
+//! gives up a host or slot.
 
 use std::time::Duration;
 
-use crate::protocol::limits::{BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, TTL, WINDOW_BYTES};
+use crate::protocol::limits::{
+    BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WINDOW_BYTES,
+};
 use crate::protocol::message::{Close, CloseReason, Message, Opened, Process, RefusalReason, WorkState, Working};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
@@ -20,6 +23,7 @@ mod direct;
 mod exchange;
 mod host_selector;
 mod inbound;
+mod leaving;
 mod name;
 mod outbound;
 mod outcome;
@@ -27,7 +31,7 @@ mod phase;
 
 use direct::Direct;
 use exchange::Exchange;
-use host_selector::{HostSelector, Next};
+use host_selector::HostSelector;
 use phase::{Asking, OpenHit, Phase, Sent, Step};
 
 pub use host_selector::Hosts;
@@ -164,6 +168,11 @@ impl Config {
         TTL.max(self.silence_max() * BROKER_REPLACED_WITHIN)
     }
 
+    /// After this time, no broker is certain to remember an OPEN (rule O5).
+    fn remembered_for(&self) -> Duration {
+        self.ttl.max(self.silence_max())
+    }
+
     /// How often a waiting client sends a message.
     fn keep_alive_interval(&self) -> Duration {
         self.interval.min(self.ttl / 3)
@@ -209,8 +218,10 @@ pub struct Session {
     selector: HostSelector,
     /// The last messages to a host that the client has left.
     farewell: Option<Farewell>,
-    /// The attach number and attempt of the last farewell. If the client returns to that host, late answers to them can still arrive.
-    given_up: Option<(Attach, Attempt)>,
+    /// How many slots have ended before the Hit has begun (rule O3).
+    slots_ended: u32,
+    /// The slot of the Hit, while the broker reports that its worker is silent (rule N6).
+    silent_slot: Option<SlotId>,
     /// When this machine last ran (rule A3).
     checked_at: Moment,
     phase: Phase,
@@ -242,7 +253,8 @@ impl Session {
             exchange,
             selector: HostSelector::new(config.hosts.clone()),
             farewell: None,
-            given_up: None,
+            slots_ended: 0,
+            silent_slot: None,
             checked_at: now,
             phase: Phase::Asking(Asking::new(now, Duration::ZERO)),
             send_at: now,
@@ -314,6 +326,11 @@ impl Session {
         }
     }
 
+    /// Whether the broker has confirmed a lease, and the slot has not answered yet.
+    pub fn is_leased(&self) -> bool {
+        self.sent().is_some_and(|sent| sent.is_leased)
+    }
+
     /// The key of the Hit.
     pub const fn key(&self) -> HitKey {
         self.key
@@ -353,6 +370,12 @@ impl Session {
     pub fn slot_name(&self) -> String {
         self.slot()
             .map_or_else(String::new, |(host, slot)| format!("{host}/{slot}"))
+    }
+
+    /// The worker that has the Hit, such as `alpha/w3`, if its broker reports that it is silent.
+    pub fn silent_worker(&self) -> Option<String> {
+        let host = self.host().unwrap_or(&self.config.hosts.here);
+        Some(format!("{host}/{}", self.silent_slot?.worker))
     }
 
     /// The newest report of the slot.
@@ -494,7 +517,7 @@ impl Session {
             return;
         }
         if now.since(self.checked_at) > self.config.interval * 2 && !is_off(Rule::A3) {
-            self.on_slot_message(now);
+            self.restart_silence(now);
             if let Phase::Asking(asking) = &mut self.phase {
                 asking.last_hope_at = now;
             }
@@ -504,6 +527,11 @@ impl Session {
 
     /// The slot has sent a message.
     fn on_slot_message(&mut self, now: Moment) {
+        self.silent_slot = None;
+        self.restart_silence(now);
+    }
+
+    fn restart_silence(&mut self, now: Moment) {
         self.silent_since = now;
         if let Some(hit) = self.phase.open_hit_mut() {
             hit.last_message_at = now;
@@ -567,49 +595,6 @@ impl Session {
         }
     }
 
-    /// The messages by which the client withdraws its OPEN from a host that it has left. If the host does not get them, a
-    /// slot there may wait for the client until the ttl is over.
-    pub const fn take_farewell(&mut self) -> Option<Farewell> {
-        self.farewell.take()
-    }
-
-    /// Asks another host, because this one does not answer. Stays if there is no other, or if this one may run a request
-    /// (rule O6).
-    fn leave_host(&mut self, now: Moment) {
-        if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
-            return;
-        }
-        let next = if self.is_open() || self.sent().is_some() {
-            let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
-            self.farewell = Some((self.host().map(str::to_owned), messages));
-            self.given_up = Some((self.attach, self.attempt));
-            self.selector.on_lost(self.key)
-        } else {
-            self.selector.on_unreachable(self.key)
-        };
-        self.start_again(now, next);
-    }
-
-    /// The Hit has ended before it has begun, so the client asks for another slot (rule O3). A higher attach number
-    /// distinguishes the new slot from the old one.
-    fn start_over(&mut self, now: Moment) {
-        let is_first = self.attach == Attach(1);
-        let next = match &mut self.phase {
-            Phase::Asking(asking) if asking.step == Step::Withdrawing => return self.end_without_slot(),
-            // The broker has not found a slot.
-            Phase::Asking(asking) => {
-                asking.why = NoSlot::Refused(RefusalReason::Busy);
-                self.selector.on_lost(self.key)
-            }
-            _ => {
-                self.selector.restart();
-                if is_first { Next::Ask } else { Next::Pause }
-            }
-        };
-        self.attach.0 = self.attach.0.saturating_add(1);
-        self.start_again(now, next);
-    }
-
     /// Whether the client keeps the Hit for others.
     pub const fn is_holder(&self) -> bool {
         matches!(self.phase, Phase::Holder)
@@ -617,6 +602,10 @@ impl Session {
 
     /// Ends the Hit at once, because of a signal, a closed output, or the end of `--hold`.
     pub fn abandon(&mut self, out: &mut Outbox) {
+        self.end_early(Outcome::Abandoned, out);
+    }
+
+    fn end_early(&mut self, outcome: Outcome, out: &mut Outbox) {
         match &self.phase {
             Phase::Ended { .. } => return,
             Phase::Holder => out.push(self.close(CloseReason::Done)),
@@ -628,7 +617,7 @@ impl Session {
             // There is nothing to end: no broker has the Hit, it is over, or another client uses it.
             _ => {}
         }
-        self.end(Outcome::Abandoned);
+        self.end(outcome);
     }
 
     /// CLOSE without waiting for the answers. If other clients use the Hit too, it continues (rule O8).
@@ -706,8 +695,7 @@ impl Session {
             _ => {}
         }
         if self.request_deadline().is_some_and(|at| at <= now) {
-            self.give_up(out);
-            self.end(Outcome::Deadline);
+            self.end_early(Outcome::Deadline, out);
         }
         self.flush(now, out);
     }
@@ -736,6 +724,10 @@ impl Session {
 
     /// When the client gives up the oldest request: an interval after the slot should have ended it.
     fn request_deadline(&self) -> Option<Moment> {
+        if let Some(sent) = self.sent().filter(|_| self.silent_slot.is_some()) {
+            // Rule N6: the slot has not answered, so the deadline counts from the lease.
+            return Some(sent.since + (self.config.timeout? + self.config.interval).max(PATIENCE));
+        }
         let counts = self.is_outstanding() && !self.is_held_by_debugger();
         let hit = self.phase.open_hit().filter(|_| counts)?;
         Some(hit.oldest_request_at + self.config.timeout? + self.config.interval)

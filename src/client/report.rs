@@ -79,7 +79,12 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
 /// Describes why the client waits; `None`: it does not wait for a slot.
 pub(super) fn wait_reason(session: &Session) -> Option<String> {
     let pool = &session.config.pool;
-    Some(match session.wait_reason()? {
+    let why = session.wait_reason()?;
+    if let Some(worker) = session.silent_worker() {
+        return Some(format!("waiting for worker {worker}"));
+    }
+    Some(match why {
+        NoSlot::Unknown if session.is_leased() => format!("waiting for its slot of pool {pool} to answer"),
         NoSlot::Unknown | NoSlot::Refused(RefusalReason::Leaving) => "waiting for a broker".to_owned(),
         why if why.is_without_worker() => format!("waiting for a worker of pool {pool}"),
         NoSlot::Queued { ahead, .. } => format!("waiting for a slot of pool {pool} ({ahead} ahead in the queue)"),

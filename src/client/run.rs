@@ -10,7 +10,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CLOSE_READ_WITHIN;
 use zhit_core::protocol::message::{EndHit, Message, WorkState};
 use zhit_core::protocol::route::Routing;
-use zhit_core::session::{Leave, Outcome, Session};
+use zhit_core::session::{Leave, Outcome, Session, describe};
 
 use super::comparison::{Comparison, Verdict};
 use super::input::Source;
@@ -328,8 +328,13 @@ impl Client {
         let silence = silence.filter(|silence| *silence >= self.patience);
         let state = session.work().map_or(WorkState::Idle, |work| work.state);
         let is_hung = matches!(state, WorkState::Stopped | WorkState::Stalled | WorkState::Held);
-        if silence.is_none() && !is_hung {
-            self.has_warned = false;
+        if let Some(what) = describe::silent_worker(session).filter(|_| session.wait_reason().is_some()) {
+            if !std::mem::replace(&mut self.has_warned, true) {
+                self.say(&format!("{what}; still waiting (Ctrl-C gives up)"));
+            }
+        } else if silence.is_none() && !is_hung {
+            // A client without a slot may try other hosts, and return to the same worker.
+            self.has_warned &= !session.is_open();
         } else if !std::mem::replace(&mut self.has_warned, true) {
             let slot = session.slot_name();
             let what = match (silence, state) {

@@ -20,7 +20,8 @@ const CHECK_PAUSE: Duration = Duration::from_millis(20);
 /// Ends the Hit, waits until its slot is free, and returns the exit code.
 pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let by = operator(options);
-    let hosts = prober.ask_cluster(options, &[Question::End(id)], by.clone(), options.wait)?;
+    let command = getrandom::u64().map_err(|error| format!("cannot get random bytes: {error}"))?;
+    let hosts = prober.ask_cluster(options, &[Question::End(id, command.max(1))], by.clone(), options.wait)?;
     if let Some(number) = prober.signal() {
         return Ok(Exit::of_signal(number));
     }
@@ -36,7 +37,8 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
     let until = clock::now() + options.wait;
     loop {
         prober.pause_until(clock::now() + CHECK_PAUSE)?;
-        let mut end = Inquiry::new([(host.to_owned(), Question::End(id))]).by(by.clone());
+        // Without a command id, the broker answers whether it still has the Hit.
+        let mut end = Inquiry::new([(host.to_owned(), Question::End(id, 0))]).by(by.clone());
         prober.ask(&mut end, options.wait, true)?;
         if let Some(number) = prober.signal() {
             return Ok(Exit::of_signal(number));
@@ -65,7 +67,7 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
 fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let answers = hosts
         .answers()
-        .filter(|((_, question), _)| *question == Question::End(id));
+        .filter(|((_, question), _)| matches!(question, Question::End(..)));
     let silent = answers.filter_map(|((host, _), answer)| Some((host, answer, answer.silence_reason()?)));
     match silent.last() {
         None => {

@@ -13,8 +13,8 @@ use super::hosts::problem;
 /// A question to the broker of a host, or to one of its slots. A host gets its questions in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Question {
-    /// Does the broker end the Hit with this id?
-    End(HitId),
+    /// Does the broker end the Hit with this id? The number is the [id of the command](EndHit::id).
+    End(HitId, u64),
     /// Does the broker follow the order of this inquiry?
     Order,
     /// Which slots serve a Hit, and who waits?
@@ -141,11 +141,12 @@ impl Inquiry {
         };
         let message = |question: Question| {
             Some(match question {
-                Question::End(hit) => Message::EndHit(EndHit {
+                Question::End(hit, id) => Message::EndHit(EndHit {
                     nonce,
                     hit,
                     by: self.by.clone(),
                     owner: String::new(),
+                    id,
                 }),
                 Question::Order => Message::Manage(Manage {
                     nonce,
@@ -184,7 +185,12 @@ impl Inquiry {
             Ok(Message::Usage(usage)) => (Question::Usage, rtt(usage.nonce).map(|_| Answer::Usage(usage))),
             Ok(Message::Ending(end)) => {
                 let answer = rtt(end.nonce).map(|_| Answer::End(end.result));
-                (Question::End(end.hit), answer)
+                let mut asked = self.all.keys().map(|(_, question)| *question);
+                let Some(question) = asked.find(|asked| matches!(asked, Question::End(hit, _) if *hit == end.hit))
+                else {
+                    return;
+                };
+                (question, answer)
             }
             Ok(Message::Managed(managed)) => (Question::Order, rtt(managed.nonce).map(|_| Answer::Managed(managed))),
             Ok(_) => return,

@@ -5,6 +5,7 @@ mod ending_servers;
 mod hung;
 mod killed;
 mod one_broker;
+mod reconnections;
 mod removed_files;
 mod stopped;
 mod storm;

@@ -324,6 +324,13 @@ fn answers() -> Vec<Sample> {
             }),
         ),
         sample(
+            "PLACEMENT.silent",
+            Message::Placement(Placement {
+                silent_slot: Some(SlotId::new(WorkerId(3), 2)),
+                ..placement.clone()
+            }),
+        ),
+        sample(
             "WITHDRAW",
             Message::Withdraw(Withdraw {
                 hit: HIT,

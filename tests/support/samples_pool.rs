@@ -95,6 +95,7 @@ fn probes() -> Vec<Sample> {
         hit: HIT.id(),
         by: "root on alpha".to_owned(),
         owner: "web".to_owned(),
+        id: 0,
     };
     let ending = |result| {
         let (nonce, hit) = (7, HIT.id());
@@ -102,7 +103,8 @@ fn probes() -> Vec<Sample> {
     };
     vec![
         sample("USAGE", Message::Usage(usage)),
-        sample("ENDHIT", Message::EndHit(end)),
+        sample("ENDHIT", Message::EndHit(end.clone())),
+        sample("ENDHIT.id", Message::EndHit(EndHit { id: 4711, ..end })),
         sample("ENDING.ending", ending(EndResult::Ending)),
         sample("ENDING.unknown", ending(EndResult::Unknown)),
         sample("ENDING.ambiguous", ending(EndResult::Ambiguous)),

@@ -7,7 +7,7 @@ use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
-/// Most Hits of which the broker remembers why their handlers have ended them. Each text can have 4 KiB.
+/// Most Hits of which the broker remembers why their handlers or operators have ended them. Each text can have 4 KiB.
 const CAUSES_MAX: usize = 1024;
 
 /// Why a Hit gets no slot any more.
@@ -23,6 +23,8 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     reason: ClosedReason,
+    /// The slot's own reason, for the client that had the lease. Later clients only learn that there is no such Hit.
+    own_reason: Option<ClosedReason>,
     /// Number of the last request that started, and of the last request that was answered; `SEQ_UNKNOWN` if unknown.
     started: u64,
     answered: u64,
@@ -59,6 +61,7 @@ impl End {
     pub(super) const fn with_unknown_requests(reason: ClosedReason) -> Self {
         Self {
             reason,
+            own_reason: None,
             started: SEQ_UNKNOWN,
             answered: SEQ_UNKNOWN,
             attach: Attach(0),
@@ -69,9 +72,29 @@ impl End {
     pub(super) const fn with_requests(reason: ClosedReason, last: &LastHit) -> Self {
         Self {
             reason,
+            own_reason: None,
             started: last.started,
             answered: last.answered,
             attach: last.attach,
+        }
+    }
+
+    /// The slot has ended its lease with this message (rule N3).
+    pub(super) const fn of_lease(closed: &Closed) -> Self {
+        Self {
+            reason: ClosedReason::Done,
+            own_reason: Some(closed.reason),
+            started: closed.started,
+            answered: closed.answered,
+            attach: closed.attach,
+        }
+    }
+
+    /// The same end for a sender of ATTACH, which may only happen to have the attach number of the last client.
+    pub(super) const fn for_any_client(self) -> Self {
+        Self {
+            own_reason: None,
+            ..self
         }
     }
 
@@ -84,6 +107,11 @@ impl End {
     /// Returns CLOSED for a client. If the numbers belong to another client, this one gets unknown numbers (rules O3 and
     /// O8).
     pub(super) fn closed(self, hit: HitKey, attach: Attach, note: &str) -> Message {
+        // With `Done`, only a slot adds a note: who has ended the Hit.
+        self.closed_with(hit, attach, if self.reason == ClosedReason::Done { "" } else { note })
+    }
+
+    fn closed_with(self, hit: HitKey, attach: Attach, note: &str) -> Message {
         let end = if attach == self.attach {
             self
         } else {
@@ -92,11 +120,10 @@ impl End {
         Message::Closed(Closed {
             hit,
             attach,
-            reason: end.reason,
+            reason: end.own_reason.unwrap_or(end.reason),
             started: end.started,
             answered: end.answered,
-            // With `Done`, only a slot adds a note: who has ended the Hit.
-            note: if end.reason == ClosedReason::Done { "" } else { note }.to_owned(),
+            note: note.to_owned(),
         })
     }
 }
@@ -109,7 +136,7 @@ pub(super) struct EndedHits {
     order: VecDeque<(HitKey, Moment, Moment)>,
     /// Some Hits that ended before this time were forgotten too early.
     forgotten_until: Moment,
-    /// The last Hits that their handlers have ended, with the end and the note that their slots have reported.
+    /// The last Hits that their handlers or operators have ended, with the end and the note that their slots have reported.
     causes: VecDeque<(HitKey, End, String)>,
 }
 
@@ -140,16 +167,15 @@ impl EndedHits {
         }
     }
 
-    /// Remembers the CLOSED of a slot if it says why the handler has ended the Hit. The client may miss it, or attach later.
+    /// Remembers the CLOSED of a slot if it says why the handler has ended the Hit, or who has closed it. The client may miss it, or attach later.
     pub(super) fn insert_cause(&mut self, closed: Closed) {
-        if closed.reason != ClosedReason::HandlerEnded || closed.note.is_empty() || closed.attach == Attach(0) {
+        let has_cause = matches!(closed.reason, ClosedReason::HandlerEnded | ClosedReason::Done);
+        if !has_cause || closed.note.is_empty() || closed.attach == Attach(0) {
             return;
         }
         let end = End {
             reason: closed.reason,
-            started: closed.started,
-            answered: closed.answered,
-            attach: closed.attach,
+            ..End::of_lease(&closed)
         };
         self.causes
             .retain(|(hit, known, _)| (*hit, known.attach) != (closed.hit, end.attach));
@@ -164,7 +190,7 @@ impl EndedHits {
         let mut causes = self.causes.iter();
         let cause = causes.find(|(key, known, _)| (*key, known.attach) == (hit, end.attach));
         let (end, note) = cause.map_or((end, ""), |(_, end, note)| (*end, note));
-        end.closed(hit, attach, note)
+        end.closed_with(hit, attach, note)
     }
 
     /// Stores that Hits which ended before `until` may be unknown.

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::ended_hits::End;
 use super::owners::Owners;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::head::{Command, Head};
-use crate::protocol::message::{LastHit, Open};
+use crate::protocol::message::{Closed, LastHit, Open};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};
 
@@ -51,6 +53,22 @@ pub(super) struct Lease {
     is_new: bool,
     /// The listener to which the slot offers itself after this Hit; 0: none.
     listener: u64,
+    tenure: Tenure,
+}
+
+/// What sets a lease apart from earlier and later leases of the same Hit (rules N2, N3 and N7).
+#[derive(Clone, Debug, Default)]
+struct Tenure {
+    /// The attach number under which the slot serves the Hit, or was asked to.
+    attach: Attach,
+    /// Whether another client has replaced the one that opened the Hit.
+    is_taken_over: bool,
+    /// The client for which the broker has told the slot to end the Hit, because it could not be reached.
+    abandoned: Option<Attach>,
+    /// The OPEN of a client that gave up this lease and has returned. It waits until the lease has ended.
+    successor: Option<Box<PendingOpen>>,
+    /// The end, as the slot has reported it.
+    end: Option<End>,
 }
 
 impl Lease {
@@ -67,6 +85,10 @@ impl Lease {
             owner: pending.open.owner.clone(),
             is_new: false,
             listener: pending.open.listener,
+            tenure: Tenure {
+                attach: pending.open.attach,
+                ..Tenure::default()
+            },
             state: State::Asked(Box::new(pending)),
         }
     }
@@ -85,6 +107,10 @@ impl Lease {
             owner: last.owner.clone(),
             is_new: false,
             listener: last.listener,
+            tenure: Tenure {
+                attach: last.attach,
+                ..Tenure::default()
+            },
         }
     }
 
@@ -113,12 +139,62 @@ impl Lease {
         }
     }
 
-    /// The OPEN that the slot has not accepted; `None`: the slot has served the Hit.
+    /// The OPEN that the slot has not accepted, or its successor; `None`: the slot has served the Hit.
     pub(super) fn into_unanswered(self) -> Option<PendingOpen> {
         match self.state {
-            State::Asked(pending) => Some(*pending),
+            State::Asked(pending) => Some(*self.tenure.successor.unwrap_or(pending)),
             State::Leased | State::Rechecking => None,
         }
+    }
+
+    /// Whether this OPEN comes from a client, or an attach number, that a later one has replaced.
+    pub(super) fn supersedes(&self, open: &Open) -> bool {
+        open.attach < self.attach() || (self.tenure.is_taken_over && !open.resume)
+    }
+
+    /// If this OPEN shows that its client has given up the lease, returns the attach number that it had then (rule N2).
+    pub(super) fn given_up_by(&self, open: &Open) -> Option<Attach> {
+        let attach = self.tenure.attach;
+        (!open.resume && attach != Attach(0) && attach < open.attach && !is_off(Rule::N2)).then_some(attach)
+    }
+
+    /// Keeps the newest OPEN of a client that has given up this lease.
+    pub(super) fn set_successor(&mut self, pending: PendingOpen) {
+        if let State::Asked(given_up) = &mut self.state {
+            given_up.is_withdrawn = true;
+        }
+        let successor = &mut self.tenure.successor;
+        if successor
+            .as_ref()
+            .is_none_or(|known| known.open.attempt < pending.open.attempt)
+        {
+            *successor = Some(Box::new(pending));
+        }
+    }
+
+    pub(super) fn into_successor(self) -> Option<PendingOpen> {
+        self.tenure.successor.map(|pending| *pending)
+    }
+
+    /// Whether the slot's OPENED or CLOSED with this attach number is about an earlier lease or client (rule N2).
+    pub(super) fn is_earlier(&self, attach: Attach) -> bool {
+        (Attach(1)..self.tenure.attach).contains(&attach) && !is_off(Rule::N2)
+    }
+
+    /// Whether the slot should not serve this attach number, because its client or the broker has given it up (rules N2 and N7).
+    pub(super) fn is_given_up(&self, attach: Attach) -> bool {
+        (self.is_earlier(attach) && !self.was_served()) || self.tenure.abandoned == Some(attach)
+    }
+
+    /// Keeps what the slot's CLOSED says about the requests (rule N3).
+    pub(super) fn on_closed(&mut self, closed: &Closed) {
+        if closed.attach != Attach(0) && !self.is_earlier(closed.attach) && !is_off(Rule::N3) {
+            self.tenure.end = Some(End::of_lease(closed));
+        }
+    }
+
+    pub(super) const fn reported_end(&self) -> Option<End> {
+        self.tenure.end
     }
 
     /// Whether the last answer was that the slot serves the Hit.
@@ -170,10 +246,15 @@ impl Lease {
 
     /// Stores that a client wants to withdraw its OPEN. This is too late, unless the slot declines it.
     pub(super) fn withdraw(&mut self, client: Peer, attempt: Attempt) {
-        if let State::Asked(pending) = &mut self.state {
-            pending.is_withdrawn |= attempt >= self.attempt;
+        if attempt < self.attempt {
+            // This message is late, and its connection may have ended.
+            return;
         }
-        self.attempt = self.attempt.max(attempt);
+        if let State::Asked(pending) = &mut self.state {
+            pending.is_withdrawn = true;
+        }
+        self.tenure.successor.take_if(|pending| pending.open.attempt <= attempt);
+        self.attempt = attempt;
         if self.attach() <= Attach(1) {
             self.client = Some((Attach(1), client));
         }
@@ -239,7 +320,9 @@ impl Lease {
                     self.is_new = !pending.may_run && !is_watched;
                 }
                 self.state = State::Leased;
+                self.tenure.attach = head.attach;
                 if candidate.is_some() {
+                    self.tenure.is_taken_over = true;
                     self.client = self.candidate.take();
                 }
                 candidate.or(client)
@@ -249,10 +332,12 @@ impl Lease {
         to.map(|(_, peer)| peer)
     }
 
-    /// The first OPENED has not reached this connection, because the connection has ended. Returns the attach number if the
-    /// Hit has no other client.
-    pub(super) fn is_unused_by(&self, client: Peer) -> Option<Attach> {
+    /// The first OPENED has not reached this connection, because the connection has ended. If the Hit has no other client,
+    /// gives up the lease, and returns the attach number with which the caller must end the Hit.
+    pub(super) fn abandon_if_unused(&mut self, client: Peer) -> Option<Attach> {
         let (attach, _) = self.client.filter(|(_, known)| *known == client && self.is_new)?;
+        self.is_new = false;
+        self.tenure.abandoned = (!is_off(Rule::N7)).then_some(attach);
         Some(attach)
     }
 

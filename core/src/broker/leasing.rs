@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Shared;
+use super::end_orders::EndOrders;
 use super::ended_hits::{End, EndedHits, Outcome};
 use super::lease::{Lease, Leases};
 use super::members::Members;
@@ -38,6 +39,7 @@ pub(super) struct Leasing {
     leases: Leases,
     queue: Queue,
     ended_hits: EndedHits,
+    end_orders: EndOrders,
     recovery: Recovery,
     permits: Permits,
     /// The ends that the broker has not confirmed yet, by the connection of their slot, with its pool.
@@ -146,7 +148,9 @@ impl Leasing {
             }
         }
         self.ended_hits.expire(now);
-        self.queue.expire(now, shared.config.silence_max());
+        for pending in self.queue.expire(now, shared.config.silence_max()) {
+            self.bar_earlier_attempts(shared, &pending.open);
+        }
         self.recovery.expire(now);
         // OPEN, OPENED or CLOSED may have been lost, so ask the slots again.
         let leases = self.leases.iter();
@@ -168,7 +172,9 @@ impl Leasing {
     /// Ends the lease of a Hit. `serving`: the other Hit that the slot serves; `None`: the slot is idle.
     fn end_lease(&mut self, shared: &mut Shared, hit: HitKey, reason: ClosedReason, serving: Option<HitKey>) {
         let Some(lease) = self.leases.remove(hit) else { return };
-        let end = End::with_unknown_requests(reason).of(lease.attach());
+        let end = lease
+            .reported_end()
+            .unwrap_or_else(|| End::with_unknown_requests(reason).of(lease.attach()));
         self.ended_hits
             .insert(shared.now, lease.ttl(), hit, Outcome::Ended(end));
         match serving {
@@ -177,6 +183,10 @@ impl Leasing {
                 self.release(shared, lease.slot(), lease.listener());
             }
             None => {}
+        }
+        if let Some(pending) = lease.into_successor() {
+            let (client, open) = pending.into_open(shared.now);
+            self.on_open(shared, client, open);
         }
     }
 
@@ -195,11 +205,11 @@ impl Leasing {
     }
 
     /// Ends the Hit that ENDHIT names, if the sender may do that.
-    pub(super) fn on_end_hit(&self, shared: &mut Shared, from: Peer, end: &EndHit) {
+    pub(super) fn on_end_hit(&mut self, shared: &mut Shared, from: Peer, end: &EndHit) {
         let is_allowed = |lease: &Lease| end.owner.is_empty() || end.owner == lease.owner();
         let named = self.leases.named(end.hit).filter(|(_, lease)| is_allowed(lease));
         let named: Vec<(HitKey, SlotKey)> = named.map(|(hit, lease)| (hit, lease.slot())).collect();
-        let result = match named[..] {
+        let result = self.end_orders.answer(end, || match named[..] {
             [] if self.recovery.may_be_named(shared.now, end.hit) => EndResult::Unregistered,
             [] => EndResult::Unknown,
             [(hit, slot)] => {
@@ -207,7 +217,7 @@ impl Leasing {
                 EndResult::Ending
             }
             _ => EndResult::Ambiguous,
-        };
+        });
         let EndHit { nonce, hit, .. } = *end;
         shared.send(from, Message::Ending(Ending { nonce, hit, result }));
     }

@@ -391,12 +391,11 @@ impl Queue {
     }
 
     /// Removes clients that have been silent for `silence_max`.
-    pub(super) fn expire(&mut self, now: Moment, silence_max: Duration) {
+    pub(super) fn expire(&mut self, now: Moment, silence_max: Duration) -> Vec<PendingOpen> {
         let is_silent = |pending: &&PendingOpen| now.since(pending.received_at) >= silence_max;
         let silent = self.opens.values().filter(is_silent);
-        for key in silent.map(|pending| pending.open.hit).collect::<Vec<_>>() {
-            self.give_up(now, key);
-        }
+        let keys: Vec<HitKey> = silent.map(|pending| pending.open.hit).collect();
+        keys.into_iter().filter_map(|key| self.give_up(now, key)).collect()
     }
 
     /// Removes all OPENs, in the order of their keys.

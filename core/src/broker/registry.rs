@@ -194,6 +194,11 @@ impl Worker {
             && self.loop_stopped_for(now, number) < silence_max
     }
 
+    /// Whether its heartbeats are missing.
+    pub(super) fn is_silent(&self, now: Moment, silence_max: Duration) -> bool {
+        now.since(self.last_message_at) >= silence_max
+    }
+
     /// Whether a slot with a Hit hangs (rule A2): a loop has stopped for the patience, or the handler hangs. During a
     /// long computation, the slot's loop still turns, because the handler is another process.
     fn is_hung(&self, now: Moment, number: u32, patience: Duration) -> bool {
@@ -224,7 +229,7 @@ impl Worker {
     /// Takes the slot that has been idle longest; `None`: none would start a Hit at once. Slots whose loop has stopped
     /// go to the end of the list.
     fn take_idle(&mut self, now: Moment, silence_max: Duration) -> Option<u32> {
-        let is_silent = now.since(self.last_message_at) >= silence_max;
+        let is_silent = self.is_silent(now, silence_max);
         for _ in 0..if is_silent { 0 } else { self.idle.len() } {
             let number = self.idle.pop_front()?;
             let may_serve = self.threads.get(&number).is_some_and(|slot| self.may_serve(slot));
@@ -633,7 +638,7 @@ impl Registry {
             silent_ms: milliseconds(now.since(worker.last_message_at)),
             loop_stopped_ms: milliseconds(worker.loop_stopped_for(now, 0)),
             draining: worker.is_draining,
-            silent: now.since(worker.last_message_at) >= silence_max,
+            silent: worker.is_silent(now, silence_max),
             expected: false,
             server: worker.server.0,
             trouble: worker.server.1.clone(),

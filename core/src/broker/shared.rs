@@ -14,7 +14,7 @@ use crate::protocol::message::{
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{Attach, DirId, HitKey, Member, Moment, Peer, Term};
+use crate::protocol::{Attach, Attempt, DirId, HitKey, Member, Moment, Peer, SlotId, Term};
 use crate::state::LeaseRecord;
 
 /// Makes the choice of a broker independent of the choices that a client makes with the same key.
@@ -110,6 +110,18 @@ impl Shared {
             ..Placement::default()
         };
         self.send(client, Message::Placement(placement));
+    }
+
+    /// Tells a client that this slot answers its attempt, and whether the slot's worker is silent (rule N6).
+    pub(super) fn leased_placement(&self, (member, number): SlotKey, hit: HitKey, attempt: Attempt) -> Placement {
+        let worker = self.registry.worker(member).filter(|_| !is_off(Rule::N6));
+        let is_silent = worker.is_some_and(|worker| worker.is_silent(self.now, self.config.silence_max()));
+        Placement {
+            hit,
+            attempt,
+            silent_slot: is_silent.then(|| SlotId::new(member.worker, number)),
+            ..Placement::default()
+        }
     }
 
     /// Tells a slot to end a Hit. The client learns the reason; empty: it is gone.

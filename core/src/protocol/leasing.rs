@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::hit::Packet;
-use super::ids::{Attach, Attempt, DirId, HitKey, Term, TraceId};
+use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term, TraceId};
 use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX, POOLS_COUNTED_MAX};
 use super::ping::{PoolTotals, Usage};
 
@@ -16,8 +16,8 @@ pub struct Open {
     /// Key of the Hit, chosen by the client.
     #[cbor(skip)]
     pub hit: HitKey,
-    /// Attach number of the client. The client that opens the Hit has 1, and a higher one each time it starts over (rule
-    /// O3).
+    /// Attach number of the client. The client that opens the Hit has 1, and a higher one each time it starts over or
+    /// leaves a host (rules O3 and N1).
     #[cbor(skip)]
     pub attach: Attach,
     /// Counts how often this client has sent OPEN.
@@ -35,6 +35,7 @@ pub struct Open {
     #[n(2)]
     pub close_after: bool,
     /// Only resume the Hit, because a slot has served it before. A slot that does not serve it declines.
+    /// With `age_ms` and without `dir`: no slot has answered yet, but a broker that does not know the Hit must not lease one (rule N6).
     #[n(3)]
     pub resume: bool,
     /// From the client: term in the last OPENED. From the broker: its own term (rule L17).
@@ -184,6 +185,9 @@ pub struct Placement {
     /// No server of the pool runs on this host, and a sleeping one wakes.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_waking: bool,
+    /// The slot of the Hit, if its worker sends no heartbeats (rule N6). Such a PLACEMENT also answers ATTACH and a holder's KEEPALIVE.
+    #[n(8)]
+    pub silent_slot: Option<SlotId>,
 }
 
 wire_enum! {

@@ -186,6 +186,9 @@ pub const LISTENERS_MAX: usize = 4096;
 /// How many orders to reload a process remembers. More operators hardly reload one host at the same time.
 pub const RELOADS_KEPT: usize = 8;
 
+/// How many answers to ENDHIT a broker remembers. A command repeats its order only for a few seconds.
+pub const END_ORDERS_KEPT: usize = 1024;
+
 /// Most processes with an old layout in one PONG. If there are more, the advice is the same.
 pub const REMARKS_MAX: usize = 32;
 

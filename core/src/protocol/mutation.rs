@@ -50,6 +50,20 @@ pub enum Rule {
     Q5,
     /// Messages with an old attach number count.
     O8,
+    /// A client that leaves a host keeps its attach number.
+    N1,
+    /// A broker gives a returning client the lease that this client has given up.
+    N2,
+    /// When a lease ends, the broker forgets which requests the slot has started.
+    N3,
+    /// A client moves on after a refusal, although an earlier OPEN with its request can still get a slot.
+    N4,
+    /// A broker follows a repeated ENDHIT like a new one.
+    N5,
+    /// A broker does not tell a client that the worker of its slot is silent.
+    N6,
+    /// A broker forwards OPENED although it has told the slot to end the unused Hit.
+    N7,
     /// A long computation counts as hung.
     A2,
     /// A process that was stopped itself judges others at once.

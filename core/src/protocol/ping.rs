@@ -427,6 +427,9 @@ pub struct EndHit {
     /// From the broker: end it only if this guest has opened it; empty: the sender may end all Hits.
     #[cbor(n(3), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
+    /// Random number of the command. A repetition gets the first final answer again (rule N5); with 0, it gets the current one.
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub id: u64,
 }
 
 /// ENDING: answers ENDHIT.

@@ -14,6 +14,17 @@ use crate::text::one_line;
 /// The exit code and the error message of an ended Hit; `None` if it succeeded or has not ended. `socket` is the path
 /// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`.
 pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> Option<(Exit, String)> {
+    if let Some(silence) = silent_worker(session) {
+        let text = |what: &str| format!("{what}: {silence}; {}", ledger(session));
+        match session.outcome()? {
+            Outcome::Deadline => return Some((Exit::Deadline, text("the deadline passed"))),
+            Outcome::Lost(Lost::Unconfirmed) => return Some((Exit::Lost, text("the Hit was lost"))),
+            Outcome::NoSlot(_) if session.config.wait.is_some() => {
+                return Some((Exit::NoSlot, format!("no slot answered within --wait: {silence}")));
+            }
+            _ => {}
+        }
+    }
     Some(match session.outcome()? {
         Outcome::Done => return None,
         Outcome::Abandoned => (Exit::Lost, "the client gave up the Hit".to_owned()),
@@ -34,6 +45,14 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
             (Exit::Lost, text)
         }
     })
+}
+
+/// Names the worker of the Hit, if its broker reports that it is silent.
+pub fn silent_worker(session: &Session) -> Option<String> {
+    let worker = session.silent_worker()?;
+    Some(format!(
+        "worker {worker} has the Hit, but is stopped or hangs (to continue it: kill -CONT)"
+    ))
 }
 
 /// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer serves it.

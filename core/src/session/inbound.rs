@@ -12,6 +12,7 @@ use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
 use crate::protocol::message::{
     Closed, ClosedReason, Data, Direction, Message, Opened, Placement, RefusalReason, WorkState, Working,
 };
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::{Attach, Moment};
 
@@ -51,7 +52,12 @@ impl Session {
             {
                 self.on_occupied(now, occupied.current);
             }
-            Message::Placement(placement) if self.is_opener() => self.on_placement(now, &placement),
+            Message::Placement(placement) => {
+                self.on_worker_state(now, &placement);
+                if self.is_opener() {
+                    self.on_placement(now, &placement, out);
+                }
+            }
             // The message belongs to an old attempt, or to another kind of process.
             _ => {}
         }
@@ -80,8 +86,7 @@ impl Session {
         let is_mine = (opened.attach, opened.client) == (self.attach, self.client) && opened.attempt <= self.attempt;
         // The slot may have answered a newer attempt already.
         let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
-        let is_given_up = self.given_up.is_some_and(|(_, attempt)| opened.attempt <= attempt);
-        if !is_mine || is_old || is_given_up || self.is_holder() {
+        if !is_mine || is_old || self.is_holder() {
             return;
         }
         if self.config.server_speaks_first && !opened.server_speaks_first && !self.is_open() {
@@ -202,30 +207,32 @@ impl Session {
             // The server has ended before it has got the request. A handler that ends the Hit without a request would do the
             // same in each slot.
             ClosedReason::HandlerEnded => closed.started == 0 && has_sent_request,
-            // This client has closed the Hit when it left the host, and has returned since.
-            ClosedReason::Done if self.given_up.is_some_and(|(attach, _)| attach == self.attach) => {
-                closed.note.is_empty()
-            }
-            // Without a slot, this client cannot have closed the Hit. So its broker no longer knows what happened to it, unless a
-            // note says who has ended it.
+            // Without a slot, this client cannot have closed the Hit. So its broker could not reach it, or no longer knows what
+            // happened, unless a note says who has ended it.
             ClosedReason::Done => !self.is_open() && closed.note.is_empty(),
             _ => false,
         };
+        // The broker has ended an unused Hit (rule N7). That can happen at each reconnection.
+        let was_unreachable = closed.reason == ClosedReason::Done && closed.started == 0;
         // Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
         // Needed by: clients of a broker that has not been upgraded to Hits that start over.
-        let is_end_again =
-            self.attach > Attach(1) && self.wait_reason().is_some() && closed.reason != ClosedReason::Unknown;
+        let is_end_again = self.slots_ended > 0
+            && !was_unreachable
+            && self.wait_reason().is_some()
+            && closed.reason != ClosedReason::Unknown;
         let may_start_over = is_slot_gone
             && ledger.maybe == 0
             && self.may_start_over()
-            && self.attach.0 <= SLOTS_ENDED_MAX
+            && self.slots_ended < SLOTS_ENDED_MAX
             && (self.selector.has_others() || !is_end_again);
         if may_start_over && self.exchange.requests.restart() {
             return self.start_over(now);
         }
-        // A broker remembers only that the Hit has ended.
-        let is_remembered =
-            closed.reason == ClosedReason::Done && closed.note.is_empty() && closed.started == SEQ_UNKNOWN;
+        // A broker may remember only that the Hit has ended, and does not tell the reason to a sender of ATTACH.
+        let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(|hit| hit.is_resuming);
+        let is_remembered = closed.reason == ClosedReason::Done
+            && closed.note.is_empty()
+            && (closed.started == SEQ_UNKNOWN || is_reattaching);
         let cut_off = "it ended while this client could not be reached; its worker's log may have the reason";
         self.lose(Lost::Closed(
             closed.reason,
@@ -255,7 +262,25 @@ impl Session {
         }
     }
 
-    fn on_placement(&mut self, now: Moment, placement: &Placement) {
+    /// If the broker reports that the Hit's worker is silent, the client waits for that worker (rule N6).
+    fn on_worker_state(&mut self, now: Moment, placement: &Placement) {
+        match &mut self.phase {
+            Phase::Asking(asking) => {
+                let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) else {
+                    return;
+                };
+                sent.is_leased = placement.refusal.is_none() && placement.ahead.is_none();
+                if placement.silent_slot.is_some() {
+                    (sent.confirmed_at, asking.last_hope_at) = (now, now);
+                }
+            }
+            _ if placement.silent_slot.is_some() => self.silent_since = now,
+            _ => {}
+        }
+        self.silent_slot = placement.silent_slot;
+    }
+
+    fn on_placement(&mut self, now: Moment, placement: &Placement, out: &mut Outbox) {
         // After a WITHDRAW, the earlier answer says more.
         if placement.refusal != Some(RefusalReason::Withdrawn) {
             self.trouble.clone_from(&placement.trouble);
@@ -269,17 +294,8 @@ impl Session {
         let is_newest = placement.attempt == self.attempt;
         if let Some(reason) = placement.refusal {
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).
-            if !is_newest || asking.sent.take().is_none() {
-                return;
-            }
-            // The hints name hosts that serve the pool.
-            asking.note(now, NoSlot::Refused(reason), !placement.hints.is_empty());
-            if asking.step == Step::Withdrawing {
-                return self.end_without_slot();
-            }
-            match self.selector.on_refused(reason, &placement.hints, self.key) {
-                Some(next) => self.start_again(now, next),
-                None => self.end_without_slot(),
+            if is_newest {
+                self.on_refused(now, reason, placement, out);
             }
         } else if let Some(ahead) = placement.ahead {
             // The client is in the queue. The broker has leased nothing for this OPEN, and has dropped its request.
@@ -293,15 +309,45 @@ impl Session {
                     (asking.step, self.silent_since) = (Step::Waiting, now);
                 }
             }
+        } else if is_newest && asking.step == Step::Opening && placement.silent_slot.is_none() {
+            // The Hit has a slot, which answers itself.
+            self.repeat_farewells(out);
         }
-        // Otherwise the OPEN has a slot, which answers itself.
+    }
+
+    /// The broker has refused the newest attempt.
+    fn on_refused(&mut self, now: Moment, reason: RefusalReason, placement: &Placement, out: &mut Outbox) {
+        use RefusalReason::{Forbidden, Leaving, Withdrawn};
+        let Phase::Asking(asking) = &mut self.phase else { return };
+        let Some(sent) = asking.sent else { return };
+        // The hints name hosts that serve the pool.
+        asking.note(now, NoSlot::Refused(reason), !placement.hints.is_empty());
+        let may_have_overtaken = sent.may_have_run && sent.attempt < placement.attempt;
+        if may_have_overtaken && !matches!(reason, Forbidden | Leaving | Withdrawn) && !is_off(Rule::N4) {
+            // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle.
+            asking.refusal = Some(Box::new(placement.clone()));
+            if asking.step != Step::Withdrawing {
+                self.send_at = now + self.config.keep_alive_interval();
+            }
+            return out.push(self.withdrawal());
+        }
+        asking.sent = None;
+        if asking.step == Step::Withdrawing {
+            return self.end_without_slot();
+        }
+        let earlier = asking.refusal.take().filter(|_| reason == Withdrawn);
+        let Placement { refusal, hints, .. } = earlier.as_deref().unwrap_or(placement);
+        match self.selector.on_refused(refusal.unwrap_or(reason), hints, self.key) {
+            Some(next) => self.start_again(now, next),
+            None => self.end_without_slot(),
+        }
     }
 
     /// Starts again with a host where no broker has the Hit. The time that the client has waited so far counts.
     pub(super) fn start_again(&mut self, now: Moment, next: Next) {
         self.exchange.requests.rewind();
         let waited = self.phase.waited(now).unwrap_or_default();
-        self.opened = None;
+        (self.opened, self.silent_slot) = (None, None);
         self.send_at = match next {
             Next::Ask => now,
             Next::Pause => now + self.config.interval / 4,

@@ -54,10 +54,9 @@ impl Session {
         self.send_at = now + pause;
         if let Some(sent) = self.sent()
             && sent.may_have_run
-            && now.since(sent.since) >= self.config.ttl.max(self.config.silence_max())
+            && now.since(sent.confirmed_at) >= self.config.remembered_for()
             && !is_off(Rule::O5)
         {
-            // No broker is certain to remember the key after this time (rule O5).
             return self.lose(Lost::Unconfirmed);
         }
         if self.phase.step() != Some(Step::Waiting) {
@@ -76,7 +75,9 @@ impl Session {
             asking.sent = Some(Sent {
                 attempt: self.attempt,
                 since: now,
+                confirmed_at: now,
                 may_have_run: packet.is_some(),
+                is_leased: false,
             });
             self.silent_since = now;
         }
@@ -108,11 +109,13 @@ impl Session {
         let (term, dir) = lease.unwrap_or_default();
         // Only hosts that come and go can get each other's address.
         let wanted_host = self.host().filter(|_| config.hosts.may_join);
+        // Rule N6: a new broker may have no record of so old a lease, and must not lease a second slot.
+        let is_old = |sent: Sent| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
         Open {
             hit: self.key,
             attach: self.attach,
             attempt: self.attempt,
-            resume: self.is_open(),
+            resume: self.is_open() || (self.sent().is_some_and(is_old) && !is_off(Rule::O5)),
             takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming),
             term,
             dir,

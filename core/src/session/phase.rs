@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::direct::Direct;
 use super::{Config, Ledger, NoSlot, Outcome};
 use crate::protocol::limits::WAIT;
-use crate::protocol::message::{Closed, RefusalReason, Working};
+use crate::protocol::message::{Closed, Placement, RefusalReason, Working};
 use crate::protocol::{Attempt, Moment};
 
 /// The phase of a client's Hit.
@@ -45,6 +45,8 @@ pub(super) struct Asking {
     pub(super) was_queued: bool,
     /// `None`: no broker can have leased a slot, because nothing was sent, or no broker has the Hit any more.
     pub(super) sent: Option<Sent>,
+    /// A refusal that counts only when the broker has confirmed WITHDRAW (rule N4).
+    pub(super) refusal: Option<Box<Placement>>,
     /// Whether the pool has no server, and one wakes.
     pub(super) is_waking: bool,
     /// When the client has learned that this is over.
@@ -71,9 +73,13 @@ pub(super) struct Sent {
     /// A broker may have leased a slot since then: since the first OPEN, or since the broker's last message that the client is
     /// in the queue.
     pub(super) since: Moment,
+    /// When the client sent the first OPEN, or the broker last reported a lease at a silent worker (rule N6).
+    pub(super) confirmed_at: Moment,
     /// Whether the first OPEN carried a request that a slot may have got. A broker drops the request when it puts the Hit into its
     /// queue. While this is true, the client must not ask another host (rule O6).
     pub(super) may_have_run: bool,
+    /// Whether the broker's last answer was that the Hit has a slot.
+    pub(super) is_leased: bool,
 }
 
 /// A Hit that a slot serves.

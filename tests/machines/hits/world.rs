@@ -677,6 +677,11 @@ impl World {
             let message = decode(frames)?;
             return self.with_broker(|machine, now, out| machine.on_message(now, peer, message, out));
         }
+        if head.command == Command::Closed
+            && let Message::Closed(closed) = decode(frames)?
+        {
+            self.with_broker(|machine, _, _| machine.on_closed(peer, closed))?;
+        }
         let mut to = None;
         self.with_broker(|machine, now, out| to = machine.route(now, peer, head, out))?;
         if let Some(to) = to {

@@ -10,25 +10,19 @@ use crate::broker::registry::SlotKey;
 use crate::broker::{Action, Shared};
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{ENDED_KEYS_MAX, TTL};
-use crate::protocol::message::{
-    ClosedReason, DeclineReason, Declined, Message, Open, Placement, RefusalReason, Withdraw,
-};
+use crate::protocol::message::{ClosedReason, DeclineReason, Declined, Message, Open, RefusalReason, Withdraw};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, Attempt, DirId, HitKey, Moment, Peer};
 use crate::state::LeaseRecord;
 
-/// Tells a client that the slot of its Hit answers this attempt.
-fn leased_placement(hit: HitKey, attempt: Attempt) -> Message {
-    Message::Placement(Placement {
-        hit,
-        attempt,
-        ..Placement::default()
-    })
-}
-
 impl Leasing {
-    pub(in crate::broker) fn on_open(&mut self, shared: &mut Shared, from: Peer, open: Open) {
+    pub(in crate::broker) fn on_open(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
         let (hit, now) = (open.hit, shared.now);
+        let is_unanswered = open.age_ms > 0 && open.dir == DirId::default();
+        if open.resume && is_unanswered && self.pool_of(&shared.registry, hit).is_some() {
+            // Rule N6: no slot has answered this client. It only guards against a broker that does not know the Hit.
+            open.resume = false;
+        }
         if !is_off(Rule::O1) {
             // Rule O1: look up the key before leasing a slot.
             if self.leases.get(hit).is_some() {
@@ -79,6 +73,21 @@ impl Leasing {
         (is_forgotten || self.recovery.may_have_missed_open(first_open_at)) && !is_off(Rule::O4)
     }
 
+    /// The broker drops this OPEN without a lease. If it is a repetition, the first one may still be on its way with the request, on
+    /// a connection that the client has given up. That one must get no slot either (rule N4).
+    pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
+        // Refused clients must not displace the ends of real Hits.
+        if open.age_ms == 0 || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
+            return;
+        }
+        let is_news = |known| matches!(known, Outcome::Withdrawn(attempt) if attempt < open.attempt);
+        if self.ended_hits.get(open.hit).is_none_or(is_news) {
+            let earlier = Outcome::Withdrawn(Attempt(open.attempt.0.saturating_sub(1)));
+            self.ended_hits
+                .insert(shared.now, ttl_of(shared, open), open.hit, earlier);
+        }
+    }
+
     /// Leases a slot. `pending` is `open` without its data, with the client's place in the queue in case the slot declines.
     pub(super) fn lease(&mut self, shared: &mut Shared, slot: SlotKey, pending: PendingOpen, open: Open) {
         let (hit, at, ttl) = (open.hit, shared.now, ttl_of(shared, &open));
@@ -115,7 +124,7 @@ impl Leasing {
     pub(super) fn repeat_open(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
         let (hit, attempt) = (open.hit, open.attempt);
         let Some(lease) = self.leases.get_mut(hit) else { return };
-        if open.attach < lease.attach() {
+        if lease.supersedes(&open) {
             let superseded = End::with_unknown_requests(ClosedReason::Superseded);
             return shared.send(from, superseded.closed(hit, open.attach, ""));
         }
@@ -123,11 +132,18 @@ impl Leasing {
         if attempt <= lease.attempt() {
             return;
         }
+        let placement = Message::Placement(shared.leased_placement(lease.slot(), hit, attempt));
+        if let Some(earlier) = lease.given_up_by(&open) {
+            // Rule N2: the client's farewell may be lost.
+            lease.set_successor(PendingOpen::new(shared.now, from, &open));
+            shared.abandon(lease.slot(), hit, earlier, String::new());
+            return shared.send(from, placement);
+        }
         // If the slot may have served the Hit, the Hit must not start anew.
         open.resume |= lease.was_served();
         lease.repeat_open(shared.now, PendingOpen::new(shared.now, from, &open));
         self.forward_open(shared, open);
-        shared.send(from, leased_placement(hit, attempt));
+        shared.send(from, placement);
     }
 
     /// Forwards an OPEN to the slot of its Hit.
@@ -153,10 +169,13 @@ impl Leasing {
         let Withdraw { hit, attempt, .. } = *withdraw;
         if let Some(lease) = self.leases.get_mut(hit) {
             lease.withdraw(from, attempt);
+            let placement = shared.leased_placement(lease.slot(), hit, attempt);
             self.recheck(shared, hit);
-            return shared.send(from, leased_placement(hit, attempt));
+            return shared.send(from, Message::Placement(placement));
         }
         let newest = match self.ended_hits.get(hit) {
+            // The client has started over since.
+            Some(Outcome::Ended(_)) if self.queue.get(hit).is_some() => attempt,
             Some(Outcome::Ended(end)) => return shared.send(from, self.ended_hits.closed(end, hit, Attach(1))),
             Some(Outcome::Withdrawn(before)) => before.max(attempt),
             None => attempt,
@@ -178,7 +197,7 @@ impl Leasing {
         }
         // An OPEN of this attempt may still arrive, and must get no slot.
         let pending = self.queue.give_up(shared.now, hit);
-        let ttl = pending.map_or(silence_max, |pending| ttl_of(shared, &pending.open));
+        let ttl = pending.map_or(TTL.max(silence_max), |pending| ttl_of(shared, &pending.open));
         self.ended_hits.insert(shared.now, ttl, hit, Outcome::Withdrawn(newest));
         let open = Open {
             hit,

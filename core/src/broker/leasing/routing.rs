@@ -18,6 +18,21 @@ impl Leasing {
             return None;
         };
         let lease = self.leases.get_mut(head.hit).filter(|lease| lease.slot() == slot);
+        if let Some(lease) = &lease {
+            // Rules N2 and N7: these messages neither confirm the lease nor end it.
+            match head.command {
+                Command::Opened if lease.is_given_up(head.attach) => {
+                    shared.abandon(slot, head.hit, head.attach, String::new());
+                    return None;
+                }
+                Command::Opened if lease.is_earlier(head.attach) => return None,
+                Command::Closed if lease.is_earlier(head.attach) => {
+                    self.confirm_end(shared, slot.0, (from, head.hit));
+                    return None;
+                }
+                _ => {}
+            }
+        }
         let is_leased = lease.is_some();
         if head.command == Command::Opened
             && let Some(open) = lease.as_ref().and_then(|lease| lease.unanswered())
@@ -42,12 +57,14 @@ impl Leasing {
         if head.command == Command::Closed && head.attach != Attach(0) {
             if is_leased {
                 self.end_lease(shared, head.hit, ClosedReason::Done, None);
-            } else if self.ended_hits.get(head.hit).is_none() {
-                // An earlier broker leased this Hit. If its client repeats OPEN, it must get no slot.
-                let end = End::with_unknown_requests(ClosedReason::Done).of(head.attach);
-                self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
+            } else {
+                if self.ended_hits.get(head.hit).is_none() {
+                    // An earlier broker leased this Hit. If its client repeats OPEN, it must get no slot.
+                    let end = End::with_unknown_requests(ClosedReason::Done).of(head.attach);
+                    self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
+                }
+                self.free_slot(shared, slot, head.hit);
             }
-            self.free_slot(shared, slot, head.hit);
             self.confirm_end(shared, slot.0, (from, head.hit));
         }
         to
@@ -55,16 +72,25 @@ impl Leasing {
 
     /// Reads the body of a CLOSED that is routed next.
     pub(in crate::broker) fn on_closed(&mut self, shared: &Shared, from: Peer, closed: Closed) {
-        if shared.registry.key_of(from).is_some() {
+        let Some(slot) = shared.registry.key_of(from) else {
+            return;
+        };
+        // Only the leased slot knows what has run. Another one may have accepted a late OPEN, and never got a request.
+        let lease = self.leases.get_mut(closed.hit).filter(|lease| lease.slot() == slot);
+        let is_leased = lease.is_some();
+        if let Some(lease) = lease {
+            lease.on_closed(&closed);
+        }
+        if is_leased || closed.reason == ClosedReason::HandlerEnded {
             self.ended_hits.insert_cause(closed);
         }
     }
 
     /// OPENED has not reached this client, because its connection has ended. If the client has died in the queue, the Hit
     /// ends at once. If it has a new connection, it learns that nothing ran, and asks again.
-    pub(in crate::broker) fn on_opened_undelivered(&self, shared: &mut Shared, client: Peer, hit: HitKey) {
-        if let Some(lease) = self.leases.get(hit)
-            && let Some(attach) = lease.is_unused_by(client)
+    pub(in crate::broker) fn on_opened_undelivered(&mut self, shared: &mut Shared, client: Peer, hit: HitKey) {
+        if let Some(lease) = self.leases.get_mut(hit)
+            && let Some(attach) = lease.abandon_if_unused(client)
         {
             shared.abandon(lease.slot(), hit, attach, String::new());
         }
@@ -75,11 +101,20 @@ impl Leasing {
         let end = match self.leases.get_mut(head.hit) {
             Some(lease) => {
                 if lease.route_to_slot(from, head) {
+                    // Rule N6. Other clients repeat OPEN, and learn it from the answer.
+                    if head.command == Command::Attach || (head.command, head.attach) == (Command::KeepAlive, Attach(0))
+                    {
+                        let placement = shared.leased_placement(lease.slot(), head.hit, head.attempt);
+                        if placement.silent_slot.is_some() {
+                            shared.send(from, Message::Placement(placement));
+                        }
+                    }
                     return shared.registry.peer_of(lease.slot());
                 }
                 End::with_unknown_requests(ClosedReason::Superseded)
             }
             None => match self.ended_hits.get(head.hit) {
+                Some(Outcome::Ended(end)) if head.command == Command::Attach => end.for_any_client(),
                 Some(Outcome::Ended(end)) => end,
                 _ if self.queue.get(head.hit).is_some() || self.recovery.may_be_served(shared.now, head.hit) => {
                     return None;

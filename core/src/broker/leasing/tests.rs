@@ -14,6 +14,7 @@ use crate::protocol::{Attempt, Incarnation, SlotId, Term, WorkerId};
 use crate::state::{LeaseRecord, SlotState, WorkerState};
 
 mod causes;
+mod reconnections;
 mod waiting;
 mod waking;
 
@@ -349,8 +350,15 @@ fn client_events() -> Vec<(&'static str, Event)> {
         }),
         ("OPEN, the next attempt", |b| b.open("client", open(1, 2))),
         ("OPEN, to resume", |b| {
-            let resume = true;
-            b.open("client", Open { resume, ..open(1, 2) });
+            let (resume, age_ms) = (true, 0);
+            b.open(
+                "client",
+                Open {
+                    resume,
+                    age_ms,
+                    ..open(1, 2)
+                },
+            );
         }),
         ("OPEN, an older attachment", |b| {
             if let Some(lease) = b.machine.leasing.leases.get_mut(key(1)) {

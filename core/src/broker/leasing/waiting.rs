@@ -19,6 +19,7 @@ impl Leasing {
     /// Handles the OPEN of a Hit that has no slot, and is not in the queue.
     pub(super) fn lease_or_enqueue(&mut self, shared: &mut Shared, from: Peer, open: Open) {
         if open.spreads && !open.queue && shared.prefers_other_host(&open) {
+            self.bar_earlier_attempts(shared, &open);
             return shared.refuse(from, &open, RefusalReason::Busy);
         }
         self.wants.on_client(&open.pool);
@@ -52,6 +53,7 @@ impl Leasing {
         } else {
             RefusalReason::Busy
         };
+        self.bar_earlier_attempts(shared, &open);
         shared.refuse(from, &open, reason);
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::protocol::message::{AckPoint, Closed, ClosedReason, Hint, Message, Open, Opened, Placement, RefusalReason};
 use crate::protocol::route::Route;
-use crate::protocol::{Attach, Attempt, DirId, Moment};
+use crate::protocol::{Attach, Attempt, DirId, Moment, SlotId, WorkerId};
 use crate::session::tests::{Bench, INTERVAL, config, key};
 use crate::session::{Config, Hosts, NoSlot, Outcome, Session};
 
@@ -326,42 +326,89 @@ fn a_waiting_client_asks_a_host_that_is_listed_later() {
 /// All hosts are overloaded. The page leaves one, and returns before that host has read the farewell.
 #[test]
 fn a_page_that_returns_to_a_slow_host_survives_its_own_farewell() {
-    for is_answer_late in [true, false] {
-        let (mut now, mut out) = (Moment::from_micros(1), Vec::new());
-        let mut page = Session::open(now, key(), bench().hit.config);
-        for is_away in [false, true, false] {
-            page.on_tick(now, &mut out);
-            assert_eq!(page.host().is_some(), is_away);
-            now += INTERVAL;
-        }
-        let (hit, attach) = (key(), Attach(1));
-        let attempt = if is_answer_late { Attempt(1) } else { page.attempt };
-        let now = now.before(INTERVAL);
-        let opened = Opened {
-            hit,
+    let (mut now, mut out) = (Moment::from_micros(1), Vec::new());
+    let mut page = Session::open(
+        now,
+        key(),
+        Config {
+            wait: Some(INTERVAL * 100),
+            ..bench().hit.config
+        },
+    );
+    // More often than slots may end under a client.
+    for turn in 0..41 {
+        page.on_tick(now, &mut out);
+        assert!(turn > 2 || page.host().is_some() == (turn == 1));
+        now += INTERVAL;
+    }
+    let (now, current) = (now.before(INTERVAL), page.attach);
+    assert!(current > Attach(20));
+    let closed = |attach, reason| {
+        Message::Closed(Closed {
+            hit: key(),
             attach,
-            attempt,
-            ..bench().opened()
-        };
-        let opened = Opened {
-            ack: AckPoint {
-                seq: 1,
-                offset: 0,
-                ..opened.ack
-            },
-            ..opened
-        };
-        page.on_message(now, Route::Broker, Message::Opened(opened), &mut out);
-        assert_eq!(page.is_open(), !is_answer_late);
-        let closed = Closed {
-            hit,
-            attach,
-            reason: ClosedReason::Done,
+            reason,
             started: 0,
             answered: 0,
             note: String::new(),
+        })
+    };
+    for attach in [Attach(1), current] {
+        let opened = bench().opened();
+        let ack = AckPoint {
+            seq: 1,
+            offset: 0,
+            ..opened.ack
         };
-        page.on_message(now, Route::Broker, Message::Closed(closed), &mut out);
-        assert_eq!((page.outcome(), page.attach), (None, Attach(2)));
+        let opened = Opened {
+            attach,
+            attempt: page.attempt,
+            ack,
+            ..opened
+        };
+        page.on_message(now, Route::Broker, Message::Opened(opened), &mut out);
+        page.on_message(now, Route::Broker, closed(Attach(1), ClosedReason::Done), &mut out);
+        assert_eq!((page.outcome(), page.is_open()), (None, attach == current));
+    }
+    page.on_message(now, Route::Broker, closed(current, ClosedReason::WorkerLeft), &mut out);
+    assert_eq!((page.outcome(), page.attach.0), (None, current.0 + 1));
+}
+
+/// Rule N4, for a broker that does not bar the first OPEN itself.
+#[test]
+fn a_client_withdraws_its_request_before_it_follows_the_refusal_of_a_repetition() {
+    let mut bench = bench();
+    bench.pass(INTERVAL);
+    assert_eq!(open(&mut bench).attempt, Attempt(2));
+    bench.receive(refused(2, RefusalReason::Busy, &[("beta", 1)]));
+    assert!(matches!(bench.out[..], [(_, Message::Withdraw(_))]) && bench.hit.host().is_none());
+    bench.receive(refused(2, RefusalReason::Withdrawn, &[]));
+    assert_eq!(bench.hit.host(), Some("beta"));
+}
+
+/// Rule N6.
+#[test]
+fn a_client_waits_for_a_silent_worker_until_its_deadline_and_asks_for_no_second_slot() {
+    for (timeout, ends_after) in [(1, 5), (40, 41)] {
+        let config = Config {
+            wait: None,
+            timeout: Some(INTERVAL * timeout),
+            ..bench().hit.config
+        };
+        let mut bench = Bench::new(|now| Session::open(now, key(), config));
+        for waited in 0..ends_after {
+            let Open { attempt, resume, .. } = open(&mut bench);
+            assert_eq!(resume, INTERVAL * waited >= bench.hit.config.ttl);
+            let silent_slot = Some(SlotId::new(WorkerId(3), 1));
+            bench.receive(Message::Placement(Placement {
+                hit: key(),
+                attempt,
+                silent_slot,
+                ..Placement::default()
+            }));
+            bench.pass(INTERVAL);
+        }
+        assert_eq!(bench.hit.outcome(), Some(&Outcome::Deadline));
+        assert_eq!(bench.hit.silent_worker().as_deref(), Some("alpha/w3"));
     }
 }

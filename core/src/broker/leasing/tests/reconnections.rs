@@ -1,0 +1,50 @@
+//! The broker's half of rules N2 and N4. In the simulator, the client's half would hide a bug here.
+
+use super::*;
+
+/// Rule N4.
+#[test]
+fn the_first_open_gets_no_slot_after_its_repetition_was_refused_or_has_expired() {
+    for queue in [false, true] {
+        let mut bench = Bench::new();
+        bench.open(
+            "client",
+            Open {
+                queue,
+                age_ms: 1,
+                ..open(1, 2)
+            },
+        );
+        for _ in 0..4 {
+            bench.advance(INTERVAL);
+        }
+        bench.register("slot", 1, None);
+        bench.open("other", open(1, 1));
+        assert_eq!(bench.machine.hits(), 0);
+        bench.open("client", open(1, 3));
+        assert_eq!(bench.machine.hits(), 1);
+    }
+}
+
+/// Rule N2.
+#[test]
+fn a_client_that_returns_without_a_farewell_gets_a_new_lease() {
+    let mut bench = Bench::new();
+    bench.register("slot", 1, None);
+    bench.open("other", open(1, 1));
+    bench.route("slot", Command::Opened, 1);
+    bench.out.clear();
+    bench.open(
+        "client",
+        Open {
+            attach: Attach(2),
+            ..open(1, 2)
+        },
+    );
+    assert!(matches!(&bench.out[0], Action::Send(_, Message::Close(close)) if close.attach == Attach(1)));
+    for _ in 0..2 {
+        bench.route("slot", Command::Closed, 1);
+    }
+    bench.route("slot", Command::Opened, 2);
+    assert_eq!(bench.forwarded.last(), Some(&(peer("client"), Command::Opened)));
+}

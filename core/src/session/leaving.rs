@@ -1,0 +1,80 @@
+//! How a client gives up a host or a slot before anything has run, and asks for another (rules O3, O6 and N1).
+
+use super::host_selector::Next;
+use super::phase::{Phase, Step};
+use super::{Farewell, NoSlot, Outbox, Session};
+use crate::protocol::message::{AckPoint, Close, CloseReason, Message, RefusalReason};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::route::Route;
+use crate::protocol::{Attach, Moment};
+
+/// For how many of its earlier attach numbers a returning client repeats CLOSE. It gives up about one per interval, and a slot that
+/// still serves an older one soon reaches the ttl.
+const CLOSES_REPEATED_MAX: u32 = 8;
+
+impl Session {
+    /// The messages by which the client withdraws its OPEN from a host that it has left. If the host does not get them, a
+    /// slot there may wait for the client until the ttl is over.
+    pub const fn take_farewell(&mut self) -> Option<Farewell> {
+        self.farewell.take()
+    }
+
+    /// Asks another host, because this one does not answer. Stays if there is no other, or if this one may run a request
+    /// (rule O6).
+    pub(super) fn leave_host(&mut self, now: Moment) {
+        if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
+            return;
+        }
+        let next = if self.is_open() || self.sent().is_some() {
+            let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
+            self.farewell = Some((self.host().map(str::to_owned), messages));
+            if !is_off(Rule::N1) {
+                // The client may be back before its farewell arrives.
+                self.attach.0 = self.attach.0.saturating_add(1);
+            }
+            self.selector.on_lost(self.key)
+        } else {
+            self.selector.on_unreachable(self.key)
+        };
+        self.start_again(now, next);
+    }
+
+    /// Frees a slot that may still wait for this client under an earlier attach number, because the farewell was lost.
+    /// Needed by: brokers up to 0.8.0, which lack rule N2.
+    pub(super) fn repeat_farewells(&self, out: &mut Outbox) {
+        let has_left_host = self.attach.0 > self.slots_ended + 1;
+        if !has_left_host || is_off(Rule::N2) {
+            return;
+        }
+        for attach in self.attach.0.saturating_sub(CLOSES_REPEATED_MAX).max(1)..self.attach.0 {
+            let close = Close {
+                hit: self.key,
+                attach: Attach(attach),
+                reason: CloseReason::Abandoned,
+                ack: AckPoint::default(),
+                note: String::new(),
+            };
+            out.push((Route::Broker, Message::Close(close)));
+        }
+    }
+
+    /// The Hit has ended before it has begun, so the client asks for another slot (rule O3). A higher attach number
+    /// distinguishes the new slot from the old one.
+    pub(super) fn start_over(&mut self, now: Moment) {
+        let next = match &mut self.phase {
+            Phase::Asking(asking) if asking.step == Step::Withdrawing => return self.end_without_slot(),
+            // The broker has not found a slot.
+            Phase::Asking(asking) => {
+                asking.why = NoSlot::Refused(RefusalReason::Busy);
+                self.selector.on_lost(self.key)
+            }
+            _ => {
+                self.selector.restart();
+                if self.slots_ended == 0 { Next::Ask } else { Next::Pause }
+            }
+        };
+        self.slots_ended += 1;
+        self.attach.0 = self.attach.0.saturating_add(1);
+        self.start_again(now, next);
+    }
+}

@@ -1,0 +1,278 @@
+//! The clock, the connections and their faults. Like TCP, a connection keeps the order of its messages, but a later connection can
+//! overtake it, and each end learns separately that it has broken.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use zhit_core::protocol::{Message, Moment, Peer};
+
+use super::plan::{Plan, READY, START, Trouble};
+use crate::support::rng::Rng;
+use crate::support::seeds::Tally;
+
+const NEVER: Moment = Moment::from_micros(u64::MAX);
+
+/// How long a connection to an unplugged host looks alive: libzmq waits for the silence limit.
+const NOTICED_AFTER: Duration = Duration::from_secs(3);
+
+/// The round trips of a handshake with keys.
+const HANDSHAKE_ROUND_TRIPS: u32 = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Process {
+    Broker(usize),
+    Worker(usize),
+    Client(usize),
+    Operator(usize),
+}
+
+/// The number of a connection. Its broker uses it as the address.
+pub(super) type Line = usize;
+
+/// The two ends of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Caller,
+    Broker,
+}
+
+struct Connection {
+    caller: Process,
+    host: usize,
+    is_local: bool,
+    up_at: Moment,
+    /// For each end: when it closes the connection, and when its last message arrives.
+    closed_at: [Moment; 2],
+    busy_until: [Moment; 2],
+}
+
+pub(super) struct Delivery {
+    pub(super) line: Line,
+    pub(super) to: End,
+    pub(super) message: Message,
+}
+
+pub(super) struct Network {
+    pub(super) now: Moment,
+    pub(super) rng: Rng,
+    pub(super) plan: Plan,
+    pub(super) tally: Tally,
+    connections: Vec<Connection>,
+    under_way: BTreeMap<(Moment, u64), Box<Delivery>>,
+    sent: u64,
+    stalled_until: BTreeMap<Process, Moment>,
+    is_traced: bool,
+}
+
+pub(super) fn line_of(peer: Peer) -> Line {
+    Line::from_be_bytes(peer.routing_id().try_into().expect("the address of a connection"))
+}
+
+impl Network {
+    pub(super) fn new(plan: Plan, is_traced: bool) -> Self {
+        Self {
+            now: START,
+            rng: Rng::of([plan.seed, 8, 11]),
+            plan,
+            tally: Tally::new(),
+            connections: Vec::new(),
+            under_way: BTreeMap::new(),
+            sent: 0,
+            stalled_until: BTreeMap::new(),
+            is_traced,
+        }
+    }
+
+    /// Counts an event, and adds it to the trace.
+    pub(super) fn note(&mut self, process: Process, what: &str) {
+        *self.tally.entry(what.to_owned()).or_default() += 1;
+        if self.is_traced {
+            println!("{:?} {process:?}: {what}", self.now);
+        }
+    }
+
+    /// How long a new connection to another machine takes.
+    pub(super) fn handshake(&self) -> Duration {
+        self.plan.round_trip * HANDSHAKE_ROUND_TRIPS
+    }
+
+    /// Makes a new connection to the broker of a host.
+    pub(super) fn connect(&mut self, caller: Process, host: usize, is_local: bool) -> Line {
+        self.connections.push(Connection {
+            caller,
+            host,
+            is_local,
+            up_at: self.now + self.handshake() * u32::from(!is_local),
+            closed_at: [NEVER; 2],
+            busy_until: [self.now; 2],
+        });
+        self.connections.len() - 1
+    }
+
+    /// Replaces a connection that has broken, as libzmq does. Returns whether messages can be sent.
+    pub(super) fn keep_up(&mut self, line: &mut Line) -> bool {
+        let Connection {
+            caller,
+            host,
+            is_local,
+            closed_at,
+            ..
+        } = self.connections[*line];
+        if closed_at[End::Caller as usize] <= self.now {
+            *line = self.connect(caller, host, is_local);
+        }
+        self.connections[*line].up_at <= self.now && !self.is_unplugged(*line, NOTICED_AFTER)
+    }
+
+    /// The caller closes the connection. What it has sent still arrives.
+    pub(super) fn hang_up(&mut self, line: Line) {
+        let connection = &mut self.connections[line];
+        let read_at = connection.busy_until[End::Broker as usize].max(self.now);
+        connection.closed_at = [self.now, read_at.min(connection.closed_at[End::Broker as usize])];
+    }
+
+    /// The broker of this host has died, and its connections with it.
+    pub(super) fn on_broker_died(&mut self, host: usize) {
+        let connections = &mut self.connections;
+        for connection in connections.iter_mut().filter(|connection| connection.host == host) {
+            connection.closed_at = [self.now; 2];
+        }
+        self.under_way
+            .retain(|_, next| next.to == End::Caller || connections[next.line].host != host);
+    }
+
+    pub(super) fn peer(&self, line: Line) -> Peer {
+        let peer = Peer::from_routing_id(&line.to_be_bytes()).expect("a short id");
+        if self.connections[line].is_local {
+            peer
+        } else {
+            peer.public()
+        }
+    }
+
+    pub(super) fn host(&self, line: Line) -> usize {
+        self.connections[line].host
+    }
+
+    pub(super) fn process(&self, line: Line, end: End) -> Process {
+        match end {
+            End::Caller => self.connections[line].caller,
+            End::Broker => Process::Broker(self.host(line)),
+        }
+    }
+
+    /// Whether one end of this connection has been unplugged for so long.
+    fn is_unplugged(&self, line: Line, span: Duration) -> bool {
+        let Trouble::Unplugged(host, at) = self.plan.trouble else {
+            return false;
+        };
+        let connection = &self.connections[line];
+        !connection.is_local
+            && at + span <= self.now
+            && (connection.host == host || connection.caller == Process::Broker(host))
+    }
+
+    /// With this chance, a fault begins now. Returns when it ends.
+    pub(super) fn draw_fault(&mut self, percent: f64) -> Option<Moment> {
+        if !(READY..self.plan.heals_at).contains(&self.now) || !self.rng.chance(percent) {
+            return None;
+        }
+        let longest = self.rng.pick(&[(2, 300), (6, 3000), (2, 6000), (1, 30_000)]);
+        Some((self.now + self.rng.millis(0..longest)).min(self.plan.heals_at))
+    }
+
+    pub(super) fn stall(&mut self, process: Process, until: Moment) {
+        self.note(process, "stalls");
+        self.stalled_until.insert(process, until);
+    }
+
+    pub(super) fn is_running(&self, process: Process) -> bool {
+        self.stalled_until.get(&process).is_none_or(|until| *until <= self.now)
+    }
+
+    /// Sends a message. Returns `false` if the sender knows that there is no connection.
+    pub(super) fn send(&mut self, line: Line, to: End, message: Message) -> bool {
+        let Connection {
+            caller,
+            is_local,
+            up_at,
+            closed_at,
+            ..
+        } = self.connections[line];
+        if !(up_at..closed_at[1 - to as usize]).contains(&self.now) || self.is_unplugged(line, NOTICED_AFTER) {
+            return false;
+        }
+        let may_fail = !is_local && matches!(caller, Process::Client(_) | Process::Operator(_));
+        if closed_at[to as usize] <= self.now
+            || self.is_unplugged(line, Duration::ZERO)
+            || (may_fail && self.disturb(line, to, &message))
+        {
+            return true;
+        }
+        let at = self.now + self.rng.micros(50..400) + self.plan.round_trip / 2 * u32::from(!is_local);
+        let last_at = &mut self.connections[line].busy_until[to as usize];
+        *last_at = at.max(*last_at);
+        self.sent += 1;
+        self.under_way
+            .insert((*last_at, self.sent), Box::new(Delivery { line, to, message }));
+        true
+    }
+
+    /// Perhaps lets a connection fail at its next message. Returns whether this message is lost.
+    fn disturb(&mut self, line: Line, to: End, message: &Message) -> bool {
+        // Most can go wrong while a request is on its way without a slot.
+        let has_request = matches!(message, Message::Open(open) if !open.packet.segments.is_empty());
+        let percent = self.plan.connection_faults * if has_request { 3.0 } else { 1.0 };
+        let Some(until) = self.draw_fault(percent) else {
+            return false;
+        };
+        let now = self.now;
+        let (what, held_until, closed_at, is_lost) = self.rng.pick(&[
+            (3, ("connection holds messages back", until, [NEVER; 2], false)),
+            (
+                2,
+                (
+                    "connection delivers after its caller has left",
+                    until,
+                    [now, until],
+                    false,
+                ),
+            ),
+            (1, ("connection breaks before a message", now, [now; 2], true)),
+            (2, ("connection breaks after a message", now, [now; 2], false)),
+            (1, ("connection breaks unnoticed", now, [until, now], true)),
+        ]);
+        let connection = &mut self.connections[line];
+        connection.busy_until[to as usize] = held_until.max(connection.busy_until[to as usize]);
+        connection.closed_at = [0, 1].map(|end| closed_at[end].min(connection.closed_at[end]));
+        self.note(self.process(line, End::Caller), what);
+        is_lost
+    }
+
+    /// Advances the clock to the next message that a process reads, but no further than `until`.
+    pub(super) fn receive(&mut self, until: Moment) -> Option<Delivery> {
+        while let Some(first) = self.under_way.first_entry().filter(|first| first.key().0 <= until) {
+            let ((at, number), next) = first.remove_entry();
+            self.now = at;
+            let receiver = self.process(next.line, next.to);
+            if self.is_running(receiver)
+                && let Some(until) = self.draw_fault(self.plan.stalls)
+            {
+                self.stall(receiver, until);
+            }
+            // A stopped worker still finds the messages of a dead broker in its socket.
+            let is_unread = matches!(receiver, Process::Client(_) | Process::Operator(_))
+                && self.connections[next.line].closed_at[End::Caller as usize] <= at;
+            if !self.is_running(receiver) {
+                self.under_way.insert((self.stalled_until[&receiver], number), next);
+            } else if !is_unread {
+                if self.is_traced {
+                    println!("{at:?} {receiver:?} on line {}: {:?}", next.line, next.message);
+                }
+                return Some(*next);
+            }
+        }
+        self.now = until;
+        None
+    }
+}
