@@ -719,6 +719,7 @@ fn processes() -> Processes {
         memory_bytes: u64::MAX,
     };
     Processes {
+        failing_grace_ms: None,
         list: vec![process],
         unstarted: 1,
         stuck: 2,

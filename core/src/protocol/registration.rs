@@ -98,6 +98,10 @@ pub struct Processes {
     /// `None`: no server ever sleeps.
     #[n(6)]
     pub demand: Option<Box<Demand>>,
+    /// Set while the worker has only a failing version left: its grace period, in milliseconds. The worker then gets one Hit per grace
+    /// period, as long as a healthy worker can take the others.
+    #[n(7)]
+    pub failing_grace_ms: Option<u32>,
 }
 
 /// The servers of a worker that starts them on demand (`--min-processes`).

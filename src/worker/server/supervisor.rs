@@ -207,6 +207,7 @@ impl Supervisor {
             is_sandboxed: self.servers.context.sandbox.is_some(),
             history: Some(Box::new(history)),
             demand: state.demand().map(Box::new),
+            failing_grace_ms: None,
         }
     }
 
