@@ -14,6 +14,9 @@
 //!
 //! A page *can move* to another slot if its first request has not begun, its client is still there, and the listener can see when the
 //! worker and all its servers are dead. The listener asks again at each tick, because a new broker does not know who waits for the end.
+//!
+//! The question about an offered Hit can reach the broker before the slot's own report does, or before the broker has read the state file of
+//! a dead worker. If the broker does not know such a Hit, the page is therefore *in doubt*, and the slot's record decides at the next tick.
 
 use std::time::Duration;
 
@@ -92,6 +95,8 @@ pub struct SlotRecord {
 enum State {
     Offered,
     Leased,
+    /// The broker does not know this offered Hit: either not yet, or no longer.
+    InDoubt,
     /// The broker can notice a death before the listener does, and before the worker's servers end.
     Orphaned {
         since: Moment,
@@ -176,7 +181,11 @@ impl PassedPage {
 
     /// Whether [`event_of_tick`](Self::event_of_tick) needs the records of the slots now.
     pub fn needs_records(&self, now: Moment) -> bool {
-        let is_unconfirmed = matches!(self.state, State::Offered) && now.since(self.passed_at) >= self.interval;
+        let is_unconfirmed = match self.state {
+            State::Offered => now.since(self.passed_at) >= self.interval,
+            State::InDoubt => true,
+            State::Leased | State::Orphaned { .. } => false,
+        };
         is_unconfirmed || (self.keeps_copy && (self.watched.is_none() || self.is_overdue(now, self.passed_at)))
     }
 
@@ -194,8 +203,12 @@ impl PassedPage {
             Some((key, started)) => (key == self.key).then_some(started),
             None => self.was_offered.then_some(0),
         };
+        let serves_it = |record: &SlotRecord| record.serves.is_some_and(|(key, _)| key == self.key);
+        if matches!(self.state, State::InDoubt) && !records.iter().any(serves_it) {
+            return Event::SlotEnded;
+        }
         // Earlier workers with this number may have left their files.
-        let rank = |record: &&SlotRecord| (record.serves.is_some_and(|(key, _)| key == self.key), !record.has_ended);
+        let rank = |record: &&SlotRecord| (serves_it(record), !record.has_ended);
         let Some(record) = records.iter().filter(is_it).max_by_key(rank) else {
             // The worker's file is gone, unless the caller has not read the files.
             let has_turned = self.needs_records(now);
@@ -227,6 +240,10 @@ impl PassedPage {
                 self.state = State::Orphaned { since, closed };
                 None
             }
+            Event::BrokerClosed(closed) if closed.reason == ClosedReason::Unknown && self.was_offered => {
+                self.state = State::InDoubt;
+                None
+            }
             Event::BrokerClosed(closed) => Some(self.end(closed, look)),
             Event::WorkerEnded { with_servers } => self.on_worker_ended(with_servers, look),
             Event::WorkerStopped { has_started } => Some(Action::TimeOut { has_started }),
@@ -256,7 +273,7 @@ impl PassedPage {
             _ if now.since(self.passed_at) < self.interval => None,
             // The broker would answer that an unknown Hit has ended.
             State::Offered if !has_turned => None,
-            State::Offered | State::Leased => {
+            State::Offered | State::Leased | State::InDoubt => {
                 self.state = State::Leased;
                 Some(Action::Ask)
             }

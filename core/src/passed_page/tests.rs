@@ -100,6 +100,22 @@ fn the_broker_is_asked_about_the_hit_of_a_worker_that_has_died_before_its_next_t
 }
 
 #[test]
+fn an_offered_page_that_the_broker_does_not_know_yet_stays_while_its_slot_records_it() {
+    let mut page = page(true, true, None);
+    page.on_event(at(0), DEATH, begun);
+    assert_eq!(page.on_event(at(1), TICK, no_look), Some(Action::Ask));
+    let unknown = closed(ClosedReason::Unknown);
+    assert_eq!(page.on_event(at(1), Event::BrokerClosed(&unknown), no_look), None);
+    assert!(page.needs_records(at(2)));
+    assert_eq!(page.event_of_tick(at(2), &[record(None)], false), Event::SlotEnded);
+    let tick = page.event_of_tick(at(2), &[record(Some((KEY, 1)))], false);
+    assert_eq!(page.on_event(at(2), tick, no_look), Some(Action::Ask));
+    let died = closed(ClosedReason::WorkerDied);
+    let lost = Action::End(Some(describe::loss(&died)));
+    assert_eq!(page.on_event(at(2), Event::BrokerClosed(&died), no_look), Some(lost));
+}
+
+#[test]
 fn a_page_moves_only_if_no_process_can_have_read_its_request() {
     let after = |event, look: fn() -> Look| page(false, true, None).on_event(at(0), event, look);
     assert_eq!(after(Event::HandedBack, no_look), Some(Action::Move));
