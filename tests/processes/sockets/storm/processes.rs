@@ -127,9 +127,10 @@ impl Processes {
         flags: &[&str],
         cheat: &str,
     ) -> (Self, Addresses) {
-        if let Ok(program) = std::env::var("ZHIT_STORM_PROGRAM") {
-            for host in &mut hosts {
-                host.use_build(&program);
+        // `OLD:NEW` makes a mixed cluster: the hosts take the programs in turn.
+        if let Ok(programs) = std::env::var("ZHIT_STORM_PROGRAM") {
+            for (host, program) in hosts.iter_mut().zip(programs.split(':').cycle()) {
+                host.use_build(program);
             }
         }
         let (room, number) = (hosts[0].room(), slots.to_string());
