@@ -185,7 +185,7 @@ fn each_request_has_its_own_deadline() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
     let script = "trap '' TERM; echo started > $ROOM/started; while :; do sleep 0.05; done";
     let host = Host::with_script(1, &["--grace", "500ms"], script);

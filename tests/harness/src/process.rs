@@ -45,7 +45,8 @@ const FOREIGN: [&str; 9] = [
 ];
 
 /// Variables that are meant for the tests.
-pub(crate) const FOR_TESTS: [&str; 8] = [
+pub(crate) const FOR_TESTS: [&str; 9] = [
+    "SKIP_SLOW_TESTS",
     "ZHIT_GENERATE",
     "ZHIT_LAYOUTS_WRITE",
     "ZHIT_SCALE",
