@@ -3,6 +3,7 @@
 
 mod doubts;
 mod paths;
+mod resolved;
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
@@ -19,6 +20,7 @@ use rustix::fs::{Access, access};
 use tracing::warn;
 
 use self::paths::Link;
+use self::resolved::Resolved;
 use crate::layout::{Allowed, Handler, Place};
 use crate::os::confinement::{Confinement, Grant, Guards};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
@@ -81,7 +83,7 @@ pub enum Role<'a> {
     Alone,
     /// It may use all private directories, because its copies can only narrow its rules.
     Template,
-    /// It may read the directory of its template.
+    /// It may read the directory of its template, and uses the paths that the template has resolved.
     CopyOf(&'a Home),
 }
 
@@ -143,7 +145,7 @@ impl Sandbox {
     /// # Errors
     /// An error of the system, for people.
     pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<Cell, String> {
-        self.enclose_with(command, |_| Some((scratch?.to_owned(), Grant::Write)))
+        self.enclose_with(command, Role::Alone, |_| Some((scratch?.to_owned(), Grant::Write)))
     }
 
     /// The same for a server.
@@ -151,7 +153,7 @@ impl Sandbox {
     /// # Errors
     /// An error of the system, for people.
     pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<Cell, String> {
-        self.enclose_with(command, |home| match role {
+        self.enclose_with(command, role, |home| match role {
             Role::Alone => None,
             Role::Template => Some((home.path.parent()?.to_owned(), Grant::Write)),
             Role::CopyOf(template) => Some((template.path.clone(), Grant::Read)),
@@ -162,10 +164,11 @@ impl Sandbox {
     fn enclose_with(
         &self,
         command: &mut Command,
+        role: Role<'_>,
         further: impl Fn(&Home) -> Option<(PathBuf, Grant)>,
     ) -> Result<Cell, String> {
         let mut enclose = || {
-            let home = self.new_home()?;
+            let home = self.new_home(role)?;
             let mut cell = self.enclose_in(Arc::clone(&home), command, further(&home))?;
             if let Some(socket) = &self.allowed.keeper {
                 let keeper = rustix::io::fcntl_dupfd_cloexec(UnixStream::connect(socket)?, FIRST_OTHER_FD)?;
@@ -206,8 +209,8 @@ impl Sandbox {
         Ok(Arc::clone(&base))
     }
 
-    fn relative_links(&self) -> Vec<Link<'static>> {
-        paths::links(self.allowed.read.iter().chain(&self.allowed.write), start_dir())
+    fn relative_links<'a>(&self, dir: &'a Path) -> Vec<Link<'a>> {
+        paths::links(self.allowed.read.iter().chain(&self.allowed.write), dir)
     }
 
     /// The private directory is both the working directory and `HOME`, so two allowed paths may need the same name in it.
@@ -215,7 +218,7 @@ impl Sandbox {
         if self.in_home.is_empty() || start_dir().canonicalize().ok() == self.user_home.canonicalize().ok() {
             return Ok(());
         }
-        for (relative, _) in self.relative_links() {
+        for (relative, _) in self.relative_links(start_dir()) {
             let overlaps = |name: &&PathBuf| name.starts_with(&relative) || relative.starts_with(name);
             if let Some(name) = self.in_home.iter().find(overlaps) {
                 let (relative, name) = (relative.display(), name.display());
@@ -232,17 +235,34 @@ impl Sandbox {
         self.in_home.iter().map(|name| self.user_home.join(name)).collect()
     }
 
-    fn new_home(&self) -> io::Result<Arc<Home>> {
+    fn resolve(&self) -> io::Result<Arc<Resolved>> {
+        let dir = std::path::absolute(start_dir())?;
+        Ok(Arc::new(Resolved::new(&self.allowed, &self.paths_in_home(), &dir)))
+    }
+
+    fn new_home(&self, role: Role<'_>) -> io::Result<Arc<Home>> {
         let base = self.base()?;
         let path = base.path().join(self.homes.fetch_add(1, Ordering::Relaxed).to_string());
         DirBuilder::new().mode(0o700).create(&path)?;
-        let home = Home::new(path, &base);
-        let mut links = self.relative_links();
+        let mut home = Home::new(path, &base);
+        match role {
+            Role::Alone => {}
+            Role::Template => home.resolved = Some(self.resolve()?),
+            Role::CopyOf(template) => {
+                (home.resolved, home.program) = (template.resolved.clone(), template.program.clone())
+            }
+        }
+        let resolved = home.resolved.as_deref();
+        let mut links = self.relative_links(resolved.map_or(start_dir(), |resolved| &resolved.dir));
         links.extend(self.in_home.iter().map(|name| (name.clone(), self.user_home.as_path())));
         for (name, dir) in paths::outermost(links) {
             let link = home.path.join(&name);
             link.parent().map_or(Ok(()), fs::create_dir_all)?;
-            symlink(std::path::absolute(dir.join(name))?, link)?;
+            let path = std::path::absolute(dir.join(name))?;
+            symlink(
+                resolved.and_then(|resolved| resolved.target_of(&path)).unwrap_or(&path),
+                link,
+            )?;
         }
         Ok(Arc::new(home))
     }
@@ -270,25 +290,16 @@ impl Sandbox {
             .env("TMPDIR", path)
             .env("ZHIT_SANDBOX", "1");
 
-        let Allowed { read, write, list, .. } = &self.allowed;
+        let resolved = home.resolved.clone().map_or_else(|| self.resolve(), Ok)?;
         // The first program in this directory is its server, whose symbols a debugger needs.
-        let program = path_of(command.get_program());
+        let program = path_of(command.get_program()).and_then(|path| resolved.resolve(&path));
         let programs = [program.clone(), home.program.get_or_init(|| program).clone()];
-        let writable: Vec<_> = write
-            .iter()
-            .filter_map(|path| dir.join(path).canonicalize().ok())
-            .collect();
-        let in_home = self.paths_in_home();
-        let readable = programs.iter().flatten().chain(read).chain(&in_home);
-        let chosen = (readable.map(|path| (path, Grant::Read)))
-            .chain(write.iter().map(|path| (path, Grant::Write)))
-            .chain(list.iter().map(|path| (path, Grant::List)))
-            .filter_map(|(path, grant)| Some((paths::resolve(&dir.join(path), &writable)?, grant)));
         let own = [path, Path::new("/dev/null")].into_iter();
         let grants: Vec<_> = (self.system.iter().map(|path| (path.clone(), Grant::Read)))
             .chain(own.map(|path| (path.to_owned(), Grant::Write)))
             .chain(further)
-            .chain(chosen)
+            .chain(programs.into_iter().flatten().map(|path| (path, Grant::Read)))
+            .chain(resolved.grants())
             .collect();
         Ok(Cell {
             confinement: Some(self.guards.confine(&grants)?),
@@ -326,12 +337,19 @@ pub struct Home {
     path: PathBuf,
     base: Weak<TemporaryBase>,
     program: OnceLock<Option<PathBuf>>,
+    /// Set for a template and its copies.
+    resolved: Option<Arc<Resolved>>,
 }
 
 impl Home {
     fn new(path: PathBuf, base: &Arc<TemporaryBase>) -> Self {
         let (base, program) = (Arc::downgrade(base), OnceLock::new());
-        Self { path, base, program }
+        Self {
+            path,
+            base,
+            program,
+            resolved: None,
+        }
     }
 
     /// Its absolute path.

@@ -1,0 +1,53 @@
+//! Where the allowed paths lead at one moment.
+//!
+//! A copy can only narrow the rules of its template. If it followed a link that has moved since, it could read neither target, so a template
+//! and its copies share one result.
+
+use std::path::{Path, PathBuf};
+
+use super::paths;
+use crate::layout::Allowed;
+use crate::os::confinement::Grant;
+
+#[derive(Debug)]
+pub(super) struct Resolved {
+    /// The directory in which relative paths begin.
+    pub(super) dir: PathBuf,
+    writable: Vec<PathBuf>,
+    /// Each allowed path, its target, and what a process may do there.
+    targets: Vec<(PathBuf, PathBuf, Grant)>,
+}
+
+impl Resolved {
+    /// `dir` must be absolute. `in_home`: further paths to read.
+    pub(super) fn new(allowed: &Allowed, in_home: &[PathBuf], dir: &Path) -> Self {
+        let Allowed { read, write, list, .. } = allowed;
+        let writable: Vec<_> = write
+            .iter()
+            .filter_map(|path| dir.join(path).canonicalize().ok())
+            .collect();
+        let dir = paths::resolve(dir, &writable).unwrap_or_else(|| dir.to_owned());
+        let targets = (read.iter().chain(in_home).map(|path| (path, Grant::Read)))
+            .chain(write.iter().map(|path| (path, Grant::Write)))
+            .chain(list.iter().map(|path| (path, Grant::List)))
+            .filter_map(|(path, grant)| Some((dir.join(path), paths::resolve(&dir.join(path), &writable)?, grant)))
+            .collect();
+        Self { dir, writable, targets }
+    }
+
+    pub(super) fn grants(&self) -> impl Iterator<Item = (PathBuf, Grant)> {
+        self.targets.iter().map(|(_, target, grant)| (target.clone(), *grant))
+    }
+
+    /// Where this path led, if it is one of the allowed paths.
+    pub(super) fn target_of(&self, path: &Path) -> Option<&PathBuf> {
+        self.targets
+            .iter()
+            .find_map(|(allowed, target, _)| (allowed == path).then_some(target))
+    }
+
+    /// Where another path leads now. See [`paths::resolve`].
+    pub(super) fn resolve(&self, path: &Path) -> Option<PathBuf> {
+        paths::resolve(&self.dir.join(path), &self.writable)
+    }
+}

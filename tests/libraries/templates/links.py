@@ -1,0 +1,23 @@
+"""The sandbox of a copy uses the paths that its template resolved, so a link can move before the reload."""
+# needs: landlock
+
+import signal
+
+from preloaded import SANDBOX, Served
+from support import Site, equal, eventually
+
+with Site() as site:
+    old = site.write("one/prices", "one")
+    site.write("two/prices", "two")
+    current = site.folder / "current"
+    current.symlink_to("one")
+    served = Served(site, "", *SANDBOX, "--allow-read", "current", "--processes", "1", "--max-hits", "1")
+    read = "open('current/prices').read()"
+    equal(served(read), "one")
+    current.unlink()
+    current.symlink_to("two")
+    for _ in range(3):
+        equal(served(f"{read}, open('{old}').read()"), ("one", "one"))
+    served.process.send_signal(signal.SIGHUP)
+    eventually("the new release serves", lambda: served(read) == "two")
+    served.stop()
