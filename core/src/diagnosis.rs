@@ -183,7 +183,8 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
         Symptom::Exited(status) => {
             let mut text =
                 format!("the server exited soon after its start ({status}); its output is in the worker's log");
-            if position.serves_without(facts.id) {
+            let is_second = position.serves_without(facts.id) || fleet.has_fallback(facts.id);
+            if is_second && !position.has_had_hit(facts.id) {
                 text += if has_keeper {
                     "; if it cannot run twice at the same time (a lock, a port, a licence), use a Pool with stop_first=True"
                 } else {
@@ -211,12 +212,12 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
         } if waited >= patience && position.is_starting(facts.id) => {
             let may_need_longer = waited < patience * START_PATIENCES && !position.has_hung();
             let is_patient = may_need_longer || is_held || facts.has_no_deadlines;
-            let level = if is_patient {
-                Level::Trouble(ServerState::Starting)
+            let (event, level) = if is_patient {
+                (None, Level::Trouble(ServerState::Starting))
             } else {
-                FAILED
+                (Some(Event::Stalled), FAILED)
             };
-            Verdict::always(None, level, slow_start(facts, must_close, is_held, has_keeper))
+            Verdict::always(event, level, slow_start(facts, must_close, is_held, has_keeper))
         }
         Symptom::Closes => {
             let text = format!("{any_process} closes each connection at once; look into its output or log");

@@ -1,22 +1,36 @@
 //! Decides when the servers of a worker start and end, and which of them gets new Hits. Pure.
 //!
 //! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for each of
-//! `--processes`. Each position replaces its own server (`position.rs`). This file chooses among the positions, and renews them one after
-//! the other. The first one begins the trial of the new version (`trial.rs`). With `--min-processes`, positions sleep and wake
-//! (`demand.rs`).
+//! `--processes`. This file chooses among the positions.
+//!
+//! | module | decides |
+//! |---|---|
+//! | `position` | how one position replaces its server |
+//! | `versions` | which version each position runs |
+//! | `trial` | how many Hits a new version gets |
+//! | `verdict` | whether a version is refused, and what messages say about it |
+//! | `templates` | when the templates of `--preload` load, fork and end |
+//! | `demand` | when positions sleep and wake (`--min-processes`) |
 
 mod demand;
 mod position;
+mod templates;
 mod trial;
+mod verdict;
+mod versions;
 
 use std::time::Duration;
 
 use self::demand::Orders;
 pub use self::demand::Shrinking;
 pub use self::position::Position;
+use self::templates::Templates;
+pub use self::templates::{Loss, Preload, TemplateAction, TemplateId};
 use self::trial::Trial;
+pub use self::verdict::Standing;
+use self::versions::{Attempts, Version};
 use crate::protocol::Moment;
-use crate::protocol::message::{Outcome, ProcessState};
+use crate::protocol::message::ProcessState;
 
 /// Identifies a server of a worker. In each position, a newer server has a higher id. If a server fails, its next process has the
 /// same id.
@@ -25,7 +39,7 @@ pub type ServerId = u64;
 /// An action for the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start the server, and find out whether it works.
+    /// Start the server, and find out whether it works. With `--preload`, a [`TemplateAction`] provides its process later.
     Start(ServerId),
     /// End the Hits whose connections the server has not taken. They have not begun.
     Refuse(ServerId),
@@ -37,6 +51,8 @@ pub enum Action {
     Kill(ServerId),
     /// The server has ended: forget it.
     Remove(ServerId),
+    /// Do something with a template.
+    Template(TemplateAction),
 }
 
 /// What can happen to a server.
@@ -44,6 +60,8 @@ pub enum Action {
 pub enum Event {
     /// It takes connections.
     Works,
+    /// It has been starting for so long that it probably never will. It may go on trying.
+    Stalled,
     /// It has begun the first reply of a Hit.
     Replied,
     /// A request has succeeded, for the first time in its Hit.
@@ -97,6 +115,8 @@ pub struct Policy {
     pub has_keeper: bool,
     /// `None`: all positions stay awake.
     pub shrinking: Option<Shrinking>,
+    /// `None`: each server loads the code itself.
+    pub preload: Option<Preload>,
 }
 
 /// A server, for people.
@@ -112,22 +132,17 @@ pub struct Summary {
     pub begun: u32,
 }
 
-/// What happens if the latest version does not start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Attempts {
-    /// It is started again and again.
-    Unlimited,
-    /// The fleet gives up.
-    One,
-    /// This has happened.
-    GivenUp,
-}
-
 /// The servers of a worker. There are none before the first [`renew`](Self::renew).
 #[derive(Debug)]
 pub struct Fleet {
     positions: Vec<Position>,
-    policy: Policy,
+    /// The twin of the first position, in which a new version is tried while all positions run the `fallback`.
+    twin: Position,
+    /// The twin's first server of the latest version.
+    candidate: Option<ServerId>,
+    latest: Version,
+    /// The old version, while its template keeps serving during a trial.
+    fallback: Option<Version>,
     /// For each position, its first server of the latest version; `None`: it is not renewed yet. Empty if no server is wanted.
     renewed: Vec<Option<ServerId>>,
     /// The position whose turn has come last, and its first server of that version.
@@ -135,6 +150,9 @@ pub struct Fleet {
     /// `None`: a request has succeeded on the latest version, or it needs no trial.
     trial: Option<Trial>,
     attempts: Attempts,
+    /// See [`is_failing`](Self::is_failing).
+    is_failing: bool,
+    templates: Templates,
     orders: Orders,
 }
 
@@ -144,11 +162,16 @@ impl Fleet {
         let count = u64::from(positions.max(1));
         Self {
             positions: (0..count).map(|index| Position::new(index, count)).collect(),
-            policy: Policy::default(),
+            twin: Position::twin(count),
+            candidate: None,
+            latest: Version::default(),
+            fallback: None,
             renewed: Vec::new(),
             turn: None,
             trial: None,
             attempts: Attempts::Unlimited,
+            is_failing: false,
+            templates: Templates::default(),
             orders: Orders::default(),
         }
     }
@@ -164,69 +187,35 @@ impl Fleet {
 
     /// The position of this server.
     pub fn position(&self, id: ServerId) -> &Position {
-        &self.positions[self.index_of(id)]
+        if self.twin.owns(id) {
+            &self.twin
+        } else {
+            &self.positions[self.index_of(id)]
+        }
     }
 
     fn position_mut(&mut self, id: ServerId) -> &mut Position {
         let index = self.index_of(id);
-        &mut self.positions[index]
+        if self.twin.owns(id) {
+            &mut self.twin
+        } else {
+            &mut self.positions[index]
+        }
     }
 
-    /// The first server of the latest version in the position of this one, if this one has that version.
-    fn renewed_as(&self, id: ServerId) -> Option<ServerId> {
-        (*self.renewed.get(self.index_of(id))?).filter(|first| id >= *first)
+    /// All positions and the twin, which follows the first one.
+    fn all(&self) -> impl Iterator<Item = &Position> {
+        let (first, others) = self.positions.split_at(1);
+        first.iter().chain([&self.twin]).chain(others)
+    }
+
+    fn all_mut(&mut self) -> impl Iterator<Item = &mut Position> {
+        self.positions.iter_mut().chain([&mut self.twin])
     }
 
     /// How servers are replaced.
     pub const fn policy(&self) -> Policy {
-        self.policy
-    }
-
-    /// Replaces the servers, because their program or address may be new.
-    pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
-        let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
-        self.trial = has_predecessor.then(|| Trial::after(self.trial));
-        (self.policy, self.turn) = (policy, None);
-        self.attempts = Attempts::Unlimited;
-        self.renewed = vec![None; self.positions.len()];
-        self.wake_for_version(now);
-        self.go_on_renewing(now, out);
-    }
-
-    /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`. If one of
-    /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
-    pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
-        (self.policy, self.turn, self.trial, self.attempts) = (policy, None, None, Attempts::One);
-        self.wake_for_version(now);
-        let restart = |position: &mut Position| Some(position.restart(now, policy, start_at, out));
-        self.renewed = self.positions.iter_mut().map(restart).collect();
-    }
-
-    /// If a server takes Hits, or has done so and sleeps, the fleet no longer gives up. Returns whether that is so.
-    pub fn keep_trying(&mut self) -> bool {
-        let is_serving = self.current().is_some() || (self.policy.shrinking.is_some() && self.is_renewed());
-        if is_serving {
-            self.attempts = Attempts::Unlimited;
-        }
-        is_serving
-    }
-
-    /// Whether the fleet gives up if this server fails now.
-    pub fn is_only_attempt(&self, id: ServerId) -> bool {
-        let is_unproven = |first| !self.position(id).has_served_since(first);
-        self.attempts == Attempts::One && self.renewed_as(id).is_some_and(is_unproven)
-    }
-
-    /// Whether a server of the last [`restart`](Self::restart) has never worked. Then none starts until the next one.
-    pub fn has_given_up(&self) -> bool {
-        self.attempts == Attempts::GivenUp
-    }
-
-    /// Whether all servers of the latest version have worked.
-    pub fn is_renewed(&self) -> bool {
-        let mut all = self.positions.iter().zip(&self.renewed);
-        !self.renewed.is_empty()
-            && all.all(|(position, first)| first.is_some_and(|first| position.has_served_since(first)))
+        self.latest.policy
     }
 
     /// Handles an event of a server. Returns whether it is news.
@@ -236,77 +225,43 @@ impl Fleet {
         self.orders.has_worked |= is_news && event == Event::Works;
         if gives_up {
             self.attempts = Attempts::GivenUp;
-            self.leave(now, out);
+            self.end_servers(now, out);
+        }
+        match event {
+            Event::Works => self.latest.has_worked |= is_news && self.renewed_as(id).is_some(),
+            Event::Succeeded => self.is_failing = false,
+            Event::Failed => self.templates.forget(id),
+            _ => {}
         }
         let is_tried = self.trial.is_some() && self.renewed_as(id).is_some();
         if is_tried && event == Event::Succeeded {
-            self.trial = None;
+            self.pass_trial(now, out);
         }
         if let Some(trial) = self.trial.as_mut().filter(|_| is_tried) {
             trial.on(event, is_news);
         }
-        if is_tried || matches!(event, Event::Works | Event::Failed) {
+        if self.trial.is_some() || is_tried || matches!(event, Event::Works | Event::Failed) {
             self.go_on_renewing(now, out);
         }
         is_news || gives_up
     }
 
-    /// How far the last [`renew`](Self::renew) has come. The caller knows if new servers fail to start.
-    pub fn renewal(&self) -> Outcome {
-        let is_on_trial = |summary: Summary| summary.state == ProcessState::OnTrial;
-        match self.trial {
-            _ if self.has_given_up() => Outcome::Refused,
-            Some(trial) if trial.next_hit_at().is_none() => Outcome::Refused,
-            Some(_) if self.is_renewed() || self.summaries().any(is_on_trial) => Outcome::OnTrial,
-            None if self.is_renewed() => Outcome::Done,
-            _ => Outcome::Pending,
-        }
-    }
-
-    /// What is wrong with a new version.
-    pub fn trouble(&self) -> Option<String> {
-        self.trial?.trouble(self.policy)
-    }
-
-    /// Renews the next position if the last one serves. A position that starts a process anyway gets the new version at once.
-    fn go_on_renewing(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if self.renewed.is_empty() {
-            return;
-        }
-        for (index, first) in self.renewed.iter_mut().enumerate().filter(|(_, first)| first.is_none()) {
-            let is_starting = !self.positions[index].is_settled();
-            let has_turn = self
-                .turn
-                .is_none_or(|(last, id)| self.positions[last].has_served_since(id));
-            if is_starting || has_turn {
-                let id = self.positions[index].renew(now, self.policy, out);
-                *first = Some(id);
-                if !is_starting {
-                    self.turn = Some((index, id));
-                }
-            }
-        }
-        let mut all = self.positions.iter().zip(&self.renewed);
-        let has_old = all.any(|(position, first)| position.serves_before(first.unwrap_or(ServerId::MAX)));
-        if let Some(trial) = &mut self.trial {
-            trial.is_alone |= !has_old;
-        }
-        let trial = self.trial.filter(|trial| !trial.is_alone);
-        for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.follow_trial(now, first.zip(trial), out);
-        }
-    }
-
     /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.renewed.clear();
-        self.positions.iter_mut().for_each(|position| position.drain(now, out));
+        (self.fallback, self.templates.wanted) = (None, None);
+        self.all_mut().for_each(|position| position.drain(now, out));
     }
 
     /// Each server ends after its last Hit.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
+        (self.fallback, self.templates.wanted, self.is_failing) = (None, None, false);
+        self.end_servers(now, out);
+    }
+
+    fn end_servers(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.renewed.clear();
-        self.positions.iter_mut().for_each(|position| position.leave(now, out));
+        self.all_mut().for_each(|position| position.leave(now, out));
     }
 
     /// So many Hits are over, and still run in the server at an address. Each keeps its place.
@@ -316,16 +271,14 @@ impl Fleet {
 
     /// From now on, each server has at most this time between SIGTERM and SIGKILL.
     pub fn hurry(&mut self, now: Moment, grace: Duration) {
-        self.positions
-            .iter_mut()
-            .for_each(|position| position.hurry(now, grace));
+        self.all_mut().for_each(|position| position.hurry(now, grace));
     }
 
     /// The least busy server that has a place for a Hit. `left`: the server that this Hit leaves, if it has had one.
     pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
         // Above the minimum, the first positions get all Hits that they can take, so that the others can sleep.
         let shared = self.minimum().saturating_sub(1);
-        let all = self.positions.iter().enumerate();
+        let all = self.positions.iter().enumerate().chain([(0, &self.twin)]);
         let all = all.filter_map(|(index, position)| position.vacant(left, index.saturating_sub(shared)));
         all.min_by(|(a, _), (b, _)| a.cmp(b)).map(|(_, id)| id)
     }
@@ -333,11 +286,13 @@ impl Fleet {
     /// A Hit begins on the [vacant](Self::vacant) server, which this returns.
     pub fn claim(&mut self, now: Moment, left: Option<ServerId>, out: &mut Vec<Action>) -> Option<ServerId> {
         let id = self.vacant(left)?;
-        let is_kept =
-            self.renewed_as(id).is_none() && self.trial.is_some_and(|trial| trial.suspends_max_hits(self.policy));
+        let is_kept = self.renewed_as(id).is_none()
+            && self
+                .trial
+                .is_some_and(|trial| trial.suspends_max_hits(self.position(id).policy()));
         self.position_mut(id).claim(now, id, is_kept, out);
         if let (Some(_), Some(trial)) = (self.renewed_as(id), &mut self.trial) {
-            trial.on_hit(now + self.policy.grace);
+            trial.on_hit(now + self.latest.policy.grace);
             self.go_on_renewing(now, out);
         }
         Some(id)
@@ -346,17 +301,17 @@ impl Fleet {
     /// A broadcast begins. Returns the servers that must answer it: all that have started. If their last Hit ends, they
     /// stay until the [end](Event::BroadcastEnded) of the broadcast.
     pub fn begin_broadcast(&mut self) -> Vec<ServerId> {
-        self.positions.iter_mut().flat_map(Position::begin_broadcast).collect()
+        self.all_mut().flat_map(Position::begin_broadcast).collect()
     }
 
     /// A server that takes Hits.
     pub fn current(&self) -> Option<ServerId> {
-        self.positions.iter().find_map(Position::current)
+        self.all().find_map(Position::current)
     }
 
     /// How many Hits the servers can have at a time.
     pub fn places(&self) -> u32 {
-        self.positions.iter().map(Position::places).sum()
+        self.all().map(Position::places).sum()
     }
 
     /// Number of positions in which no server has worked yet.
@@ -377,27 +332,36 @@ impl Fleet {
 
     /// Describes all servers, in the order of their positions.
     pub fn summaries(&self) -> impl Iterator<Item = Summary> {
-        self.positions.iter().flat_map(Position::summaries)
+        self.all().flat_map(Position::summaries)
     }
 
-    /// Does what is due. An early or repeated call changes nothing.
+    /// Does what is due. An early or repeated call changes nothing. With templates, call this after each event that starts or ends a
+    /// process.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.follow_demand(now, out);
         self.go_on_renewing(now, out);
-        self.positions
-            .iter_mut()
-            .for_each(|position| position.on_tick(now, out));
+        let earlier = out.len();
+        self.all_mut().for_each(|position| position.on_tick(now, out));
+        // A server may just have begun to serve, which gives the next position its turn.
+        if self.renewed.contains(&None) {
+            self.go_on_renewing(now, out);
+        }
+        self.queue_copies(&out[earlier..]);
+        self.turn_templates(now, out);
     }
 
     /// When to call [`on_tick`](Self::on_tick) at the latest.
     pub fn next_deadline(&self) -> Option<Moment> {
-        let deadlines = self.positions.iter().filter_map(Position::next_deadline);
-        deadlines.chain(self.orders.look_at).min()
+        let deadlines = self.all().filter_map(Position::next_deadline);
+        deadlines
+            .chain(self.orders.look_at)
+            .chain(self.templates.next_deadline())
+            .min()
     }
 
-    /// Whether no server is left.
+    /// Whether no server and no template is left.
     pub fn is_empty(&self) -> bool {
-        self.positions.iter().all(Position::is_empty)
+        self.all().all(Position::is_empty) && self.templates.is_empty()
     }
 }
 

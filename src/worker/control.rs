@@ -84,6 +84,7 @@ struct Report {
     trouble: String,
     unstarted: u32,
     is_exiting: bool,
+    is_failing: bool,
     layout: LayoutState,
     is_quiet: bool,
     demand: Option<Demand>,
@@ -235,11 +236,6 @@ impl Control {
         self.slots.iter().all(|(_, thread)| thread.is_finished())
     }
 
-    /// Whether a template of `--preload` still runs.
-    pub(super) const fn has_templates(&self) -> bool {
-        self.servers.has_templates()
-    }
-
     fn on_message(&mut self, now: Moment, message: Message) {
         if let Some(watch) = &mut self.watch {
             // Only the broker itself sends on this connection, so each message proves that it works.
@@ -329,6 +325,7 @@ impl Control {
             trouble: self.reloads.trouble().unwrap_or(servers.trouble),
             unstarted: servers.unstarted,
             is_exiting: servers.is_exiting,
+            is_failing: self.worker.servers.is_failing(),
             layout: self.reloads.state(),
             is_quiet: self.worker.host_drain.is_quiet(),
             demand: servers.demand,

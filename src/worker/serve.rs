@@ -375,7 +375,7 @@ impl Entry {
         }
         // No Hit uses a server any more.
         worker.servers.leave();
-        while (!worker.servers.have_ended() || control.has_templates()) && stop.stage() < 2 {
+        while !worker.servers.have_ended() && stop.stage() < 2 {
             if stop.stage() > 0 || !has_successor {
                 worker.servers.exit();
             }

@@ -62,6 +62,7 @@ impl Bench {
             grace: GRACE,
             has_keeper: self.has_keeper,
             shrinking: None,
+            preload: None,
         };
         self.fleet.renew(self.now, policy, &mut Vec::new());
         self.fleet.on_tick(self.now, &mut Vec::new());
@@ -192,7 +193,7 @@ fn a_slow_start_is_a_warning_and_after_a_minute_an_error() {
     );
     bench.says(
         probe(minute, true, false),
-        None,
+        Some(Event::Stalled),
         FAILED,
         "not closed an unused connection for 5s",
     );
@@ -205,9 +206,12 @@ fn a_slow_start_is_a_warning_and_after_a_minute_an_error() {
     bench
         .without_deadlines()
         .says(probe(minute, false, false), None, STARTING, "taken no");
-    Bench::starting()
-        .at_address()
-        .says(probe(minute, true, false), None, FAILED, "or start it again");
+    Bench::starting().at_address().says(
+        probe(minute, true, false),
+        Some(Event::Stalled),
+        FAILED,
+        "or start it again",
+    );
     Bench::serving().ignores(probe(minute, false, false));
 }
 
@@ -217,7 +221,12 @@ fn a_slow_start_after_a_hang_is_an_error_at_once() {
     bench.show(not_ended(true));
     bench.fleet.on_tick(bench.now + GRACE, &mut Vec::new());
     bench.facts.id = 2;
-    bench.says(probe(PATIENCE, false, false), None, FAILED, "taken no connection");
+    bench.says(
+        probe(PATIENCE, false, false),
+        Some(Event::Stalled),
+        FAILED,
+        "taken no connection",
+    );
 }
 
 #[test]

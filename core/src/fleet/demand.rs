@@ -7,12 +7,16 @@
 //! | stops trying to start | another position falls asleep; or it has failed for [`FAILING_MAX`], and the minimum of others works |
 //!
 //! Two things suspend these rules. While a position fails to start, no other one wakes, because it would probably fail, too. While old
-//! servers run beside a new version on trial, no position wakes, and if this version has failed a Hit, none falls asleep: each later
-//! start would run the new program.
+//! servers run beside a new version on trial, no position wakes, and if this version cannot start or has failed a Hit, none falls
+//! asleep: each later start would run the new program.
+//!
+//! If the old version has a template, its positions sleep and wake as usual. The server on trial then falls asleep last and wakes first, so
+//! that it gets its Hit even in a quiet pool.
 
 use std::time::Duration;
 
-use super::{Action, Fleet, Position, Trial};
+use super::trial::Old;
+use super::{Action, Fleet, Position, Standing, Trial};
 use crate::protocol::Moment;
 use crate::protocol::message::Demand;
 
@@ -50,7 +54,7 @@ pub(super) struct Orders {
 impl Fleet {
     /// How many positions stay awake.
     pub(super) fn minimum(&self) -> usize {
-        let shrinking = self.policy.shrinking.filter(|_| !self.orders.is_broker_old);
+        let shrinking = self.latest.policy.shrinking.filter(|_| !self.orders.is_broker_old);
         let all = self.positions.len();
         shrinking.map_or(all, |shrinking| all.min(shrinking.minimum as usize))
     }
@@ -61,7 +65,7 @@ impl Fleet {
 
     /// A new version begins. At least one position must start it, so that a broken one is noticed at once.
     pub(super) fn wake_for_version(&mut self, now: Moment) {
-        let shrinks = self.policy.shrinking.is_some();
+        let shrinks = self.latest.policy.shrinking.is_some();
         for position in self
             .positions
             .iter_mut()
@@ -77,19 +81,25 @@ impl Fleet {
 
     /// Whether a sleeping position may start a server now.
     fn may_wake(&self) -> bool {
-        let has_old_version = self.trial.is_some_and(|trial| !trial.is_alone);
+        let has_old_version = self.trial.is_some_and(|trial| trial.old == Old::Servers);
         !self.renewed.is_empty() && !has_old_version && !self.positions.iter().any(Position::is_failing)
     }
 
     /// Wakes the first sleeping position. Returns whether it could.
     fn wake(&mut self, now: Moment, out: &mut Vec<Action>) -> bool {
         let may_wake = self.may_wake();
-        let mut all = self.positions.iter_mut();
-        let Some(position) = all.find(|position| may_wake && position.is_asleep) else {
+        let (twin, version) = (
+            self.fallback.and(Some((&mut self.twin, self.latest))),
+            self.fallback.unwrap_or(self.latest),
+        );
+        let mut all = twin
+            .into_iter()
+            .chain(self.positions.iter_mut().map(|position| (position, version)));
+        let Some((position, version)) = all.find(|(position, _)| may_wake && position.is_asleep) else {
             return false;
         };
         position.begin_waking(now);
-        position.renew(now, self.policy, out);
+        position.renew(now, version, out);
         self.orders.look_at = Some(now);
         true
     }
@@ -114,18 +124,27 @@ impl Fleet {
         }
     }
 
+    pub(super) fn wake_minimum(&mut self, now: Moment, out: &mut Vec<Action>) {
+        while self.count(|position| !position.is_asleep) < self.minimum() && self.wake(now, out) {}
+    }
+
     /// Keeps the minimum awake, and lets idle positions fall asleep, the last one first.
     pub(super) fn follow_demand(&mut self, now: Moment, out: &mut Vec<Action>) {
-        let Some(Shrinking { after, .. }) = self.policy.shrinking.filter(|_| !self.renewed.is_empty()) else {
+        let Some(Shrinking { after, .. }) = self.latest.policy.shrinking.filter(|_| !self.renewed.is_empty()) else {
             self.orders.look_at = None;
             return;
         };
-        while self.count(|position| !position.is_asleep) < self.minimum() && self.wake(now, out) {}
-        if !self.trial.is_some_and(Trial::needs_old_servers) {
+        self.wake_minimum(now, out);
+        let cannot_start = |trial: Trial| trial.old == Old::Servers && self.standing() == Standing::CannotStart;
+        if !self
+            .trial
+            .is_some_and(|trial| trial.needs_old_servers() || cannot_start(trial))
+        {
             self.shrink(now, out);
         }
         if self.orders.look_at.is_some_and(|at| at <= now) {
-            let awake = self.positions.iter().filter(|position| !position.is_asleep);
+            let all = self.positions.iter().chain(self.fallback.map(|_| &self.twin));
+            let awake = all.filter(|position| !position.is_asleep);
             let ends = awake.map(|position| Some(position.awake_until).filter(|until| *until > now));
             self.orders.look_at = ends.map(|until| until.unwrap_or(now + after.max(LOOK_PAUSE_MIN))).min();
         }
@@ -150,6 +169,10 @@ impl Fleet {
                 position.sleep(now, out);
             }
         }
+        let is_quiet = self.positions.iter().all(Position::is_asleep) && self.trial.is_some_and(Trial::is_spotless);
+        if is_quiet && self.twin.awake_until <= now && self.twin.is_idle() {
+            self.twin.sleep(now, out);
+        }
     }
 
     /// Whether a server has ever worked.
@@ -159,17 +182,22 @@ impl Fleet {
 
     /// The counts with which the broker wakes servers; `None`: the fleet never shrinks.
     pub fn demand(&self) -> Option<Demand> {
-        let minimum = self.policy.shrinking?.minimum;
+        let minimum = self.latest.policy.shrinking?.minimum;
         let asleep = self.count(|position| position.is_asleep) as u32;
+        let all = self.positions.iter().chain(self.fallback.map(|_| &self.twin));
+        // A server on trial takes a single Hit.
+        let of_twin = self.twin.open_hits() + self.twin.places().min(1);
         Some(Demand {
             processes: self.positions.len() as u32,
             running: self.count(Position::runs) as u32,
-            waking: self.count(|position| position.is_waking && !position.is_failing()) as u32,
+            waking: all
+                .filter(|position| position.is_waking && !position.is_failing())
+                .count() as u32,
             asleep,
             wakeable: if self.may_wake() { asleep } else { 0 },
             minimum,
-            share: self.policy.slots,
-            places: self.positions.iter().map(Position::hits_without_waking).sum(),
+            share: self.latest.policy.slots,
+            places: self.positions.iter().map(Position::hits_without_waking).sum::<u32>() + of_twin,
             wakes: self.orders.wakes,
         })
     }

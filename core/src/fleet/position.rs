@@ -28,11 +28,13 @@
 //! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old version.
 
 mod sleep;
+mod version;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::trial::Trial;
+pub(super) use self::version::Obstacle;
+use super::trial::{Old, Trial};
 use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
@@ -99,6 +101,8 @@ enum Step {
 #[derive(Clone, Copy, Debug, Default)]
 struct Server {
     state: State,
+    /// The number of the version whose template makes its process; `None`: it needs no template.
+    copy_of: Option<u64>,
     /// Number of Hits since the last start.
     begun: u32,
     /// Number of open Hits.
@@ -143,7 +147,11 @@ pub struct Position {
     trial: Option<(ServerId, Trial)>,
     /// A server has hung. This holds until the one with this id or a newer one has replied.
     doubted: Option<ServerId>,
+    /// The number and the policy of the version that its next server gets.
+    version: u64,
     policy: Policy,
+    /// Why its newest server has not started.
+    pub(super) obstacle: Option<Obstacle>,
     /// Whether new Hits need a server.
     is_wanted: bool,
     /// Number of failures since a server has worked.
@@ -171,6 +179,7 @@ impl Position {
 
     /// Handles an event. Returns whether it is news.
     pub(super) fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
+        self.note_obstacle(now, id, event);
         let (is_in_use, has_started, is_sure) = (self.is_in_use(id), self.has_started(id), self.is_sure());
         let (policy, is_newest) = (self.policy, self.is_wanted && id == self.newest);
         let Some(server) = self.servers.get_mut(&id) else {
@@ -365,9 +374,10 @@ impl Position {
     /// The state of a server that has started and takes connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
         let is_doubted = self.doubted.is_some_and(|first| id >= first);
+        let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == Old::Template);
         match self.trial_of(id) {
             None if !is_doubted => State::Serving { since: now },
-            _ if self.current().is_some() => State::Resting {
+            _ if self.current().is_some() || (has_fallback && !self.is_waking) => State::Resting {
                 until: now + STEADY_AFTER,
             },
             None => State::Trying,
@@ -409,34 +419,8 @@ impl Position {
         }
         self.newest += self.stride;
         let start_at = now + self.pause();
-        self.servers.entry(self.newest).or_default().state = State::Waiting { start_at };
-    }
-
-    /// Adds a server for new Hits, because its program or address may be new. Returns its id. A sleeping position only
-    /// skips an id.
-    pub(super) fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) -> ServerId {
-        (self.policy, self.is_wanted, self.failures) = (policy, !self.is_asleep, 0);
-        (self.trial, self.doubted) = (None, None);
-        if self.is_asleep {
-            self.newest += self.stride;
-            self.served = Some(self.newest);
-            return self.newest;
-        }
-        // The new policy may have a shorter time.
-        self.awake_until = now;
-        self.stay_awake(now);
-        self.add(now, out);
-        self.newest
-    }
-
-    /// Replaces all servers now, by one that starts at `start_at` and needs no trial. Returns its id.
-    pub(super) fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) -> ServerId {
-        self.replace_older(now, ServerId::MAX, out);
-        let id = self.renew(now, policy, out);
-        self.servers
-            .entry(id)
-            .and_modify(|server| server.state = State::Waiting { start_at });
-        id
+        let server = self.servers.entry(self.newest).or_default();
+        (server.state, server.copy_of) = (State::Waiting { start_at }, self.policy.preload.and(Some(self.version)));
     }
 
     /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.
@@ -463,12 +447,6 @@ impl Position {
                 *at = (*at).min(now + grace);
             }
         }
-    }
-
-    /// Whether an older server than this one gets all new Hits.
-    pub(super) fn serves_before(&self, id: ServerId) -> bool {
-        let mut older = self.servers.range(..id);
-        older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
     }
 
     /// A Hit begins on this server. `is_kept`: `--max-hits` does not hold for it.
@@ -582,9 +560,13 @@ impl Position {
         let id = self.current()?;
         let server = self.servers.get(&id)?;
         let taken = (server.open + server.unended + self.stuck).saturating_sub(u32::from(left == Some(id)));
-        let all: u32 = self.servers.values().map(|server| server.open).sum();
         // A trial comes first, because other positions wait for it.
-        (taken < self.policy.slots).then_some(((server.state != State::Trying, order, taken, all), id))
+        (taken < self.policy.slots).then_some(((server.state != State::Trying, order, taken, self.open_hits()), id))
+    }
+
+    /// How many Hits its servers have.
+    pub(super) fn open_hits(&self) -> u32 {
+        self.servers.values().map(|server| server.open).sum()
     }
 
     /// How many Hits the server for new Hits can have at a time.
@@ -593,30 +575,6 @@ impl Position {
         current.map_or(0, |server| {
             self.policy.slots.saturating_sub(server.unended + self.stuck)
         })
-    }
-
-    /// Whether this server or a newer one has got all new Hits, or has passed its trial.
-    pub(super) fn has_served_since(&self, first: ServerId) -> bool {
-        self.served >= Some(first)
-    }
-
-    /// Learns for which of its servers the trial holds, and how it stands.
-    pub(super) fn follow_trial(&mut self, now: Moment, trial: Option<(ServerId, Trial)>, out: &mut Vec<Action>) {
-        // If an old server started again, it could run the new program, without a trial.
-        let first = trial.map_or(0, |(first, _)| first);
-        for id in self.ids(|id, state| id < first && matches!(state, State::Waiting { .. })) {
-            self.step(now, id, Step::Replaced, out);
-        }
-        let before = std::mem::replace(&mut self.trial, trial);
-        let Some((first, _)) = before.filter(|_| before != trial) else {
-            return;
-        };
-        for (_, server) in self.servers.range_mut(first..) {
-            let has_passed = trial.is_none() && self.doubted.is_none() && matches!(server.state, State::Resting { .. });
-            if has_passed || server.state == State::Trying {
-                server.state = State::Resting { until: now };
-            }
-        }
     }
 
     /// Whether its next process belongs to its Hit, and its program has worked here, and has not failed or changed since.

@@ -1,13 +1,21 @@
 mod demand;
+mod matrix;
 mod positions;
 mod restarts;
 mod simulator;
+mod templates;
 mod trials;
+mod world;
 
 use super::position::STEADY_REPLIES;
 use super::*;
+use crate::protocol::message::Outcome;
 
 const GRACE: Duration = Duration::from_secs(10);
+
+const PRELOAD: Preload = Preload {
+    patience: Duration::from_secs(8),
+};
 
 const POLICY: Policy = Policy {
     slots: 4,
@@ -17,6 +25,7 @@ const POLICY: Policy = Policy {
     grace: GRACE,
     has_keeper: false,
     shrinking: None,
+    preload: None,
 };
 
 fn at(milliseconds: u64) -> Moment {

@@ -8,9 +8,8 @@
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
 //! | no older server is left | it gets all Hits. Failed and lost ones are still a trouble |
 //!
-//! After a refusal, `--max-hits` retires no old server until a version has passed its trial.
-
-use humantime::format_duration;
+//! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless the old template can
+//! replace that server.
 
 use super::{Event, Policy};
 use crate::protocol::Moment;
@@ -21,6 +20,17 @@ pub(super) const LOST_MAX: u32 = 3;
 
 /// If a version gets all Hits, its trouble counts only so many. Each new text is logged, and sent to the broker.
 const COUNTED_MAX: u32 = 10;
+
+/// What is left of the old version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Old {
+    /// Its template, which can make more servers.
+    Template,
+    /// Only servers that run already.
+    #[default]
+    Servers,
+    Gone,
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trial {
@@ -33,41 +43,57 @@ pub(super) struct Trial {
     lost: u32,
     /// Whether an earlier version was refused, and none has passed its trial since.
     follows_refusal: bool,
+    /// Whether this version or an earlier one could not start, and none has passed its trial since.
+    pub(super) follows_failed_start: bool,
     /// Whether the last version has got all Hits, and has only failed or lost them.
-    follows_failure: bool,
-    /// Whether no older server is left.
-    pub(super) is_alone: bool,
+    pub(super) follows_failure: bool,
+    pub(super) old: Old,
 }
 
 impl Trial {
     /// The trial of the next version. `last`: the trial that it interrupts.
-    pub(super) fn after(last: Option<Self>) -> Self {
+    pub(super) fn after(last: Option<Self>, old: Old) -> Self {
         Self {
+            old,
             follows_refusal: last.is_some_and(Self::has_refusal),
+            follows_failed_start: last.is_some_and(|last| last.follows_failed_start && last.old != Old::Gone),
             follows_failure: last
-                .is_some_and(|last| last.follows_failure || (last.is_alone && last.lost.max(last.failed) > 0)),
+                .is_some_and(|last| last.follows_failure || (last.old == Old::Gone && !last.is_spotless())),
             ..Self::default()
         }
     }
 
     /// When the new version gets its next Hit; `None`: it is refused.
     pub(super) fn next_hit_at(self) -> Option<Moment> {
-        (self.lost < LOST_MAX).then_some(self.next_hit_at)
+        (!self.is_refused()).then_some(self.next_hit_at)
     }
 
-    /// Whether the old servers serve in place of a refused version.
-    const fn has_refusal(self) -> bool {
-        !self.is_alone && (self.follows_refusal || self.lost >= LOST_MAX)
+    pub(super) const fn is_refused(self) -> bool {
+        self.lost >= LOST_MAX
     }
 
-    /// Whether old servers run, and the new version or its predecessor has failed or lost a Hit.
-    pub(super) const fn needs_old_servers(self) -> bool {
-        !self.is_alone && (self.follows_refusal || self.lost > 0 || self.failed > 0)
+    pub(super) const fn has_lost(self) -> bool {
+        self.lost > 0
+    }
+
+    /// Whether the new version has neither failed nor lost a Hit.
+    pub(super) const fn is_spotless(self) -> bool {
+        self.lost == 0 && self.failed == 0
+    }
+
+    /// Whether the old version serves in place of a refused one.
+    fn has_refusal(self) -> bool {
+        self.old != Old::Gone && (self.follows_refusal || self.is_refused())
+    }
+
+    /// Whether old servers run that nothing could replace, and the new version or its predecessor has failed.
+    pub(super) fn needs_old_servers(self) -> bool {
+        self.old == Old::Servers && (self.follows_refusal || !self.is_spotless())
     }
 
     /// Whether the old servers get more than `--max-hits`. The limit 1 always holds, because it promises a new process for each Hit.
     pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
-        self.has_refusal() && policy.max_hits > Some(1)
+        self.old == Old::Servers && (self.has_refusal() || self.follows_failed_start) && policy.max_hits > Some(1)
     }
 
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
@@ -98,37 +124,17 @@ impl Trial {
         (self.lost, self.replied) = (self.lost.saturating_add(1), self.replied.saturating_sub(1));
     }
 
-    /// What is wrong with the new version, for people; `None`: nothing so far.
-    pub(super) fn trouble(self, policy: Policy) -> Option<String> {
+    /// What the new version has done to its Hits, such as "lost 2 pages"; `None`: no harm.
+    pub(super) fn harm(self) -> Option<String> {
         let pages = |pages: u32| match pages {
-            COUNTED_MAX.. if self.is_alone => format!("at least {COUNTED_MAX} pages"),
+            COUNTED_MAX.. if self.old == Old::Gone => format!("at least {COUNTED_MAX} pages"),
             _ => count(pages.into(), "page"),
         };
-        let what = match (self.lost, self.failed) {
-            (0, 0) if self.follows_failure => {
-                return Some("the last version has served no page, and the new one has not served one yet".to_owned());
-            }
-            (0, 0) => return None,
-            (0, failed) => format!("failed {}", pages(failed)),
-            (lost, 0) => format!("lost {}", pages(lost)),
-            (lost, failed) => format!("lost {}, failed {}", pages(lost), pages(failed)),
-        };
-        if self.is_alone {
-            return Some(format!(
-                "the new server has {what} and served none, and no old server is left"
-            ));
+        match (self.lost, self.failed) {
+            (0, 0) => None,
+            (0, failed) => Some(format!("failed {}", pages(failed))),
+            (lost, 0) => Some(format!("lost {}", pages(lost))),
+            (lost, failed) => Some(format!("lost {}, failed {}", pages(lost), pages(failed))),
         }
-        let next = match self.next_hit_at() {
-            Some(_) => format!("it gets one page every {}", format_duration(policy.grace)),
-            None => "it is refused until the next reload".to_owned(),
-        };
-        let limit = if self.suspends_max_hits(policy) && !policy.has_keeper {
-            ", and --max-hits does not retire it"
-        } else {
-            ""
-        };
-        Some(format!(
-            "the new server has {what} and served none, so {next}; the old server stays in use{limit}"
-        ))
     }
 }

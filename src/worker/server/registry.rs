@@ -82,8 +82,8 @@ pub(super) struct State {
     pub(super) stuck: Vec<Arc<OwnedFd>>,
     /// Why `--max-memory` cannot be kept.
     pub(super) oversize: Option<String>,
-    /// By the number of their position.
-    pub(super) troubles: BTreeMap<u32, Trouble>,
+    /// At most one for each position, in the order of the positions.
+    pub(super) troubles: Vec<Trouble>,
     pub(super) attempt: Attempt,
     pub(super) history: History,
     /// Whether no new Hit comes.
@@ -99,7 +99,7 @@ impl State {
             entries: BTreeMap::new(),
             stuck: Vec::new(),
             oversize: None,
-            troubles: BTreeMap::new(),
+            troubles: Vec::new(),
             attempt: Attempt::default(),
             history: History::default(),
             is_draining: false,
@@ -116,6 +116,12 @@ impl State {
         self.fleet
             .demand()
             .filter(|_| self.wanted.is_some() && self.attempt.failure.is_none())
+    }
+
+    /// The grace in milliseconds, if only a failing version is left.
+    pub(super) fn failing_grace_ms(&self) -> Option<u32> {
+        let grace = self.fleet.is_failing().then(|| self.fleet.policy().grace)?;
+        Some(u32::try_from(grace.as_millis()).unwrap_or(u32::MAX))
     }
 
     /// Frees the places of Hits that are over, if their servers have closed the connections.
@@ -142,7 +148,8 @@ pub(super) struct Trouble {
     /// A server of this position.
     pub(super) id: ServerId,
     pub(super) state: ServerState,
-    pub(super) text: String,
+    /// Without its consequences, which can change.
+    text: String,
 }
 
 impl Registry {
@@ -200,14 +207,12 @@ impl Registry {
                 state.fleet.next_deadline(),
                 state.troubles.len(),
                 state.demand(),
+                state.fleet.is_failing(),
             )
         };
         let (before, trouble) = (outline(state), state.fleet.trouble());
         let result = event(&mut state.fleet, clock::now(), &mut state.actions);
-        state.troubles.retain(|_, trouble| {
-            let position = state.fleet.position(trouble.id);
-            !position.is_settled() && !position.is_asleep()
-        });
+        state.troubles.retain(|trouble| state.fleet.is_unresolved(trouble.id));
         let trouble = state.fleet.trouble().filter(|new| Some(new) != trouble.as_ref());
         if let Some(text) = &trouble {
             warn!("{text}");
@@ -327,19 +332,24 @@ impl Registry {
             text = explain(self.context.sandbox.as_ref(), text);
             state.attempt.failure = Some(text.clone());
             self.waker.wake();
-        } else {
-            if state.fleet.position(id).current().is_some() {
-                text += "; the old server stays in use";
-            }
-            text = explain(
-                self.context.sandbox.as_ref().filter(|_| found == ServerState::Failed),
-                text,
-            );
-            if state.troubles.values().all(|trouble| trouble.text != text) {
-                warn!("{text}");
-            }
         }
-        let number = state.fleet.number_of(id);
-        state.troubles.insert(number, Trouble { id, state: found, text });
+        let State { fleet, troubles, .. } = &mut *state;
+        let trouble = Trouble { id, state: found, text };
+        if !fleet.has_given_up() && troubles.iter().all(|known| known.text != trouble.text) {
+            warn!("{}", self.describe(fleet, &trouble));
+        }
+        troubles.retain(|known| !fleet.position(id).owns(known.id));
+        troubles.push(trouble);
+        troubles.sort_by_key(|trouble| fleet.number_of(trouble.id));
+    }
+
+    /// A trouble and what follows from it now, for people.
+    pub(super) fn describe(&self, fleet: &Fleet, trouble: &Trouble) -> String {
+        let sandbox = self
+            .context
+            .sandbox
+            .as_ref()
+            .filter(|_| trouble.state == ServerState::Failed);
+        explain(sandbox, fleet.with_consequences(trouble.id, &trouble.text))
     }
 }

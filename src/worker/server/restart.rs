@@ -1,6 +1,6 @@
 //! Starts of servers that get one attempt: the first start of `zhit serve`, and the starts after a change of its watched files.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tracing::info;
@@ -24,8 +24,6 @@ impl Registry {
 
     /// Replaces all servers by ones that start after this pause.
     pub(super) fn restart(&self, mut state: MutexGuard<'_, State>, policy: Policy, pause: Duration) {
-        // Another address is another version, which needs another template.
-        state.wanted = state.wanted.as_deref().cloned().map(Arc::new);
         state.troubles.clear();
         state.attempt.begin();
         self.tell(state, |fleet, now, out| fleet.restart(now, policy, now + pause, out));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::fleet::{Fleet, Policy, Shrinking};
+use zhit_core::fleet::{Fleet, Policy, Preload, Shrinking, Standing};
 use zhit_core::protocol::limits::SHRINK_AFTER;
 use zhit_core::protocol::message::{Demand, Outcome, ServerState};
 use zhit_core::protocol::{SocketFraming, WorkerId};
@@ -106,6 +106,9 @@ impl Servers {
                 minimum,
                 after: upkeep.shrink_after.unwrap_or(SHRINK_AFTER),
             }),
+            preload: upkeep.preloads.then_some(Preload {
+                patience: self.0.context.timing.patience,
+            }),
         };
         if server.address().is_none() && self.0.has_one_attempt() {
             return self.0.restart(state, policy, Duration::ZERO);
@@ -183,18 +186,33 @@ impl Servers {
         if state.wanted.is_none() {
             return (Outcome::Done, String::new());
         }
-        let failed = state
-            .troubles
-            .values()
-            .find(|trouble| trouble.state == ServerState::Failed);
-        match (state.fleet.renewal(), failed) {
-            (Outcome::Pending | Outcome::Refused, Some(failed)) => (Outcome::Refused, failed.text.clone()),
-            (Outcome::Pending, None) => (Outcome::Pending, "its new servers are starting".to_owned()),
-            (outcome, _) => (outcome, state.fleet.trouble().unwrap_or_default()),
-        }
+        let fleet = &state.fleet;
+        let cause = match fleet.standing() {
+            Standing::Starting => "its new servers are starting".to_owned(),
+            Standing::CannotStart => {
+                let failed = state
+                    .troubles
+                    .iter()
+                    .filter(|trouble| trouble.state == ServerState::Failed);
+                // Servers of the old template may have their own troubles.
+                let failed = failed
+                    .min_by_key(|trouble| !fleet.has_fallback(trouble.id))
+                    .or(state.troubles.first());
+                failed
+                    .map(|trouble| self.0.describe(fleet, trouble))
+                    .unwrap_or_default()
+            }
+            _ => fleet.trouble().unwrap_or_default(),
+        };
+        (fleet.renewal(), cause)
     }
 
-    /// Whether no server is left.
+    /// Whether only a failing version is left, so that other workers should get the Hits.
+    pub fn is_failing(&self) -> bool {
+        self.0.lock().fleet.is_failing()
+    }
+
+    /// Whether no server and no template is left.
     pub fn have_ended(&self) -> bool {
         self.0.lock().fleet.is_empty()
     }
@@ -221,15 +239,16 @@ impl Servers {
                 .and_then(|id| state.entries.get(&id));
             untried.is_some_and(|entry| entry.address().is_none() || entry.server.framing == SocketFraming::Zhit)
         };
-        let (found, trouble) = match state.troubles.values().find(|trouble| !is_ready(trouble)) {
-            Some(trouble) => (trouble.state, trouble.text.clone()),
-            None => (ServerState::Starting, String::new()),
-        };
+        let troubles = || state.troubles.iter().filter(|trouble| !is_ready(trouble));
+        let trouble = troubles().next().map(|trouble| self.0.describe(&state.fleet, trouble));
+        // Between two copies of the old template, clients must wait, whatever is wrong with the new version.
+        let found = troubles().find(|trouble| !state.fleet.has_fallback(trouble.id));
+        let found = found.map_or(ServerState::Starting, |trouble| trouble.state);
         let stuck = (!state.stuck.is_empty()).then(|| {
             let slots = count(state.stuck.len() as u64, "slot");
             format!("the server still runs calls that were given up, so {slots} cannot serve; if these calls hang, restart it")
         });
-        let problems = [state.fleet.trouble(), stuck, Some(trouble), state.oversize.clone()];
+        let problems = [state.fleet.trouble(), stuck, trouble, state.oversize.clone()];
         let trouble = problems
             .into_iter()
             .flatten()

@@ -6,7 +6,7 @@
 //! | `checks` | refuses a template whose copies would disturb each other |
 //! | `order` | asks for one copy, and adopts it |
 //!
-//! While a template loads, it is the process of the first server that needs it. So it fails and hangs like any other start.
+//! [`zhit_core::fleet`] decides when templates load, fork and end.
 
 mod checks;
 mod loaded;

@@ -1,5 +1,6 @@
 """Each version of the code has its own template, which ends after its last copy."""
 
+import os
 import signal
 
 from preloaded import Served, runs
@@ -23,6 +24,18 @@ with Site() as site:
     served.process.send_signal(signal.SIGHUP)
     eventually("the new version has failed", lambda: "the old server stays in use" in served.log())
     equal(served("VERSION"), 2)
+    served.stop()
+
+    # A template that starts after the reload would load the new files, so the old one is never replaced.
+    served = Served(site, "VERSION = 1", "--processes", "1", "--max-hits", "1", "--pool", "p")
+    template = served("TEMPLATE")
+    served.edit("raise ValueError('broken')")
+    assert "the old server stays in use" in site.run("zhit", "reload", code=3)
+    os.kill(template, signal.SIGKILL)
+    eventually("the loss is logged", lambda: "no more servers of its version can start" in served.log())
+    eventually("ping no longer promises the old server", lambda: "stays in use" not in site.run("zhit", "ping", code=3))
+    served.edit("VERSION = 2")
+    eventually("a retry succeeds", lambda: served("VERSION") == 2)
     served.stop()
 
     served = Served(site, "VERSION = 1", "--watch", "code")

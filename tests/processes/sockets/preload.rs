@@ -1,9 +1,10 @@
 //! `--preload`: each server is a copy of a template. `tests/libraries/templates` has the details.
 
 use std::collections::BTreeSet;
+use std::fs;
 
-use crate::support::host::NEVER;
-use crate::support::site::{Site, text};
+use crate::support::host::{Host, NEVER, eventually};
+use crate::support::site::{Site, server, text};
 
 #[test]
 fn each_page_gets_a_new_copy_of_one_template() {
@@ -19,5 +20,27 @@ fn each_page_gets_a_new_copy_of_one_template() {
     let (templates, servers): (BTreeSet<_>, BTreeSet<_>) = (0..3).map(page).unzip();
     assert_eq!((templates.len(), servers.len()), (1, 3), "{templates:?} {servers:?}");
     assert!(templates.is_disjoint(&servers), "the template has served a page");
+    site.stop();
+}
+
+#[test]
+fn the_old_template_serves_until_a_new_release_works() {
+    let script = r#"[ ! -e "$ROOM/broken" ] && exec "$0""#;
+    let flags = ["--preload", "--processes", "1", "--max-hits", "1"];
+    let command = ["--server", "--", "sh", "-c", script, server()];
+    let site = Site::of(Host::serving(1, &[&flags[..], &command].concat()), &["--wait", NEVER]);
+    let template = || text(site.connect().ask(b"P"));
+    let (old, broken) = (template(), site.host.room().join("broken"));
+    fs::write(&broken, "").unwrap();
+    let verdict = site.host.zhit(&["reload", "--wait", NEVER]).run().code(3).text();
+    assert!(
+        verdict.contains(": refused: ") && verdict.contains("the old server stays in use; zhit will retry"),
+        "{verdict}"
+    );
+    for _ in 0..3 {
+        assert_eq!(template(), old);
+    }
+    fs::remove_file(broken).unwrap();
+    eventually("the new release", || (template() != old).then_some(()));
     site.stop();
 }

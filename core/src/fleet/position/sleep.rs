@@ -44,6 +44,7 @@ impl Position {
     pub(in crate::fleet) fn sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
         (self.is_asleep, self.is_waking, self.is_wanted) = (true, false, false);
         (self.served, self.doubted, self.failures) = (Some(self.newest), None, 0);
+        self.obstacle = None;
         self.replace_older(now, ServerId::MAX, out);
     }
 

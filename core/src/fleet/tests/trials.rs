@@ -244,11 +244,61 @@ fn max_hits_retires_no_old_server_from_a_refusal_until_a_version_passes() {
 fn one_hit_for_each_process_holds_also_while_a_version_is_refused() {
     let mut bench = reloaded_with(with_max_hits(1));
     bench.refuses();
-    assert!(bench.trouble().ends_with("the old server stays in use"));
+    assert!(
+        bench
+            .trouble()
+            .ends_with("the old server serves only until --max-hits retires it")
+    );
+    assert!(!bench.fleet.is_failing());
     assert_eq!([30_000, 30_001].map(|now| bench.page(now, SUCCEEDS)), [2, 3]);
     bench.starts(30_002);
     assert!(bench.page(30_002, CRASHES) > 3);
     assert!(bench.trouble().contains("lost 4 pages and served none, and no old"));
     bench.renews(40_000, with_max_hits(1));
     assert!(bench.trouble().starts_with("the last version has served no page"));
+    assert!(bench.fleet.is_failing(), "a reload proves nothing");
+    bench.starts(40_000);
+    bench.page(40_001, SUCCEEDS);
+    assert!(!bench.fleet.is_failing());
+}
+
+#[test]
+fn a_reload_does_not_succeed_while_the_only_version_has_only_lost_requests() {
+    let mut bench = replaced_by_stop_first();
+    let verdicts = [10_000, 20_000, 30_000].map(|now| {
+        bench.starts(now);
+        bench.page(now, CRASHES);
+        (bench.fleet.renewal(), bench.fleet.is_failing())
+    });
+    assert_eq!(
+        verdicts,
+        [
+            (Outcome::Pending, false),
+            (Outcome::Pending, false),
+            (Outcome::Refused, true)
+        ]
+    );
+}
+
+#[test]
+fn a_version_that_waits_for_its_database_suspends_max_hits_and_then_takes_over() {
+    let policy = with_max_hits(2);
+    for (event, next) in [(Event::Failed, "will retry"), (Event::Stalled, "keeps waiting for")] {
+        let mut bench = Bench::working(policy);
+        bench.renews(10, policy);
+        bench.tick(10);
+        bench.does(|fleet, out| fleet.on(at(20), 2, event, out));
+        let text =
+            format!("down; the old server stays in use, and --max-hits does not retire it; zhit {next} the new one");
+        assert_eq!(
+            (bench.fleet.renewal(), bench.fleet.with_consequences(2, "down")),
+            (Outcome::Refused, text)
+        );
+        bench.tick(1000);
+        bench.works(1000, 2);
+        assert_eq!(bench.fleet.renewal(), Outcome::OnTrial);
+        assert_eq!([1001; 5].map(|now| bench.page(now, SUCCEEDS)), [1; 5]);
+        bench.tick(2000);
+        assert_eq!((bench.page(2000, SUCCEEDS), bench.fleet.renewal()), (2, Outcome::Done));
+    }
 }

@@ -1,41 +1,36 @@
-//! Starts the servers of `--preload` as copies of a [template](crate::worker::server::template), and watches the templates.
+//! Carries out the fleet's actions for [templates](crate::worker::server::template), and reports what the templates do.
 
 use std::sync::Arc;
 
 use tracing::{info, warn};
 use zhit_core::dialogue::with_report;
-use zhit_core::fleet::ServerId;
+use zhit_core::fleet::{ServerId, TemplateAction, TemplateId};
 use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::{Supervisor, Watched};
 use crate::layout::{Server, ServerSource};
 use crate::net::{Interest, Poll};
-use crate::os::Debugged;
+use crate::os::{Debugged, clock};
 use crate::worker::kept;
 use crate::worker::server::crashes::Ending;
 use crate::worker::server::process::{Process, StartError};
 use crate::worker::server::template::{Awaited, Order, Template};
 
-/// Most orders that wait for templates. Each must be done within the patience.
-const ORDERS_MAX: usize = 4;
+/// Ends the message about the loss of an old template.
+const IRREPLACEABLE: &str = "no more servers of its version can start, because a new template would load the new files";
 
 impl Watched {
     fn order(&self) -> Option<&Order> {
         match &self.awaited {
-            Some(Awaited::Copy(order)) => Some(order),
+            Some(Awaited::Copy(_, order)) => Some(order),
             _ => None,
         }
     }
 }
 
 impl Supervisor {
-    /// Whether a template still runs.
-    pub(in crate::worker) const fn has_templates(&self) -> bool {
-        !self.templates.is_empty()
-    }
-
     pub(super) fn wait_for_templates<'a>(&'a self, poll: &mut Poll<'a>) {
-        for Template { process, .. } in &self.templates {
+        for Template { process, .. } in self.templates.values() {
             poll.fd(&process.leader, Interest::READ);
             process.output.outlet.add_to(poll, true);
         }
@@ -45,11 +40,6 @@ impl Supervisor {
         for channel in loading.chain(self.orders().map(|order| &order.link)) {
             poll.fd(channel, Interest::READ);
         }
-    }
-
-    /// A late order needs no deadline here, because the worker's loop turns in each interval.
-    pub(super) fn templates_deadline(&self) -> Option<Moment> {
-        self.templates.iter().filter_map(|template| template.kill_at).min()
     }
 
     fn orders(&self) -> impl Iterator<Item = &Order> {
@@ -65,18 +55,36 @@ impl Supervisor {
         Some(Arc::clone(&self.servers.lock().entries.get(&id)?.server))
     }
 
-    /// Does what is due for templates, and for the servers that wait for them.
-    pub(super) fn turn_templates(&mut self, now: Moment) {
+    /// Reports the templates that have loaded, exited or made a copy.
+    pub(super) fn watch_templates(&mut self, now: Moment) {
         for id in self.ids(|one| one.process.as_ref().is_some_and(|process| process.loading.is_some())) {
-            self.take_template(now, id);
+            self.take_template(id);
         }
-        self.watch_templates(now);
+        for id in self.templates.keys().copied().collect::<Vec<_>>() {
+            self.remove_if_ended(id);
+        }
         for id in self.ids(|one| one.order().is_some()) {
             self.continue_order(now, id);
         }
-        for id in self.ids(|one| matches!(one.awaited, Some(Awaited::Template))) {
-            if let Err(error) = self.order_copy(now, id) {
-                self.on_start_error(id, error);
+    }
+
+    pub(super) fn perform_for_template(&mut self, action: TemplateAction) {
+        match action {
+            TemplateAction::Load(id) => self.load(id).unwrap_or_else(|error| self.on_start_error(id, error)),
+            TemplateAction::Copy(template, id) => {
+                self.order_copy(template, id)
+                    .unwrap_or_else(|error| self.on_start_error(id, error));
+            }
+            TemplateAction::Inspect(id) => {
+                let is_free = |one: &Template| one.process.info.debugger.look(clock::now()) != Debugged::Held;
+                if !self.servers.context.has_no_deadlines && self.templates.get(&id).is_some_and(is_free) {
+                    self.on_broken(id, "hangs");
+                }
+            }
+            TemplateAction::End(id) => _ = self.templates.entry(id).and_modify(Template::end),
+            TemplateAction::Kill(id) => {
+                self.drop_orders(id);
+                self.templates.entry(id).and_modify(Template::kill);
             }
         }
     }
@@ -101,7 +109,7 @@ impl Supervisor {
     }
 
     /// If the process of this server has loaded its code, it becomes a template, and the server waits for a copy.
-    fn take_template(&mut self, now: Moment, id: ServerId) {
+    fn take_template(&mut self, id: ServerId) {
         let is_loaded = |process: &mut Process| {
             let loaded = process.loading.as_mut()?.loaded()?;
             // If it has been killed, the next turn reports its end.
@@ -119,8 +127,11 @@ impl Supervisor {
         process.pass_on_output(false, &self.servers);
         let mut template = Template::new(process, server, pid);
         let policy = self.servers.lock().fleet.policy();
-        if let Err(why) = template.check(&closed) {
-            template.end(now);
+        let (checked, servers) = (template.check(&closed), &self.servers);
+        let loaded = servers.tell(servers.lock(), |fleet, now, out| {
+            fleet.on_loaded(now, id, checked.is_ok(), out)
+        });
+        if let Err(why) = checked {
             self.fail(id, &why);
         } else if template.process.info.is_sandboxed && policy.max_hits == Some(1) && !policy.belongs_to_hit {
             self.warn_once(kept::wording(
@@ -128,129 +139,109 @@ impl Supervisor {
                 "a process can get several pages despite max_hits=1, so the sandbox does not separate them; remove the argument slots",
             ));
         }
-        self.templates.push(template);
+        self.templates.insert(loaded, template);
     }
 
-    /// Passes on the output of the templates, ends each template that no server needs, and removes ended ones.
-    fn watch_templates(&mut self, now: Moment) {
-        let servers = &self.servers;
-        self.templates.retain_mut(|template| {
-            let state = servers.lock();
-            let wanted = state.wanted.iter().filter(|_| !state.is_draining);
-            let mut needed = wanted.chain(state.entries.values().map(|entry| &entry.server));
-            let is_needed = needed.any(|server| Arc::ptr_eq(server, &template.server));
-            drop(state);
-            if template.kill_at.is_some_and(|at| at <= now) {
-                template.kill();
-            } else if !is_needed {
-                template.end(now);
-            }
-            let process = &mut template.process;
-            let exit = process.leader.exit();
-            process.output.pass_on(exit.is_some(), |_| true);
-            let Some(exit) = exit else { return true };
-            let Process { info, program, .. } = &*process;
-            let report = servers.reports.on_end(info, exit, program, process.ending, None);
-            let how = match exit.excess(info.guard.as_deref()) {
-                Some(excess) => format!("the template (pid {}) {excess}", info.pid),
-                None => format!("the template (pid {}) has ended ({})", info.pid, exit.status),
-            };
-            if process.ending == Ending::No {
-                warn!(
-                    "{}",
-                    with_report(how + "; the next server starts another one", report.as_deref())
-                );
-            } else {
-                info!("{how}");
-            }
-            process
-                .leader
-                .kill_group_and_reap(process.output.outlet.fd().as_slice());
-            // An exiting worker waits for this.
-            servers.waker.wake();
-            false
-        });
+    /// Passes on the output of a template, and reports its exit.
+    fn remove_if_ended(&mut self, id: TemplateId) {
+        let Some(Template { process, .. }) = self.templates.get_mut(&id) else {
+            return;
+        };
+        let (exit, servers) = (process.leader.exit(), &self.servers);
+        process.output.pass_on(exit.is_some(), |_| true);
+        let Some(exit) = exit else { return };
+        let Process { info, program, .. } = &*process;
+        let report = servers.reports.on_end(info, exit, program, process.ending, None);
+        let how = match exit.excess(info.guard.as_deref()) {
+            Some(excess) => format!("the template (pid {}) {excess}", info.pid),
+            None => format!("the template (pid {}) has ended ({})", info.pid, exit.status),
+        };
+        process
+            .leader
+            .kill_group_and_reap(process.output.outlet.fd().as_slice());
+        self.templates.remove(&id);
+        // An exiting worker waits for this.
+        servers.waker.wake();
+        let Some(loss) = servers.tell(servers.lock(), |fleet, now, out| fleet.on_template_exited(now, id, out)) else {
+            info!("{how}");
+            return;
+        };
+        let next = if loss.is_replaceable {
+            "the next server starts another one"
+        } else {
+            IRREPLACEABLE
+        };
+        warn!("{}", with_report(format!("{how}; {next}"), report.as_deref()));
+        self.drop_orders(id);
+        for server in loss.failed {
+            self.fail(
+                server,
+                "the template has ended before its first copy; its output is in the log",
+            );
+        }
     }
 
-    /// Sends the order for a server that waits for a template, or starts this template.
-    fn order_copy(&mut self, now: Moment, id: ServerId) -> Result<(), StartError> {
+    /// The settings of a server that waits for a template. `None`: since the fleet's action, the server has failed or was replaced.
+    fn still_waiting(&self, id: ServerId) -> Option<Arc<Server>> {
         let is_starting = self.servers.lock().fleet.position(id).is_starting(id);
-        let Some(server) = self.server_of(id).filter(|_| is_starting) else {
-            return Ok(());
-        };
-        let ServerSource::Started { program, upkeep } = &server.source else {
-            return Ok(());
-        };
-        let has_frames = server.framing == SocketFraming::Zhit;
-        let is_usable = |one: &Template| Arc::ptr_eq(&one.server, &server) && !one.is_ending();
-        if let Some(index) = self.templates.iter().position(is_usable) {
-            if self.orders().count() >= ORDERS_MAX {
-                return Ok(());
+        self.server_of(id).filter(|_| is_starting)
+    }
+
+    /// Starts a template as the process of this server.
+    fn load(&mut self, id: ServerId) -> Result<(), StartError> {
+        if let Some(server) = self.still_waiting(id)
+            && let ServerSource::Started { program, upkeep } = &server.source
+        {
+            let mut equipment = self.equipment(id, server.framing == SocketFraming::Zhit, upkeep)?;
+            (equipment.memory, equipment.group_record, equipment.is_template) =
+                (None, self.file.server_group(id), true);
+            let process = Process::start(&self.servers.context, program, equipment)?;
+            self.on_started(clock::now(), id, program, process);
+        }
+        Ok(())
+    }
+
+    fn order_copy(&mut self, from: TemplateId, id: ServerId) -> Result<(), StartError> {
+        let is_usable = self.servers.lock().fleet.template_of(id) == Some(from);
+        if let Some(template) = self.templates.get(&from).filter(|_| is_usable)
+            && let Some(server) = self.still_waiting(id)
+            && let ServerSource::Started { program, upkeep } = &server.source
+        {
+            let equipment = self.equipment(id, server.framing == SocketFraming::Zhit, upkeep)?;
+            match Order::send(&self.servers.context, template, program, equipment) {
+                Ok(order) => self.watched.entry(id).or_default().awaited = Some(Awaited::Copy(from, Box::new(order))),
+                Err(why) => self.on_broken(from, &why),
             }
-            let (equipment, template) = (self.equipment(id, has_frames, upkeep)?, &self.templates[index]);
-            match Order::send(now, &self.servers.context, template, program, equipment) {
-                Ok(order) => self.watched.entry(id).or_default().awaited = Some(Awaited::Copy(Box::new(order))),
-                Err(why) => self.give_up(id, index, &why),
-            }
-            return Ok(());
         }
-        let loading = self.ids(|one| one.process.as_ref().is_some_and(|process| process.loading.is_some()));
-        let is_same = |other| self.server_of(other).is_some_and(|other| Arc::ptr_eq(&other, &server));
-        if loading.into_iter().any(|other| upkeep.stops_first || is_same(other)) {
-            return Ok(());
-        }
-        if upkeep.stops_first && self.has_templates() {
-            // The servers of other positions wait for this one, so their template cannot wait for them.
-            let needed = self.templates.iter_mut().filter(|template| !template.is_ending());
-            needed.for_each(Template::kill);
-            return Ok(());
-        }
-        let mut equipment = self.equipment(id, has_frames, upkeep)?;
-        (equipment.memory, equipment.group_record, equipment.is_template) = (None, self.file.server_group(id), true);
-        let process = Process::start(&self.servers.context, program, equipment)?;
-        self.on_started(now, id, program, process);
         Ok(())
     }
 
     /// Takes the copy for this server if it is there.
     fn continue_order(&mut self, now: Moment, id: ServerId) {
-        let watched = self.watched.entry(id).or_default();
-        let Some(Awaited::Copy(mut order)) = watched.awaited.replace(Awaited::Template) else {
+        let awaited = self
+            .watched
+            .get_mut(&id)
+            .and_then(|one| one.awaited.replace(Awaited::Template));
+        let Some(Awaited::Copy(from, mut order)) = awaited else {
             return;
         };
-        let is_its = |template: &Template| template.pid == order.template && !template.is_ending();
-        let Some(index) = self.templates.iter().position(is_its) else {
-            // A program whose templates all end before their first copy must not start again and again.
-            if !order.has_proven_template {
-                self.fail(
-                    id,
-                    "the template has ended before its first copy; its output is in the log",
-                );
-            }
-            return;
-        };
-        let servers = Arc::clone(&self.servers);
-        let (context, template) = (&servers.context, &self.templates[index]);
-        let is_late = || {
-            now.since(order.sent_at) >= context.timing.patience
-                && !context.has_no_deadlines
-                && template.process.info.debugger.look(now) != Debugged::Held
-        };
-        let is_late = is_late();
-        let process = match order.copy() {
-            Ok(Some(copy)) => order.finish(context, template, copy, self.group_record(id)),
-            Ok(None) if is_late => Err("hangs".to_owned()),
+        let copy = match order.copy() {
+            Ok(Some(copy)) => copy,
             Ok(None) => {
-                self.watched.entry(id).or_default().awaited = Some(Awaited::Copy(order));
+                self.watched.entry(id).or_default().awaited = Some(Awaited::Copy(from, order));
                 return;
             }
-            Err(why) => Err(why),
+            Err(why) => return self.on_broken(from, &why),
         };
-        let mut process = match process {
+        let group_record = self.group_record(id);
+        let Some(template) = self.templates.get_mut(&from) else {
+            return;
+        };
+        let mut process = match order.finish(&self.servers.context, template, copy, group_record) {
             Ok(process) => process,
-            Err(why) => return self.give_up(id, index, &why),
+            Err(why) => return self.on_broken(from, &why),
         };
-        let template = &mut self.templates[index];
+        self.servers.lock().fleet.on_copied(id);
         // The output of the only attempt begins with the lines of the template.
         process.start_lines = template.process.start_lines;
         let server = Arc::clone(&template.server);
@@ -263,14 +254,32 @@ impl Supervisor {
         }
     }
 
-    /// Kills the template that has made no copy for this server. The server gets another template, unless this one has never worked.
-    fn give_up(&mut self, id: ServerId, index: usize, why: &str) {
-        let template = &mut self.templates[index];
-        template.kill();
-        if template.threads.is_some() {
-            warn!("the template (pid {}) {why}; starting another one", template.pid);
-        } else {
-            self.fail(id, &format!("the template {why}"));
+    /// Reports a template that has made no copy.
+    fn on_broken(&mut self, id: TemplateId, why: &str) {
+        let servers = &self.servers;
+        let loss = servers.tell(servers.lock(), |fleet, now, out| fleet.on_template_broken(now, id, out));
+        let (Some(loss), Some(template)) = (loss, self.templates.get(&id)) else {
+            return;
+        };
+        if loss.failed.is_empty() {
+            let next = if loss.is_replaceable {
+                "starting another one"
+            } else {
+                IRREPLACEABLE
+            };
+            warn!("the template (pid {}) {why}; {next}", template.pid);
+        }
+        self.drop_orders(id);
+        for server in loss.failed {
+            self.fail(server, &format!("the template {why}"));
+        }
+    }
+
+    fn drop_orders(&mut self, id: TemplateId) {
+        for watched in self.watched.values_mut() {
+            if matches!(watched.awaited, Some(Awaited::Copy(from, _)) if from == id) {
+                watched.awaited = Some(Awaited::Template);
+            }
         }
     }
 }

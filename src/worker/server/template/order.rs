@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use rustix::process::Pid;
-use zhit_core::protocol::Moment;
+use zhit_core::fleet::TemplateId;
 
 use super::checks::Substitute;
 use super::loaded::Template;
@@ -38,15 +38,10 @@ const GO: &[u8] = b"g";
 pub(in crate::worker::server) enum Awaited {
     /// A template that can take its order.
     Template,
-    Copy(Box<Order>),
+    Copy(TemplateId, Box<Order>),
 }
 
 pub(in crate::worker::server) struct Order {
-    /// The [pid](Template::pid) of the template.
-    pub(in crate::worker::server) template: u32,
-    /// Whether that has made a copy before.
-    pub(in crate::worker::server) has_proven_template: bool,
-    pub(in crate::worker::server) sent_at: Moment,
     pub(in crate::worker::server) link: Channel,
     copy: Option<Pid>,
     is_adopted: bool,
@@ -61,7 +56,6 @@ pub(in crate::worker::server) struct Order {
 impl Order {
     /// Asks a template for a copy, which gets the same as a process that starts `program`.
     pub(in crate::worker::server) fn send(
-        now: Moment,
         context: &Context,
         template: &Template,
         program: &Handler,
@@ -78,11 +72,10 @@ impl Order {
             home.map_or(Role::Alone, |home| Role::CopyOf(home)),
         );
         let (command, cell) = made.map_err(|why| format!("got no order: {why}"))?;
-        Self::send_with(now, template, command, cell, equipment).map_err(|error| format!("got no order: {error}"))
+        Self::send_with(template, command, cell, equipment).map_err(|error| format!("got no order: {error}"))
     }
 
     fn send_with(
-        now: Moment,
         template: &Template,
         mut command: Command,
         cell: Option<Cell>,
@@ -124,9 +117,6 @@ impl Order {
         let channel = template.channel.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
         channel.send(&message, &files)?;
         Ok(Self {
-            template: template.pid,
-            has_proven_template: template.threads.is_some(),
-            sent_at: now,
             link,
             copy: None,
             is_adopted: false,

@@ -1,0 +1,148 @@
+//! How a position changes to another version. `versions.rs` decides when. Pure.
+
+use super::{Position, State, Step};
+use crate::fleet::{Action, Event, Policy, ServerId, Trial, Version};
+use crate::protocol::Moment;
+
+/// The ids of a twin begin here, which no other position ever reaches.
+const TWIN_IDS: ServerId = 1 << 63;
+
+/// Why a server has not started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::fleet) enum Obstacle {
+    /// It failed before its first Hit.
+    Failure,
+    /// See [`Event::Stalled`].
+    Stall,
+}
+
+impl Position {
+    /// A second position with the index 0 among `count`.
+    pub(in crate::fleet) fn twin(count: u64) -> Self {
+        Self::new(TWIN_IDS.next_multiple_of(count), count)
+    }
+
+    /// Whether this is the id of one of its servers, even of a removed one.
+    pub const fn owns(&self, id: ServerId) -> bool {
+        (id >= TWIN_IDS) == (self.newest >= TWIN_IDS) && id % self.stride == self.newest % self.stride
+    }
+
+    pub(in crate::fleet) const fn policy(&self) -> Policy {
+        self.policy
+    }
+
+    /// Its next servers get this version.
+    pub(in crate::fleet) const fn set_version(&mut self, version: Version) {
+        (self.version, self.policy) = (version.number, version.policy);
+    }
+
+    /// Adds a server for new Hits, because its program or address may be new. Returns its id. A sleeping position only
+    /// skips an id.
+    pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
+        self.set_version(version);
+        (self.is_wanted, self.failures, self.obstacle) = (!self.is_asleep, 0, None);
+        (self.trial, self.doubted) = (None, None);
+        if self.is_asleep {
+            self.newest += self.stride;
+            self.served = Some(self.newest);
+            return self.newest;
+        }
+        // The new policy may have a shorter time.
+        self.awake_until = now;
+        self.stay_awake(now);
+        self.add(now, out);
+        self.newest
+    }
+
+    /// Replaces all servers now, by one that starts at `start_at` and needs no trial. Returns its id.
+    pub(in crate::fleet) fn restart(
+        &mut self,
+        now: Moment,
+        version: Version,
+        start_at: Moment,
+        out: &mut Vec<Action>,
+    ) -> ServerId {
+        self.replace_older(now, ServerId::MAX, out);
+        let id = self.renew(now, version, out);
+        self.servers
+            .entry(id)
+            .and_modify(|server| server.state = State::Waiting { start_at });
+        id
+    }
+
+    /// Whether an older server than this one gets all new Hits.
+    pub(in crate::fleet) fn serves_before(&self, id: ServerId) -> bool {
+        let mut older = self.servers.range(..id);
+        older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
+    }
+
+    /// Whether this server or a newer one has got all new Hits, or has passed its trial.
+    pub(in crate::fleet) fn has_served_since(&self, first: ServerId) -> bool {
+        self.served >= Some(first)
+    }
+
+    /// Learns for which of its servers the trial holds, and how it stands.
+    pub(in crate::fleet) fn follow_trial(
+        &mut self,
+        now: Moment,
+        trial: Option<(ServerId, Trial)>,
+        out: &mut Vec<Action>,
+    ) {
+        // If an old server started again, it could run the new program, without a trial.
+        let first = trial.map_or(0, |(first, _)| first);
+        for id in self.ids(|id, state| id < first && matches!(state, State::Waiting { .. })) {
+            self.step(now, id, Step::Replaced, out);
+        }
+        let before = std::mem::replace(&mut self.trial, trial);
+        let Some((first, _)) = before.filter(|_| before != trial) else {
+            return;
+        };
+        for (_, server) in self.servers.range_mut(first..) {
+            let has_passed = trial.is_none() && self.doubted.is_none() && matches!(server.state, State::Resting { .. });
+            if has_passed || server.state == State::Trying {
+                server.state = State::Resting { until: now };
+            }
+        }
+    }
+
+    /// Whether its newest server takes connections, and must still prove itself.
+    pub(in crate::fleet) fn is_on_trial(&self) -> bool {
+        let newest = self.servers.get(&self.newest).filter(|server| !server.is_spare);
+        newest.is_some_and(|server| matches!(server.state, State::Resting { .. } | State::Trying))
+    }
+
+    /// The version whose template makes the process of this server.
+    pub(in crate::fleet) fn copy_of(&self, id: ServerId) -> Option<u64> {
+        self.servers.get(&id)?.copy_of
+    }
+
+    pub(in crate::fleet) fn has_copy_of(&self, version: u64) -> bool {
+        self.servers.values().any(|server| server.copy_of == Some(version))
+    }
+
+    /// Replaces a server that cannot start, because the template of its version is gone.
+    pub(in crate::fleet) fn abandon(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
+        self.step(now, id, Step::Replaced, out);
+        self.replace(now, id, 0, out);
+    }
+
+    /// Whether this server has had a Hit since its last start.
+    pub fn has_had_hit(&self, id: ServerId) -> bool {
+        self.servers.get(&id).is_some_and(|server| server.begun > 0)
+    }
+
+    /// Call this before the event takes effect. A server that fails after a Hit has begun did start.
+    pub(super) fn note_obstacle(&mut self, now: Moment, id: ServerId, event: Event) {
+        let Some(server) = self.servers.get(&id).filter(|_| id == self.newest) else {
+            return;
+        };
+        self.obstacle = match event {
+            Event::Works => None,
+            Event::Stalled => Some(Obstacle::Stall),
+            Event::Failed | Event::Hung if self.is_in_use(id) && server.begun == 0 && !server.is_steady(now) => {
+                Some(Obstacle::Failure)
+            }
+            _ => return,
+        };
+    }
+}

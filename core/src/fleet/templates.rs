@@ -1,0 +1,299 @@
+//! Decides when the templates of `--preload` load, fork and end. Pure.
+//!
+//! While a template *loads*, it is the process of the first server that needs it, so it fails and hangs like any other start. Afterwards:
+//!
+//! | state | it makes a copy | no server needs it | it breaks or hangs | it exits |
+//! |---|---|---|---|---|
+//! | `Loaded` | `Proven` | *end* → `Ending` | *kill* → `Killed`; its orders fail | removed; its orders fail |
+//! | `Proven` | | *end* → `Ending` | *kill* → `Killed`; its orders wait again | removed; its orders wait again |
+//! | `Ending` | | | after [`EXIT_MAX`]: *kill* → `Killed` | removed |
+//! | `Killed` | | | | removed |
+//!
+//! Only the latest version loads a template, because the files of older versions are gone. With `--stop-first`, all other templates end
+//! before that.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Action, Fleet, ServerId};
+use crate::protocol::Moment;
+
+/// Most orders that templates have at a time. Each must be done within the patience.
+const ORDERS_MAX: usize = 4;
+
+/// How long the exit handlers of a template may take.
+const EXIT_MAX: Duration = Duration::from_secs(2);
+
+/// The patience is counted in so many steps. However long the worker itself is paused, that uses up only one of them.
+const PATIENCE_STEPS: u32 = 8;
+
+/// Identifies a template that has loaded its code.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TemplateId(u64);
+
+/// The settings of `--preload`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Preload {
+    /// How long a template may take to make a copy.
+    pub patience: Duration,
+}
+
+/// An action for the caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TemplateAction {
+    /// Start a template as the process of this server, and report when it has [loaded](Fleet::on_loaded).
+    Load(ServerId),
+    /// Order a copy for this server, and report when it [is there](Fleet::on_copied).
+    Copy(TemplateId, ServerId),
+    /// A copy is overdue. Report the template as [broken](Fleet::on_template_broken), unless a debugger holds it.
+    Inspect(TemplateId),
+    /// Let the template exit with its exit handlers. It has no copies left.
+    End(TemplateId),
+    /// Kill the template. Its copies go on.
+    Kill(TemplateId),
+}
+
+/// What follows from the loss of a template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Loss {
+    /// Whether the next server loads another one. Otherwise its version can start no more servers.
+    pub is_replaceable: bool,
+    /// The servers whose start the caller must fail. A program whose templates never make a copy must not restart without a pause.
+    pub failed: Vec<ServerId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Loaded,
+    Proven,
+    Ending { kill_at: Moment },
+    Killed,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Template {
+    version: u64,
+    state: State,
+}
+
+impl Template {
+    const fn is_usable(self) -> bool {
+        matches!(self.state, State::Loaded | State::Proven)
+    }
+
+    fn kill(&mut self, id: TemplateId, out: &mut Vec<Action>) {
+        self.state = State::Killed;
+        out.push(Action::Template(TemplateAction::Kill(id)));
+    }
+}
+
+/// A copy that a template still owes.
+#[derive(Clone, Copy, Debug)]
+struct Order {
+    template: TemplateId,
+    /// The length of a step of the patience, the number of past steps, and the end of the current one.
+    step: Duration,
+    steps: u32,
+    step_ends_at: Moment,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Templates {
+    /// The version that keeps its template even without a server.
+    pub(super) wanted: Option<u64>,
+    loaded: BTreeMap<TemplateId, Template>,
+    newest: TemplateId,
+    /// The servers whose process is a template that still loads, with its version.
+    loading: BTreeMap<ServerId, u64>,
+    /// The starting servers that have no copy yet, with their version.
+    waiting: BTreeMap<ServerId, u64>,
+    /// The orders for some of these.
+    orders: BTreeMap<ServerId, Order>,
+}
+
+impl Templates {
+    /// The template that makes the copies of this version.
+    pub(super) fn usable(&self, version: u64) -> Option<TemplateId> {
+        let mut all = self.loaded.iter();
+        all.find_map(|(id, template)| (template.version == version && template.is_usable()).then_some(*id))
+    }
+
+    /// This server has failed or ended.
+    pub(super) fn forget(&mut self, id: ServerId) {
+        self.loading.remove(&id);
+        self.waiting.remove(&id);
+        self.orders.remove(&id);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.loaded.is_empty()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        let kills = self.loaded.values().filter_map(|template| match template.state {
+            State::Ending { kill_at } => Some(kill_at),
+            _ => None,
+        });
+        kills.chain(self.orders.values().map(|order| order.step_ends_at)).min()
+    }
+
+    fn end(&mut self, now: Moment, id: TemplateId, out: &mut Vec<Action>) {
+        let kill_at = now + EXIT_MAX;
+        self.loaded
+            .entry(id)
+            .and_modify(|template| template.state = State::Ending { kill_at });
+        out.push(Action::Template(TemplateAction::End(id)));
+    }
+
+    /// Notices templates that are late with their exit or with a copy.
+    fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        for (id, template) in &mut self.loaded {
+            if matches!(template.state, State::Ending { kill_at } if kill_at <= now) {
+                template.kill(*id, out);
+            }
+        }
+        for order in self.orders.values_mut().filter(|order| order.step_ends_at <= now) {
+            (order.steps, order.step_ends_at) = ((order.steps + 1) % PATIENCE_STEPS, now + order.step);
+            if order.steps == 0 {
+                out.push(Action::Template(TemplateAction::Inspect(order.template)));
+            }
+        }
+    }
+
+    fn order(&mut self, now: Moment, template: TemplateId, id: ServerId, preload: Preload, out: &mut Vec<Action>) {
+        if self.orders.len() < ORDERS_MAX && !self.orders.contains_key(&id) {
+            let step = preload.patience / PATIENCE_STEPS;
+            let order = Order {
+                template,
+                step,
+                steps: 0,
+                step_ends_at: now + step,
+            };
+            self.orders.insert(id, order);
+            out.push(Action::Template(TemplateAction::Copy(template, id)));
+        }
+    }
+
+    /// Lets this server load the template of its version, unless it must wait for another template.
+    fn load(&mut self, id: ServerId, version: u64, stops_first: bool, out: &mut Vec<Action>) {
+        if self.loading.values().any(|other| stops_first || *other == version) {
+            return;
+        }
+        if stops_first && !self.loaded.is_empty() {
+            // The servers of other positions wait for this one, so their template cannot wait for them.
+            for (id, template) in self.loaded.iter_mut().filter(|(_, template)| template.is_usable()) {
+                template.kill(*id, out);
+            }
+            return self.orders.clear();
+        }
+        self.loading.insert(id, version);
+        out.push(Action::Template(TemplateAction::Load(id)));
+    }
+}
+
+impl Fleet {
+    /// The template that makes the process of this server, if it has loaded.
+    pub fn template_of(&self, id: ServerId) -> Option<TemplateId> {
+        self.templates.usable(self.position(id).copy_of(id)?)
+    }
+
+    /// The process of this server has loaded its code, and is now the returned template. If it is unfit to fork, it ends, and the caller
+    /// must fail the server's start.
+    pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
+        let templates = &mut self.templates;
+        templates.newest.0 += 1;
+        let (version, state) = (templates.loading.remove(&id).unwrap_or(0), State::Loaded);
+        templates.loaded.insert(templates.newest, Template { version, state });
+        if !is_fit {
+            templates.end(now, templates.newest, out);
+        }
+        templates.newest
+    }
+
+    /// The copy for this server is there.
+    pub fn on_copied(&mut self, id: ServerId) {
+        let templates = &mut self.templates;
+        templates.waiting.remove(&id);
+        let order = templates.orders.remove(&id);
+        if let Some(template) = order.and_then(|order| templates.loaded.get_mut(&order.template)) {
+            template.state = State::Proven;
+        }
+    }
+
+    /// A template runs, but makes no copy. Its orders are void. `None`: it is ending already.
+    pub fn on_template_broken(&mut self, now: Moment, id: TemplateId, out: &mut Vec<Action>) -> Option<Loss> {
+        let template = self
+            .templates
+            .loaded
+            .get_mut(&id)
+            .filter(|template| template.is_usable())?;
+        let before = *template;
+        template.kill(id, out);
+        Some(self.lose_template(now, id, before, out))
+    }
+
+    /// A template has exited. Its orders are void. `None`: the fleet has ended it.
+    pub fn on_template_exited(&mut self, now: Moment, id: TemplateId, out: &mut Vec<Action>) -> Option<Loss> {
+        let template = self
+            .templates
+            .loaded
+            .remove(&id)
+            .filter(|template| template.is_usable())?;
+        Some(self.lose_template(now, id, template, out))
+    }
+
+    fn lose_template(&mut self, now: Moment, id: TemplateId, template: Template, out: &mut Vec<Action>) -> Loss {
+        let void = self.templates.orders.extract_if(.., |_, order| order.template == id);
+        let failed = void
+            .filter(|_| template.state == State::Loaded)
+            .map(|(id, _)| id)
+            .collect();
+        if self
+            .fallback
+            .is_some_and(|fallback| fallback.number == template.version)
+        {
+            self.end_fallback(now, out);
+        }
+        Loss {
+            is_replaceable: template.version == self.latest.number,
+            failed,
+        }
+    }
+
+    /// The servers that these actions start now wait for their copies.
+    pub(super) fn queue_copies(&mut self, actions: &[Action]) {
+        for action in actions {
+            if let Action::Start(id) = *action
+                && let Some(version) = self.position(id).copy_of(id)
+            {
+                self.templates.waiting.insert(id, version);
+            }
+        }
+    }
+
+    fn needs_template(&self, version: u64) -> bool {
+        self.templates.wanted == Some(version)
+            || self.fallback.is_some_and(|fallback| fallback.number == version)
+            || self.all().any(|position| position.has_copy_of(version))
+    }
+
+    /// Ends the templates that no server needs, and finds one for each server that waits.
+    pub(super) fn turn_templates(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.templates.on_tick(now, out);
+        let all = self.templates.loaded.iter();
+        let unneeded = all.filter(|(_, template)| template.is_usable() && !self.needs_template(template.version));
+        for id in unneeded.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.templates.end(now, id, out);
+        }
+        for (id, version) in self.templates.waiting.clone() {
+            let (position, is_latest) = (self.position(id), version == self.latest.number);
+            let policy = position.policy();
+            match self.templates.usable(version).zip(policy.preload) {
+                _ if !position.is_starting(id) => {}
+                Some((template, preload)) => self.templates.order(now, template, id, preload, out),
+                None if is_latest => self.templates.load(id, version, policy.stops_first, out),
+                None => self.position_mut(id).abandon(now, id, out),
+            }
+        }
+    }
+}

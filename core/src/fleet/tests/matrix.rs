@@ -1,0 +1,191 @@
+//! Reloads every kind of release under steady load, with every combination of options. The fleet does not know about sandboxes, so only
+//! `tests/libraries/templates/rollouts.py` varies those.
+
+use super::positions::OWN;
+use super::world::{Release, World};
+use super::*;
+
+/// Milliseconds between two requests, until a client gives up, of a trial, and of its repair.
+const PACE: u64 = 200;
+const WAIT: u64 = 3000;
+const TRIAL: u64 = 8000;
+const REPAIR: u64 = 5000;
+
+#[derive(Clone, Copy, Debug)]
+struct Cell {
+    policy: Policy,
+    processes: u32,
+    is_asleep: bool,
+    release: Release,
+}
+
+impl Cell {
+    fn all() -> Vec<Self> {
+        use Release::{CannotStart, Crashes, Good, Poisoned, SetupFails, Slow};
+        fn vary<T: Copy>(cells: &mut Vec<Cell>, values: &[T], set: fn(&mut Cell, T)) {
+            for mut cell in std::mem::take(cells) {
+                for value in values {
+                    set(&mut cell, *value);
+                    cells.push(cell);
+                }
+            }
+        }
+        let shrinking = Some(Shrinking {
+            minimum: 0,
+            after: Duration::from_secs(2),
+        });
+        let mut cells = vec![Self {
+            policy: Policy {
+                grace: Duration::from_secs(3),
+                ..OWN
+            },
+            processes: 1,
+            is_asleep: false,
+            release: Good,
+        }];
+        vary(&mut cells, &[None, Some(PRELOAD)], |cell, preload| {
+            cell.policy.preload = preload
+        });
+        vary(&mut cells, &[None, Some(1), Some(4)], |cell, hits| {
+            cell.policy.max_hits = hits
+        });
+        vary(&mut cells, &[false, true], |cell, stops| {
+            cell.policy.stops_first = stops
+        });
+        vary(&mut cells, &[1, 3], |cell, processes| cell.processes = processes);
+        vary(
+            &mut cells,
+            &[(None, false), (shrinking, false), (shrinking, true)],
+            |cell, sleep| {
+                (cell.policy.shrinking, cell.is_asleep) = sleep;
+            },
+        );
+        vary(
+            &mut cells,
+            &[Good, Slow, CannotStart, SetupFails, Crashes, Poisoned],
+            |cell, release| cell.release = release,
+        );
+        cells
+    }
+
+    /// The table in docs/deploy.md lists the other cells.
+    fn is_safe(self) -> bool {
+        let Policy {
+            preload,
+            stops_first,
+            max_hits,
+            shrinking,
+            ..
+        } = self.policy;
+        let running = shrinking.map_or(self.processes, |_| u32::from(!self.is_asleep));
+        match self.release {
+            Release::Good | Release::Poisoned => true,
+            _ if preload.is_some() && !stops_first => true,
+            _ if running <= u32::from(stops_first) => false,
+            Release::CannotStart | Release::SetupFails => max_hits != Some(1),
+            Release::Slow | Release::Crashes => max_hits.is_none(),
+        }
+    }
+}
+
+/// What happened during a rollout.
+#[derive(Default)]
+struct Report {
+    unserved: usize,
+    was_refused: bool,
+    has_promised_old_server: bool,
+}
+
+/// Sends requests for this time, and checks after each one that the messages are true. `old`: the old release.
+fn watch(world: &mut World, milliseconds: u64, old: usize) -> Report {
+    let (mut report, mut old_is_gone_at) = (Report::default(), None);
+    for _ in 0..milliseconds / PACE {
+        world.request(1);
+        world.run(PACE);
+        let late = world.waiting.partition_point(|since| since + WAIT < world.now);
+        report.unserved += world.waiting.drain(..late).count();
+        let World { fleet, seen, .. } = world;
+        seen.troubles.retain(|id| fleet.is_unresolved(*id));
+        let troubles = seen.troubles.iter().map(|id| fleet.with_consequences(*id, ""));
+        let text: String = troubles.chain(fleet.trouble()).collect();
+        report.was_refused |= fleet.renewal() == Outcome::Refused;
+        report.has_promised_old_server |= text.contains("stays in use");
+        assert!(
+            fleet.renewal() == Outcome::Refused || !(text.contains("refused") || text.contains("retry")),
+            "{text}"
+        );
+        assert!(
+            fleet.renewal() != Outcome::Refused || !text.is_empty(),
+            "ping hides a refusal"
+        );
+        if text.contains("no old server is left") || fleet.renewal() == Outcome::Done {
+            old_is_gone_at.get_or_insert(seen.answers.len());
+        }
+        assert!(fleet.policy().max_hits != Some(1) || world.processes.values().all(|one| one.begun <= 1));
+    }
+    assert!(
+        old_is_gone_at.is_none_or(|at| !world.seen.answers[at..].contains(&old)),
+        "the old release is back"
+    );
+    report
+}
+
+fn check(cell: Cell) {
+    let mut world = World::new(0, cell.processes);
+    world.reload(Release::Good, cell.policy);
+    world.run(if cell.is_asleep { 5000 } else { 1000 });
+    assert_eq!(world.processes.is_empty(), cell.is_asleep);
+    world.reload(cell.release, cell.policy);
+    let loads = if cell.release == Release::Slow {
+        cell.processes
+    } else {
+        1
+    };
+    let report = watch(&mut world, TRIAL * u64::from(loads), 0);
+    let (is_bad, lost) = match cell.release {
+        Release::Good | Release::Slow => (false, 0),
+        Release::Poisoned => (false, 1),
+        Release::CannotStart | Release::SetupFails => (true, 0),
+        Release::Crashes => (true, 3),
+    };
+    let failed = (world.seen.lost, report.unserved);
+    assert_eq!(failed == (lost, 0), cell.is_safe(), "lost and unserved: {failed:?}");
+    assert!(cell.is_safe() || !report.has_promised_old_server);
+    assert_eq!(report.was_refused, is_bad);
+    assert_eq!(
+        world.fleet.is_failing(),
+        cell.release == Release::Crashes && !cell.is_safe()
+    );
+    if is_bad {
+        assert_eq!(
+            (world.fleet.renewal(), report.has_promised_old_server),
+            (Outcome::Refused, cell.is_safe())
+        );
+        assert!(!world.seen.answers.contains(&1));
+    } else {
+        assert_eq!(
+            (world.fleet.renewal(), world.seen.answers.last()),
+            (Outcome::Done, Some(&1))
+        );
+    }
+
+    world.waiting.clear();
+    world.seen.troubles.clear();
+    world.reload(Release::Good, cell.policy);
+    let report = watch(&mut world, REPAIR, usize::from(!is_bad));
+    assert_eq!((report.unserved, report.was_refused), (0, false), "the repair");
+    assert_eq!(
+        (world.fleet.renewal(), world.seen.answers.last()),
+        (Outcome::Done, Some(&2))
+    );
+    assert_eq!((world.fleet.trouble(), world.fleet.is_failing()), (None, false));
+    assert!(world.processes.values().all(|process| process.release == 2));
+    assert!(world.templates.values().copied().eq(cell.policy.preload.map(|_| 2)));
+}
+
+#[test]
+fn only_the_documented_cells_are_unsafe_and_a_good_release_repairs_all() {
+    let mut failed = Cell::all();
+    failed.retain(|cell| std::panic::catch_unwind(|| check(*cell)).is_err());
+    assert!(failed.is_empty(), "{failed:?}");
+}

@@ -1,0 +1,322 @@
+//! Simulates what surrounds a fleet: the files of a release, servers, templates, requests and a broker.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::*;
+
+/// Milliseconds of a step, and of a slow load.
+const STEP: u64 = 20;
+const SLOW_LOAD: u64 = 6400;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Release {
+    Good,
+    Slow,
+    CannotStart,
+    SetupFails,
+    Crashes,
+    /// Its first request crashes it.
+    Poisoned,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Happening {
+    Server(ServerId, Stage),
+    TemplateExits(TemplateId),
+    Order(u32),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Loads { is_template: bool },
+    Forks(TemplateId),
+    SetsUp,
+    EndsHit,
+    Exits,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Process {
+    /// The index of the release that it has loaded.
+    pub(super) release: usize,
+    parent: Option<TemplateId>,
+    hits: u32,
+    pub(super) begun: u32,
+    is_stopped: bool,
+}
+
+/// What clients and operators have seen.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// The release of each answer.
+    pub(super) answers: Vec<usize>,
+    pub(super) lost: u32,
+    /// The servers that have failed.
+    pub(super) troubles: BTreeSet<ServerId>,
+}
+
+pub(super) struct World {
+    random: u64,
+    pub(super) now: u64,
+    pub(super) fleet: Fleet,
+    out: Vec<Action>,
+    due: Vec<(u64, Happening)>,
+    /// Only the last one is on the disk.
+    releases: Vec<Release>,
+    pub(super) processes: BTreeMap<ServerId, Process>,
+    /// The release of each template.
+    pub(super) templates: BTreeMap<TemplateId, usize>,
+    /// When each waiting request arrived.
+    pub(super) waiting: VecDeque<u64>,
+    pub(super) seen: Seen,
+    pub(super) ordered: u32,
+    /// Whether some starts fail at random.
+    pub(super) has_faults: bool,
+    /// Most steps that a stage takes.
+    pub(super) slowness: u64,
+}
+
+impl World {
+    pub(super) fn new(seed: u64, positions: u32) -> Self {
+        Self {
+            random: seed,
+            now: 0,
+            fleet: Fleet::new(positions),
+            out: Vec::new(),
+            due: Vec::new(),
+            releases: Vec::new(),
+            processes: BTreeMap::new(),
+            templates: BTreeMap::new(),
+            waiting: VecDeque::new(),
+            seen: Seen::default(),
+            ordered: 0,
+            has_faults: false,
+            slowness: 1,
+        }
+    }
+
+    pub(super) fn below(&mut self, limit: u64) -> u64 {
+        self.random = (self.random.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1_442_695_040_888_963_407);
+        (self.random >> 33) % limit
+    }
+
+    pub(super) fn reload(&mut self, release: Release, policy: Policy) {
+        self.releases.push(release);
+        self.fleet.renew(at(self.now), policy, &mut self.out);
+    }
+
+    pub(super) fn request(&mut self, count: usize) {
+        self.waiting.extend(std::iter::repeat_n(self.now, count));
+    }
+
+    pub(super) fn crash_server(&mut self) {
+        if let Some(id) = self.processes.keys().next().copied() {
+            self.exit(id);
+        }
+    }
+
+    /// The oldest template dies.
+    pub(super) fn crash_template(&mut self) {
+        if let Some(id) = self.templates.keys().next().copied() {
+            self.exit_template(id);
+        }
+    }
+
+    pub(super) fn run(&mut self, milliseconds: u64) {
+        for _ in 0..milliseconds / STEP {
+            self.now += STEP;
+            self.step();
+        }
+    }
+
+    fn later(&mut self, happening: Happening) {
+        let at = self.now + 1 + self.below(self.slowness * STEP);
+        self.due.push((at, happening));
+    }
+
+    fn on(&mut self, id: ServerId, event: Event) -> bool {
+        self.fleet.on(at(self.now), id, event, &mut self.out)
+    }
+
+    fn exit(&mut self, id: ServerId) {
+        let hits = self.processes.remove(&id).map_or(0, |process| process.hits);
+        self.due
+            .retain(|(_, happening)| !matches!(happening, Happening::Server(of, _) if *of == id));
+        if self.on(id, Event::Failed) {
+            self.seen.troubles.insert(id);
+        }
+        (0..hits).for_each(|_| _ = self.on(id, Event::Released));
+    }
+
+    fn exit_template(&mut self, id: TemplateId) {
+        self.templates.remove(&id);
+        self.drop_orders(id);
+        let loss = self.fleet.on_template_exited(at(self.now), id, &mut self.out);
+        for server in loss.unwrap_or_default().failed {
+            self.exit(server);
+        }
+    }
+
+    fn drop_orders(&mut self, id: TemplateId) {
+        self.due
+            .retain(|(_, happening)| !matches!(happening, Happening::Server(_, Stage::Forks(of)) if *of == id));
+    }
+
+    fn step(&mut self) {
+        let (now, mut has_event) = (self.now, !self.out.is_empty() || self.has_faults);
+        while let Some(index) = self.due.iter().position(|(at, _)| *at <= now) {
+            has_event = true;
+            match self.due.remove(index).1 {
+                Happening::Server(id, stage) => self.reach(id, stage),
+                Happening::TemplateExits(id) => self.exit_template(id),
+                Happening::Order(wakes) => self.fleet.on_wakes(at(now), Some(wakes), &mut self.out),
+            }
+        }
+        self.serve_queue();
+        loop {
+            // Without templates, a caller may sleep until the deadline.
+            let has_templates = self.fleet.policy().preload.is_some() || !self.templates.is_empty();
+            if (has_event && has_templates) || self.fleet.next_deadline().is_some_and(|due| due <= at(now)) {
+                self.fleet.on_tick(at(now), &mut self.out);
+            }
+            if self.out.is_empty() {
+                return;
+            }
+            has_event = true;
+            for action in std::mem::take(&mut self.out) {
+                self.perform(action);
+            }
+        }
+    }
+
+    fn reach(&mut self, id: ServerId, stage: Stage) {
+        let (release, is_stopped) = self
+            .processes
+            .get(&id)
+            .map_or((0, false), |one| (one.release, one.is_stopped));
+        let is_unlucky = self.has_faults && self.below(8) == 0;
+        match (stage, self.releases[release]) {
+            (Stage::Loads { .. }, Release::CannotStart) | (Stage::SetsUp, Release::SetupFails) | (Stage::Exits, _) => {
+                self.exit(id)
+            }
+            (Stage::Loads { is_template: true }, _) if is_stopped => {}
+            (Stage::Loads { is_template: true }, _) => {
+                self.processes.remove(&id);
+                let template = self.fleet.on_loaded(at(self.now), id, true, &mut self.out);
+                self.templates.insert(template, release);
+            }
+            (Stage::Loads { .. }, _) => self.later(Happening::Server(id, Stage::SetsUp)),
+            (Stage::Forks(template), _) => {
+                let release = self.templates[&template];
+                assert_eq!(
+                    self.fleet.position(id).copy_of(id),
+                    Some(release as u64 + 1),
+                    "a copy of other files"
+                );
+                self.spawn(id, release, Some(template));
+                self.fleet.on_copied(id);
+                self.later(Happening::Server(id, Stage::SetsUp));
+            }
+            (Stage::SetsUp, _) if is_unlucky => self.exit(id),
+            (Stage::SetsUp, _) => _ = self.on(id, Event::Works),
+            (Stage::EndsHit, kind)
+                if kind == Release::Crashes || (kind == Release::Poisoned && self.seen.lost == 0) =>
+            {
+                self.seen.lost += 1;
+                self.on(id, Event::LostRequest);
+                self.exit(id);
+            }
+            (Stage::EndsHit, _) => {
+                self.processes.get_mut(&id).unwrap().hits -= 1;
+                self.seen.answers.push(release);
+                for event in [Event::Replied, Event::Succeeded, Event::Released] {
+                    self.on(id, event);
+                }
+            }
+        }
+    }
+
+    fn spawn(&mut self, id: ServerId, release: usize, parent: Option<TemplateId>) {
+        let process = Process {
+            release,
+            parent,
+            ..Process::default()
+        };
+        assert!(self.processes.insert(id, process).is_none(), "server {id} runs twice");
+    }
+
+    fn load(&mut self, id: ServerId, is_template: bool) {
+        let (release, loads) = (
+            self.releases.len() - 1,
+            Happening::Server(id, Stage::Loads { is_template }),
+        );
+        self.spawn(id, release, None);
+        match self.releases[release] {
+            Release::Slow => self.due.push((self.now + SLOW_LOAD, loads)),
+            _ => self.later(loads),
+        }
+    }
+
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Start(id) if self.fleet.position(id).copy_of(id).is_none() => self.load(id, false),
+            Action::Stop(id) => {
+                let Some(process) = self.processes.get_mut(&id) else {
+                    return self.exit(id);
+                };
+                assert_eq!(process.hits, 0, "server {id} ends in a Hit");
+                process.is_stopped = true;
+                self.later(Happening::Server(id, Stage::Exits));
+            }
+            Action::Template(TemplateAction::Load(id)) => {
+                assert!(
+                    self.templates.is_empty() || !self.fleet.policy().stops_first,
+                    "two templates run"
+                );
+                self.load(id, true);
+            }
+            Action::Template(TemplateAction::Copy(template, id)) => {
+                self.later(Happening::Server(id, Stage::Forks(template)))
+            }
+            Action::Template(TemplateAction::End(id)) => {
+                assert!(
+                    self.processes.values().all(|one| one.parent != Some(id)),
+                    "a template ends before its copy"
+                );
+                self.later(Happening::TemplateExits(id));
+            }
+            Action::Template(TemplateAction::Kill(id)) if self.fleet.policy().stops_first => {
+                self.drop_orders(id);
+                self.later(Happening::TemplateExits(id));
+            }
+            Action::Kill(_) | Action::Abort(_) | Action::Template(_) => panic!("{action:?}, although nothing hangs"),
+            Action::Start(_) | Action::Refuse(_) | Action::Remove(_) => {}
+        }
+    }
+
+    /// Does what the broker and the slots do.
+    fn serve_queue(&mut self) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        let demand = self.fleet.demand();
+        let busy = |world: &Self| world.processes.values().map(|process| process.hits).sum::<u32>();
+        while !self.waiting.is_empty()
+            && demand.is_none_or(|demand| busy(self) < demand.places)
+            && let Some(id) = self.fleet.claim(at(self.now), None, &mut self.out)
+        {
+            let process = self.processes.get_mut(&id).expect("a running server");
+            assert!(!process.is_stopped, "server {id} gets a Hit after its stop");
+            (process.hits, process.begun) = (process.hits + 1, process.begun + 1);
+            self.waiting.pop_front();
+            self.later(Happening::Server(id, Stage::EndsHit));
+        }
+        let Some(demand) = demand else { return };
+        let pending = self.ordered - demand.wakes;
+        let coming = (demand.places + (demand.waking + pending) * demand.share).saturating_sub(busy(self));
+        if self.waiting.len() as u32 > coming && demand.wakeable > pending {
+            self.ordered += 1;
+            self.later(Happening::Order(self.ordered));
+        }
+    }
+}

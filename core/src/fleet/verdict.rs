@@ -1,0 +1,142 @@
+//! Decides whether the latest version is refused. `zhit reload`, `zhit ping` and the log all repeat this verdict. Pure.
+
+use humantime::format_duration;
+
+use super::position::Obstacle;
+use super::trial::Old;
+use super::{Fleet, Position, ServerId};
+use crate::protocol::message::Outcome;
+
+const STAYS: &str = "the old server stays in use";
+const NONE_LEFT: &str = "no old server is left";
+
+/// How the latest version stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Its servers are starting.
+    Starting,
+    /// It does not start. The fleet retries, unless it [has given up](Fleet::has_given_up).
+    CannotStart,
+    /// It has started, and none of its requests has succeeded yet.
+    OnTrial,
+    /// It has lost requests and served none, and no old server is left. The next requests decide.
+    Losing,
+    /// It has lost too many requests, and served none.
+    Refused,
+    /// It serves in all positions.
+    Accepted,
+}
+
+impl Fleet {
+    /// The verdict on the latest version.
+    pub fn standing(&self) -> Standing {
+        let any = |fits: fn(&Position) -> bool| self.renewed_positions().any(fits);
+        match self.trial {
+            _ if self.has_given_up() => Standing::CannotStart,
+            Some(trial) if trial.is_refused() => Standing::Refused,
+            Some(trial) if trial.old == Old::Gone && trial.has_lost() => Standing::Losing,
+            Some(_) if self.is_renewed() || any(Position::is_on_trial) => Standing::OnTrial,
+            None if self.is_renewed() => Standing::Accepted,
+            _ if any(|position| position.obstacle.is_some()) => Standing::CannotStart,
+            // Its server sleeps, or starts again after a Hit.
+            Some(trial) if trial.old != Old::Gone && self.latest.has_worked => Standing::OnTrial,
+            _ => Standing::Starting,
+        }
+    }
+
+    /// The same, for `zhit reload`. That command waits while the outcome is pending, and fails if it stays so.
+    pub fn renewal(&self) -> Outcome {
+        match self.standing() {
+            Standing::Starting | Standing::Losing => Outcome::Pending,
+            Standing::CannotStart | Standing::Refused => Outcome::Refused,
+            Standing::OnTrial => Outcome::OnTrial,
+            Standing::Accepted => Outcome::Done,
+        }
+    }
+
+    /// Whether a refused version was the only one left, and no request has succeeded since. Other workers should then get the Hits.
+    pub const fn is_failing(&self) -> bool {
+        self.is_failing
+    }
+
+    /// Records the conclusions that outlast their cause.
+    pub(super) fn judge(&mut self) {
+        let Some(mut trial) = self.trial else { return };
+        if trial.old == Old::Servers && self.old_positions().next().is_none() {
+            trial.old = Old::Gone;
+        }
+        trial.follows_failed_start |= self.standing() == Standing::CannotStart;
+        self.is_failing |= trial.old == Old::Gone && trial.is_refused();
+        self.trial = Some(trial);
+    }
+
+    /// What is wrong with the requests of a new version, for people; `None`: nothing so far.
+    pub fn trouble(&self) -> Option<String> {
+        let trial = self.trial?;
+        let Some(harm) = trial.harm() else {
+            let text = "the last version has served no page, and the new one has not served one yet";
+            return trial.follows_failure.then(|| text.to_owned());
+        };
+        let next = match self.standing() {
+            _ if trial.old == Old::Gone => format!("and {NONE_LEFT}"),
+            Standing::Refused => "so it is refused until the next reload".to_owned(),
+            _ => format!(
+                "so it gets one page every {}",
+                format_duration(self.latest.policy.grace)
+            ),
+        };
+        let old = self
+            .fate_of_old_version()
+            .map(|fate| format!("; {fate}"))
+            .unwrap_or_default();
+        Some(format!("the new server has {harm} and served none, {next}{old}"))
+    }
+
+    /// Adds to the `problem` of a server what follows from it at this moment.
+    pub fn with_consequences(&self, id: ServerId, problem: &str) -> String {
+        let (position, is_new) = (self.position(id), self.renewed_as(id).is_some());
+        let is_refusal = is_new && self.latest.number > 1 && self.standing() == Standing::CannotStart;
+        let old = match self.trial.filter(|_| is_new) {
+            Some(trial) if trial.old == Old::Gone => is_refusal.then(|| NONE_LEFT.to_owned()),
+            Some(_) => self.fate_of_old_version(),
+            None => position.current().map(|_| self.fate_of_server(position)),
+        };
+        let next = position.obstacle.filter(|_| is_refusal).map(|obstacle| match obstacle {
+            Obstacle::Failure => "zhit will retry the new one",
+            Obstacle::Stall => "zhit keeps waiting for the new one",
+        });
+        let parts: Vec<&str> = [Some(problem), old.as_deref(), next].into_iter().flatten().collect();
+        parts.join("; ")
+    }
+
+    /// Whether a problem that this server has had still matters.
+    pub fn is_unresolved(&self, id: ServerId) -> bool {
+        let (position, is_vacated) = (self.position(id), self.twin.owns(id) && self.fallback.is_none());
+        !position.is_settled() && !position.is_asleep() && !is_vacated
+    }
+
+    /// How long the old version will serve; `None`: it does not serve.
+    fn fate_of_old_version(&self) -> Option<String> {
+        if self.fallback.is_none() {
+            return self
+                .old_positions()
+                .next()
+                .map(|position| self.fate_of_server(position));
+        }
+        let serves = self.positions.iter().any(Position::runs) || !self.positions.iter().any(Position::is_failing);
+        serves.then(|| STAYS.to_owned())
+    }
+
+    /// The same for the server of this position, whose successor does not work.
+    fn fate_of_server(&self, position: &Position) -> String {
+        let policy = position.policy();
+        let is_suspended = self.trial.is_some_and(|trial| trial.suspends_max_hits(policy));
+        let limit = if policy.has_keeper { "max_hits" } else { "--max-hits" };
+        // A process with several slots serves until its successor works.
+        match policy.max_hits.filter(|_| policy.belongs_to_hit || policy.stops_first) {
+            _ if is_suspended && !policy.has_keeper => format!("{STAYS}, and {limit} does not retire it"),
+            Some(_) if !is_suspended => format!("the old server serves only until {limit} retires it"),
+            _ => STAYS.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Decides which version each position runs. Each reload or edit begins a version. Pure.
+//!
+//! | the new version comes from | it begins in | meanwhile, the old version |
+//! |---|---|---|
+//! | a reload, and the old version has a template | the twin of the first position | is the *fallback*: all positions go on with it |
+//! | any other reload, or one with `--stop-first` | the first position | has only its running servers: a start would load the new files |
+//! | an edit ([`Fleet::restart`]) | all positions, without a trial | gets no more Hits |
+//!
+//! When a version passes its trial in the twin, the twin and the first position change places. In both kinds of reload, the other positions
+//! then follow one by one. If the fallback loses its template, the trial goes on as in the second row.
+
+use super::trial::{Old, Trial};
+use super::{Action, Fleet, Policy, Position, ServerId};
+use crate::protocol::Moment;
+
+/// The code and the settings of one reload or edit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Version {
+    /// Counts from 1.
+    pub(super) number: u64,
+    pub(super) policy: Policy,
+    /// Whether one of its servers has taken connections.
+    pub(super) has_worked: bool,
+}
+
+/// What happens if the latest version does not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Attempts {
+    /// It is started again and again.
+    Unlimited,
+    /// The fleet gives up.
+    One,
+    /// This has happened.
+    GivenUp,
+}
+
+impl Fleet {
+    /// Replaces the servers, because their program or address may be new.
+    pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
+        let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
+        self.fallback = self.next_fallback(policy).filter(|_| has_predecessor);
+        let old = self.fallback.map_or(Old::Servers, |_| Old::Template);
+        self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
+        self.begin_version(now, policy, Attempts::Unlimited, out);
+        self.renewed = vec![None; self.positions.len()];
+        if let Some(fallback) = self.fallback {
+            self.positions
+                .iter_mut()
+                .for_each(|position| position.set_version(fallback));
+            (self.twin.is_asleep, self.twin.is_waking) = (false, false);
+            self.candidate = Some(self.twin.renew(now, self.latest, out));
+            self.wake_minimum(now, out);
+            self.orders.look_at = Some(now);
+        } else {
+            self.wake_for_version(now);
+        }
+        self.go_on_renewing(now, out);
+    }
+
+    /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`. If one of
+    /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
+    pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
+        (self.fallback, self.trial, self.is_failing) = (None, None, false);
+        self.begin_version(now, policy, Attempts::One, out);
+        self.wake_for_version(now);
+        let restart = |position: &mut Position| Some(position.restart(now, self.latest, start_at, out));
+        self.renewed = self.positions.iter_mut().map(restart).collect();
+    }
+
+    fn begin_version(&mut self, now: Moment, policy: Policy, attempts: Attempts, out: &mut Vec<Action>) {
+        self.latest = Version {
+            number: self.latest.number + 1,
+            policy,
+            has_worked: false,
+        };
+        self.templates.wanted = Some(self.latest.number);
+        (self.turn, self.candidate, self.attempts) = (None, None, attempts);
+        self.twin.leave(now, out);
+    }
+
+    /// The version whose template can serve during the trial of a version with this policy.
+    fn next_fallback(&self, policy: Policy) -> Option<Version> {
+        let is_sound = self
+            .trial
+            .is_none_or(|trial| trial.old == Old::Gone && trial.is_spotless());
+        let is_in_use = self.latest.has_worked && !self.renewed.is_empty();
+        let mut version = self.fallback.or((is_sound && is_in_use).then_some(self.latest))?;
+        // The whole fleet sleeps by one rule.
+        version.policy.shrinking = policy.shrinking;
+        self.templates
+            .usable(version.number)
+            .filter(|_| !policy.stops_first)
+            .and(Some(version))
+    }
+
+    /// A request has succeeded on the latest version.
+    pub(super) fn pass_trial(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.trial = None;
+        if let (Some(_), Some(first)) = (self.fallback.take(), self.candidate.take()) {
+            std::mem::swap(&mut self.positions[0], &mut self.twin);
+            (self.renewed[0], self.turn) = (Some(first), Some((0, first)));
+            self.twin.leave(now, out);
+        }
+    }
+
+    /// The fallback has lost its template, so only its running servers are left.
+    pub(super) fn end_fallback(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.fallback = None;
+        if let Some(trial) = &mut self.trial {
+            trial.old = Old::Servers;
+        }
+        self.twin.leave(now, out);
+        self.wake_for_version(now);
+        self.go_on_renewing(now, out);
+    }
+
+    /// The first server of the latest version in the position of this one, if this one has that version.
+    pub(super) fn renewed_as(&self, id: ServerId) -> Option<ServerId> {
+        let first = *self.renewed.get(self.index_of(id))?;
+        let first = if self.twin.owns(id) { self.candidate } else { first };
+        first.filter(|first| id >= *first)
+    }
+
+    /// The positions that start servers of the latest version.
+    pub(super) fn renewed_positions(&self) -> impl Iterator<Item = &Position> {
+        let all = self.positions.iter().zip(&self.renewed);
+        let renewed = all.filter_map(|(position, first)| first.and(Some(position)));
+        renewed.chain(self.fallback.map(|_| &self.twin))
+    }
+
+    /// The positions in which a server of an older version gets the Hits.
+    pub(super) fn old_positions(&self) -> impl Iterator<Item = &Position> {
+        let all = self.positions.iter().zip(&self.renewed);
+        all.filter_map(|(position, first)| {
+            position
+                .serves_before(first.unwrap_or(ServerId::MAX))
+                .then_some(position)
+        })
+    }
+
+    /// Whether this server is tried while the old template serves, so that no Hit depends on it.
+    pub fn has_fallback(&self, id: ServerId) -> bool {
+        self.fallback.is_some() && self.twin.owns(id)
+    }
+
+    /// If a server takes Hits, or has done so and sleeps, the fleet no longer gives up. Returns whether that is so.
+    pub fn keep_trying(&mut self) -> bool {
+        let is_serving = self.current().is_some() || (self.latest.policy.shrinking.is_some() && self.is_renewed());
+        if is_serving {
+            self.attempts = Attempts::Unlimited;
+        }
+        is_serving
+    }
+
+    /// Whether the fleet gives up if this server fails now.
+    pub fn is_only_attempt(&self, id: ServerId) -> bool {
+        let is_unproven = |first| !self.position(id).has_served_since(first);
+        self.attempts == Attempts::One && self.renewed_as(id).is_some_and(is_unproven)
+    }
+
+    /// Whether a server of the last [`restart`](Self::restart) has never worked. Then none starts until the next one.
+    pub fn has_given_up(&self) -> bool {
+        self.attempts == Attempts::GivenUp
+    }
+
+    /// Whether all servers of the latest version have worked.
+    pub fn is_renewed(&self) -> bool {
+        let mut all = self.positions.iter().zip(&self.renewed);
+        !self.renewed.is_empty()
+            && all.all(|(position, first)| first.is_some_and(|first| position.has_served_since(first)))
+    }
+
+    /// Renews the positions whose turn has come, and tells them how the trial stands.
+    pub(super) fn go_on_renewing(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.renewed.is_empty() {
+            return;
+        }
+        if self.fallback.is_none() {
+            self.renew_positions(now, out);
+        }
+        self.judge();
+        let trial = self.trial.filter(|trial| trial.old != Old::Gone);
+        self.twin.follow_trial(now, self.candidate.zip(trial), out);
+        for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
+            position.follow_trial(now, first.zip(trial), out);
+        }
+    }
+
+    /// Renews the next position if the last one serves. A position that starts a process anyway gets the new version at once.
+    fn renew_positions(&mut self, now: Moment, out: &mut Vec<Action>) {
+        for (index, first) in self.renewed.iter_mut().enumerate().filter(|(_, first)| first.is_none()) {
+            let is_starting = !self.positions[index].is_settled();
+            let has_turn = self
+                .turn
+                .is_none_or(|(last, id)| self.positions[last].has_served_since(id));
+            if is_starting || has_turn {
+                let id = self.positions[index].renew(now, self.latest, out);
+                *first = Some(id);
+                if !is_starting {
+                    self.turn = Some((index, id));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+"""Reloads good and bad releases under steady load. The cells cover each pair of values; core/src/fleet/tests/matrix.rs has all of them."""
+# needs: landlock
+
+from __future__ import annotations
+
+import itertools
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
+
+from preloaded import SANDBOX, Lost, Served
+from support import PATIENCE, Site, equal, eventually
+
+RELEASES = {
+    "good": "",
+    "slow": "import time; print('loading', flush=True)\nwhile not os.path.exists('code/loaded'): time.sleep(0.02)",
+    "cannot start": "def (",
+    "setup fails": "server.serve(list, print, setup=lambda: 1 / 0)",
+    "crashes": "server.serve(list, lambda state, request: os._exit(9))",
+    "poisoned": "",
+}
+UNSTARTABLE = ("cannot start", "setup fails")
+REQUESTS = 14  # More than three processes can serve with --max-hits 4.
+CELLS_AT_ONCE = 3
+STAYS, NONE_LEFT = "the old server stays in use", "no old server is left"
+
+
+class Cell(NamedTuple):
+    release: str
+    preload: bool
+    sandbox: bool
+    max_hits: int | None
+    sleeps: bool
+    processes: int
+    stop_first: bool
+
+    def flags(self) -> list[str]:
+        flags = ["--pool", "p", "--grace", "1s", "--processes", str(self.processes), *SANDBOX * self.sandbox]
+        flags += ["--max-hits", str(self.max_hits)] * bool(self.max_hits) + ["--stop-first"] * self.stop_first
+        return flags + ["--min-processes", "0", "--shrink-after", "1s"] * self.sleeps
+
+    def has_fallback(self) -> bool:
+        return self.preload and not self.stop_first
+
+    def keeps_old_release(self) -> bool:
+        """The table in docs/deploy.md lists the other cells."""
+        has_server = not self.sleeps and self.processes > self.stop_first
+        lasts = self.max_hits is None or (self.max_hits > 1 and self.release in UNSTARTABLE)
+        return self.has_fallback() or (has_server and lasts)
+
+
+def cells() -> Iterator[Cell]:
+    """Yields each release in the mode for uploads, and then the cell with the most new pairs, until no pair is left."""
+    both = (False, True)
+    every = itertools.starmap(Cell, itertools.product(RELEASES, both, both, (None, 1, 4), both, (3, 1), both))
+    pairs = {cell: set(itertools.combinations(enumerate(cell), 2)) for cell in every}
+    missing = set().union(*pairs.values())
+    uploads = [Cell(name, True, True, 1, index % 2 == 0, 1 if index % 3 else 3, False) for index, name in enumerate(RELEASES)]
+    while missing:
+        cell = uploads.pop() if uploads else max(pairs, key=lambda cell: len(pairs[cell] & missing))
+        missing -= pairs[cell]
+        yield cell
+
+
+class Load(threading.Thread):
+    """Sends one request after the other. If no server works, the request waits for the repair."""
+
+    def __init__(self, served: Served, has_poison: bool) -> None:
+        super().__init__(daemon=True)
+        self.served, self.has_poison, self.ends = served, has_poison, threading.Event()
+        self.answers: list[str] = []
+
+    def run(self) -> None:
+        while not self.ends.wait(0.05):
+            try:
+                self.answers.append(self.served(f"os._exit(9) if {self.has_poison} and VERSION == 'new' else VERSION"))
+            except Lost:
+                self.has_poison = False
+                self.answers.append("lost")
+
+    def next_answers(self, count: int) -> set[str]:
+        first = len(self.answers) + 1  # One request may be under way.
+        eventually(f"{count} more requests have ended", lambda: len(self.answers) >= first + count)
+        return set(self.answers[first:])
+
+
+def roll_out(cell: Cell, served: Served, load: Load) -> None:
+    site, is_safe = served.site, cell.keeps_old_release()
+    served.edit(f"VERSION = 'new'\n{RELEASES[cell.release]}")
+    reload = site.start("zhit", "reload", "--all", "--wait", f"{PATIENCE}s", log="reload")
+    eventually("the reload has begun", lambda: "reloading pool" in served.log())
+    if cell.release in UNSTARTABLE and cell.max_hits == 4 and not cell.has_fallback():
+        reload.wait(PATIENCE)  # Until the start has failed, --max-hits still retires the old servers.
+    load.start()
+    if cell.release == "slow":
+        eventually("the release loads", lambda: ": loading" in served.log())
+        assert not is_safe or load.next_answers(REQUESTS) == {"old"}
+        equal(reload.poll(), None)
+        site.write("code/loaded", "")
+    code, verdict = reload.wait(2 * PATIENCE), site.log("reload")
+    if cell.release in ("good", "slow", "poisoned"):
+        equal((code, load.next_answers(3), load.answers.count("lost")), (0, {"new"}, int(cell.release == "poisoned")))
+        assert "refused" not in verdict + served.log()
+        return
+    equal((code, ": refused: " in verdict, "will retry" in verdict), (3, True, cell.release in UNSTARTABLE))
+    # On a slow machine, an old server may last until the refusal suspends --max-hits.
+    is_safe |= cell.release == "crashes" and cell.max_hits == 4 and STAYS in verdict
+    equal(STAYS in verdict, is_safe)
+    if is_safe:
+        equal((load.next_answers(REQUESTS), load.answers.count("lost")), ({"old"}, 3 * (cell.release == "crashes")))
+        assert STAYS in site.run("zhit", "ping", code=3)
+    else:
+        eventually("ping admits the outage", lambda: NONE_LEFT in site.run("zhit", "ping", code=3))
+        assert STAYS not in served.log()
+        assert load.answers.count("old") <= cell.processes * (cell.max_hits or 0)
+
+
+def check(cell: Cell) -> None:
+    with Site() as site:
+        site.write("cell.log", str(cell))
+        served = Served(site, "VERSION = 'old'", *cell.flags(), is_preloaded=cell.preload)
+        site.run("zhit", "ping", "--wait-ready", f"{PATIENCE}s")
+        eventually("all servers work", lambda: served.log().count(" works") >= (1 if cell.sleeps else cell.processes))
+        eventually("the pool sleeps", lambda: not cell.sleeps or "has ended" in served.log())
+        load = Load(served, cell.release == "poisoned")
+        roll_out(cell, served, load)
+        served.edit("VERSION = 'repaired'")
+        site.run("zhit", "reload", "--all", "--wait", f"{PATIENCE}s")
+        equal(load.next_answers(3), {"repaired"})
+        load.ends.set()
+        load.join()
+        eventually("ping finds no trouble", lambda: site.start("zhit", "ping").wait() == 0)
+        served.stop()
+
+
+with ThreadPoolExecutor(CELLS_AT_ONCE) as executor:
+    print(len(list(executor.map(check, cells()))), "cells")
