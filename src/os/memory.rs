@@ -115,6 +115,8 @@ pub struct Meter {
     /// The last exact size, and the marks from before it.
     last: Option<(u64, Marks)>,
     tree: Tree,
+    /// Whether the family is a template. Its other processes are new copies, which share its memory and soon leave the family.
+    pub is_template: bool,
 }
 
 /// The processes of a family, each with its parent. Finding them reads a file for each thread.
@@ -165,8 +167,13 @@ impl Meter {
             let is_own = |own: &Counters| !is_same.unwrap_or_else(|| seems_same(own));
             all.extend(Counters::of(*pid).filter(is_own).map(|counters| (*pid, counters)));
         }
-        // The limit holds for the family, and its peaks may have been at the same time.
-        note_peak(all.values().map(|counters| counters.peak_bytes).sum());
+        let peaks = all.values().map(|counters| counters.peak_bytes);
+        if self.is_template {
+            peaks.for_each(note_peak);
+        } else {
+            // The limit holds for the family, and its peaks may have been at the same time.
+            note_peak(peaks.sum());
+        }
         let sum = all.values().map(|counters| counters.bytes).sum();
         if sum <= limit {
             self.last = None;

@@ -126,6 +126,11 @@ impl Guard {
         resident_bytes(self.roots())
     }
 
+    /// The process has become a template, so its children no longer add to its peak.
+    pub fn on_template(&self) {
+        self.meter.lock().unwrap_or_else(PoisonError::into_inner).is_template = true;
+    }
+
     fn roots(&self) -> Vec<u32> {
         self.family.orphans(self.pid).chain([self.pid]).collect()
     }

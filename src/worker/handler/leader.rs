@@ -37,6 +37,7 @@ pub struct Leader {
     /// Becomes readable when the process exits.
     end: OwnedFd,
     is_reaped: bool,
+    counts_for_peak: bool,
     family: RefCell<Family>,
     /// Where the process has written its group, which the broker reads if the worker dies.
     group_record: Option<Words>,
@@ -85,6 +86,7 @@ impl Leader {
                     pid,
                     end,
                     is_reaped: false,
+                    counts_for_peak: true,
                     family,
                     group_record,
                     home: cell.map(|cell| cell.home),
@@ -112,6 +114,7 @@ impl Leader {
             pid,
             end,
             is_reaped: false,
+            counts_for_peak: true,
             family: RefCell::new(family),
             group_record: Some(group_record),
             home,
@@ -126,6 +129,11 @@ impl Leader {
     /// Its processes whose parents have exited.
     pub fn orphans(&self) -> Vec<u32> {
         self.family.borrow().orphans(self.pid()).collect()
+    }
+
+    /// The process is zhit's own tool, so its memory says nothing about the limit that the pool needs.
+    pub const fn exclude_from_peak(&mut self) {
+        self.counts_for_peak = false;
     }
 
     /// Process id.
@@ -227,7 +235,9 @@ impl Leader {
             // This has an effect only if `/proc` is not readable.
             self.signal_group(Signal::KILL);
         }
-        memory::note_end(pid);
+        if self.counts_for_peak {
+            memory::note_end(pid);
+        }
         let _ = self.wait(WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
         self.forget();
     }

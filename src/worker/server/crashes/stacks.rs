@@ -80,6 +80,7 @@ fn run(command: &mut Command, cell: Option<Cell>, report: &File, longest: Durati
     let files = [null.try_clone()?, report.try_clone()?, report.try_clone()?, null];
     // Dropping it kills a tool that has not finished.
     let mut tool = Leader::start(command, Outfit::of(files.map(Into::into)), cell)?;
+    tool.exclude_from_peak();
     let mut poll = Poll::new();
     poll.fd(&tool, Interest::READ);
     poll.wait(Some(longest)).map_err(io::Error::other)?;

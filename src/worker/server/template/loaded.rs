@@ -29,6 +29,9 @@ pub(in crate::worker::server) struct Template {
 impl Template {
     /// `process` has loaded its code.
     pub(in crate::worker::server) fn new(mut process: Process, server: Arc<Server>, pid: u32) -> Self {
+        if let Some(guard) = &process.info.guard {
+            guard.on_template();
+        }
         Self {
             channel: process.loading.take().and_then(|loading| loading.channel),
             process,
