@@ -112,7 +112,10 @@ impl Fleet {
     /// Whether a problem that this server has had still matters.
     pub fn is_unresolved(&self, id: ServerId) -> bool {
         let (position, is_vacated) = (self.position(id), self.twin.owns(id) && self.fallback.is_none());
-        !position.is_settled() && !position.is_asleep() && !is_vacated
+        if is_vacated {
+            return self.renewed_as(id).is_some() && self.standing() == Standing::CannotStart;
+        }
+        !position.is_settled() && !position.is_asleep()
     }
 
     /// How long the old version will serve; `None`: it does not serve.

@@ -111,6 +111,11 @@ impl Fleet {
         }
         self.twin.leave(now, out);
         self.wake_for_version(now);
+        self.renew_positions(now, out);
+        // The verdict on the new version stays as it is.
+        for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
+            position.obstacle = first.and(self.twin.obstacle).filter(|_| !position.is_asleep);
+        }
         self.go_on_renewing(now, out);
     }
 

@@ -86,6 +86,14 @@ fn an_old_template_that_dies_is_not_loaded_again() {
 }
 
 #[test]
+fn a_refusal_outlasts_the_old_template() {
+    let mut world = reloaded(Release::CannotStart, FRESH);
+    world.crash_template();
+    assert_eq!(world.fleet.renewal(), Outcome::Refused);
+    assert!(world.seen.troubles.iter().any(|id| world.fleet.is_unresolved(*id)));
+}
+
+#[test]
 fn the_old_template_outlasts_several_bad_releases() {
     let mut world = reloaded(Release::SetupFails, FRESH);
     for (release, preload) in [(Release::Slow, Some(PRELOAD)), (Release::CannotStart, None)] {
