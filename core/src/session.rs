@@ -32,7 +32,7 @@ mod phase;
 use direct::Direct;
 use exchange::Exchange;
 use host_selector::HostSelector;
-use phase::{Asking, OpenHit, Phase, Sent, Step};
+use phase::{Asking, OpenHit, Phase, Sent, SilentLease, Step};
 
 pub use host_selector::Hosts;
 pub use name::HitName;
@@ -220,8 +220,7 @@ pub struct Session {
     farewell: Option<Farewell>,
     /// How many slots have ended before the Hit has begun (rule O3).
     slots_ended: u32,
-    /// The slot of the Hit, while the broker reports that its worker is silent (rule N6).
-    silent_slot: Option<SlotId>,
+    silent_lease: Option<SilentLease>,
     /// When this machine last ran (rule A3).
     checked_at: Moment,
     phase: Phase,
@@ -254,7 +253,7 @@ impl Session {
             selector: HostSelector::new(config.hosts.clone()),
             farewell: None,
             slots_ended: 0,
-            silent_slot: None,
+            silent_lease: None,
             checked_at: now,
             phase: Phase::Asking(Asking::new(now, Duration::ZERO)),
             send_at: now,
@@ -374,8 +373,8 @@ impl Session {
 
     /// The worker that has the Hit, such as `alpha/w3`, if its broker reports that it is silent.
     pub fn silent_worker(&self) -> Option<String> {
-        let host = self.host().unwrap_or(&self.config.hosts.here);
-        Some(format!("{host}/{}", self.silent_slot?.worker))
+        let SilentLease { host, worker, .. } = self.silent_lease.as_ref()?;
+        Some(format!("{host}/{worker}"))
     }
 
     /// The newest report of the slot.
@@ -527,7 +526,7 @@ impl Session {
 
     /// The slot has sent a message.
     fn on_slot_message(&mut self, now: Moment) {
-        self.silent_slot = None;
+        self.silent_lease = None;
         self.restart_silence(now);
     }
 
@@ -724,9 +723,9 @@ impl Session {
 
     /// When the client gives up the oldest request: an interval after the slot should have ended it.
     fn request_deadline(&self) -> Option<Moment> {
-        if let Some(sent) = self.sent().filter(|_| self.silent_slot.is_some()) {
+        if let (Phase::Asking(_), Some(lease)) = (&self.phase, &self.silent_lease) {
             // Rule N6: the slot has not answered, so the deadline counts from the lease.
-            return Some(sent.since + (self.config.timeout? + self.config.interval).max(PATIENCE));
+            return Some(lease.since + (self.config.timeout? + self.config.interval).max(PATIENCE));
         }
         let counts = self.is_outstanding() && !self.is_held_by_debugger();
         let hit = self.phase.open_hit().filter(|_| counts)?;

@@ -22,6 +22,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
             Outcome::NoSlot(_) if session.config.wait.is_some() => {
                 return Some((Exit::NoSlot, format!("no slot answered within --wait: {silence}")));
             }
+            Outcome::NoSlot(_) => return Some((Exit::NoSlot, format!("no slot answered: {silence}"))),
             _ => {}
         }
     }

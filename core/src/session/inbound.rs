@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::direct::Direct;
 use super::exchange::Exchange;
 use super::host_selector::Next;
-use super::phase::{Asking, OpenHit, Phase, Step};
+use super::phase::{Asking, OpenHit, Phase, SilentLease, Step};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
 use crate::protocol::message::{
@@ -264,6 +264,8 @@ impl Session {
 
     /// If the broker reports that the Hit's worker is silent, the client waits for that worker (rule N6).
     fn on_worker_state(&mut self, now: Moment, placement: &Placement) {
+        // `--close` runs in cleanup traps, which must not hang.
+        let only_closes = !self.is_opener() && self.is_finished();
         match &mut self.phase {
             Phase::Asking(asking) => {
                 let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) else {
@@ -271,13 +273,27 @@ impl Session {
                 };
                 sent.is_leased = placement.refusal.is_none() && placement.ahead.is_none();
                 if placement.silent_slot.is_some() {
-                    (sent.confirmed_at, asking.last_hope_at) = (now, now);
+                    sent.confirmed_at = now;
+                    if !only_closes {
+                        asking.last_hope_at = now;
+                    }
                 }
             }
             _ if placement.silent_slot.is_some() => self.silent_since = now,
             _ => {}
         }
-        self.silent_slot = placement.silent_slot;
+        let known = self.silent_lease.take();
+        let host = self.host().unwrap_or(&self.config.hosts.here);
+        let asked_at = self.sent().map_or(now, |sent| sent.since);
+        self.silent_lease = match placement.silent_slot {
+            Some(slot) => Some(SilentLease {
+                host: host.to_owned(),
+                worker: slot.worker,
+                since: known.map_or(asked_at, |known| known.since),
+            }),
+            // A client that the other hosts refuse will return to the silent worker.
+            None => known.filter(|known| known.host != host && placement.refusal.is_some()),
+        };
     }
 
     fn on_placement(&mut self, now: Moment, placement: &Placement, out: &mut Outbox) {
@@ -347,7 +363,7 @@ impl Session {
     pub(super) fn start_again(&mut self, now: Moment, next: Next) {
         self.exchange.requests.rewind();
         let waited = self.phase.waited(now).unwrap_or_default();
-        (self.opened, self.silent_slot) = (None, None);
+        self.opened = None;
         self.send_at = match next {
             Next::Ask => now,
             Next::Pause => now + self.config.interval / 4,

@@ -73,6 +73,7 @@ impl Session {
                 if self.slots_ended == 0 { Next::Ask } else { Next::Pause }
             }
         };
+        self.silent_lease = None;
         self.slots_ended += 1;
         self.attach.0 = self.attach.0.saturating_add(1);
         self.start_again(now, next);

@@ -16,7 +16,7 @@ use super::direct::Direct;
 use super::{Config, Ledger, NoSlot, Outcome};
 use crate::protocol::limits::WAIT;
 use crate::protocol::message::{Closed, Placement, RefusalReason, Working};
-use crate::protocol::{Attempt, Moment};
+use crate::protocol::{Attempt, Moment, WorkerId};
 
 /// The phase of a client's Hit.
 #[derive(Debug)]
@@ -80,6 +80,15 @@ pub(super) struct Sent {
     pub(super) may_have_run: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
     pub(super) is_leased: bool,
+}
+
+/// A lease whose worker is silent, according to its broker (rule N6).
+#[derive(Debug)]
+pub(super) struct SilentLease {
+    pub(super) host: String,
+    pub(super) worker: WorkerId,
+    /// When the client first asked for it. Leaving the host and returning does not reset this.
+    pub(super) since: Moment,
 }
 
 /// A Hit that a slot serves.

@@ -412,3 +412,40 @@ fn a_client_waits_for_a_silent_worker_until_its_deadline_and_asks_for_no_second_
         assert_eq!(bench.hit.silent_worker().as_deref(), Some("alpha/w3"));
     }
 }
+
+/// Rule N6. Without a request in its OPEN, a client tries the other hosts every interval.
+#[test]
+fn a_client_without_a_request_stops_waiting_for_a_silent_worker() {
+    for (only_closes, seconds, outcome) in [
+        (false, 6, Outcome::Deadline),
+        (true, 16, Outcome::NoSlot(NoSlot::Unknown)),
+    ] {
+        let mut bench = bench();
+        let config = Config {
+            wait: None,
+            timeout: (!only_closes).then_some(INTERVAL),
+            ..bench.hit.config.clone()
+        };
+        if only_closes {
+            bench.hit = Session::attach(bench.now, key(), 77, config);
+            bench.hit.complete();
+        } else {
+            bench.hit = Session::open(bench.now, key(), config);
+        }
+        for _ in 0..4 * seconds {
+            bench.pass(INTERVAL / 4);
+            let attempt = bench.hit.attempt;
+            bench.receive(match bench.hit.host() {
+                Some(_) => refused(attempt.0, RefusalReason::NoWorker, &[("alpha", 1)]),
+                None => Message::Placement(Placement {
+                    hit: key(),
+                    attempt,
+                    silent_slot: Some(SlotId::new(WorkerId(3), 1)),
+                    ..Placement::default()
+                }),
+            });
+            assert_eq!(bench.hit.silent_worker().as_deref(), Some("alpha/w3"));
+        }
+        assert_eq!(bench.hit.outcome(), Some(&outcome));
+    }
+}
