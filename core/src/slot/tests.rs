@@ -514,6 +514,19 @@ fn a_pause_extends_the_ttl_by_its_length_and_leaves_time_for_a_heartbeat() {
     }
 }
 
+#[test]
+fn repeated_pauses_do_not_keep_an_abandoned_hit_alive() {
+    let mut bench = Bench::serving();
+    bench.pass(INTERVAL * 14);
+    for _ in 0..2 {
+        assert_eq!(bench.state(), "Open");
+        bench.now += INTERVAL * 4;
+        bench.slot.on_tick(bench.now, &mut bench.out);
+        bench.pass(INTERVAL * 2);
+    }
+    assert_eq!(bench.state(), "Idle");
+}
+
 /// Rule A3. The slot wakes up less than an interval after the client's ttl, which must still count as a pause.
 #[test]
 fn a_slot_that_was_stopped_for_almost_the_ttl_does_not_end_its_hit() {

@@ -38,6 +38,8 @@ pub(super) struct Client {
     last_message_at: Moment,
     /// When its ttl began: at its last message, plus the slot's pauses since then.
     ttl_from: Moment,
+    /// Until when a pause has left it or its holder time for a heartbeat. Later pauses only postpone this.
+    heartbeat_due_at: Option<Moment>,
     has_left: bool,
     /// Whether its listener has passed its connection, which may still wait for the server.
     has_come: bool,
@@ -49,6 +51,7 @@ impl Client {
             route: None,
             last_message_at: now,
             ttl_from: now,
+            heartbeat_due_at: None,
             has_left: false,
             has_come: false,
         }
@@ -56,6 +59,7 @@ impl Client {
 
     const fn on_heard(&mut self, now: Moment) {
         (self.last_message_at, self.ttl_from) = (now, now);
+        self.heartbeat_due_at = None;
     }
 }
 
@@ -158,6 +162,7 @@ impl Hit {
         match message {
             Message::KeepAlive(_) if self.has_holder() => {
                 self.holder_heard_at = self.holder_heard_at.map(|_| now);
+                self.client.heartbeat_due_at = None;
                 out.push(Action::Send(self.working(Attach(0))));
             }
             Message::Close(close) if self.has_holder() || close.reason == CloseReason::Abandoned => {
@@ -361,7 +366,10 @@ impl Hit {
         }
         let pause = now.since(self.checked_at);
         if pause > registration.interval * 2 && !is_off(Rule::A3) {
-            let oldest = (now + registration.silence_limit()).before(self.silence_max());
+            let postponed = self.client.heartbeat_due_at.map(|at| at + pause);
+            let due_at = postponed.unwrap_or(now + registration.silence_limit());
+            self.client.heartbeat_due_at = Some(due_at);
+            let oldest = due_at.before(self.silence_max());
             let extend = |from: Moment| (from + pause).max(oldest).min(now);
             self.client.ttl_from = extend(self.client.ttl_from);
             self.holder_heard_at = self.holder_heard_at.map(extend);
