@@ -288,8 +288,9 @@ fn claim(path: &Path, new: &Path) -> Result<PlacedFile, ListenError> {
     let mut name = OsString::from(".zhit-lock-");
     name.push(path.file_name().unwrap_or_default());
     let lock_path = path.with_file_name(name);
-    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let lock = rustix::fs::open(&lock_path, flags, Mode::RUSR | Mode::WUSR);
+    let flags = OFlags::RDONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    // Another user must be able to open a file that a killed listener has left behind.
+    let lock = rustix::fs::open(&lock_path, flags, Mode::RUSR | Mode::RGRP | Mode::ROTH);
     let lock = File::from(lock.map_err(RuntimeError::io("create", &lock_path))?);
     let found = lock
         .metadata()
