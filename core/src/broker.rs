@@ -389,6 +389,8 @@ impl Machine {
             drained_hosts: self.mesh.drained_hosts().take(PONG_HOSTS_MAX).cloned().collect(),
             layout: self.mesh.layout(),
             remarks: self.operations.remarks(&self.shared),
+            knows_layout_only: true,
+            has_refused: self.operations.has_refused(&self.shared),
         }
     }
 

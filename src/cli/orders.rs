@@ -6,9 +6,11 @@ use clap::Args;
 use zhit_core::protocol::Timing;
 
 use super::hosts::known_target;
+use super::values::choice;
 use super::{ping, texts};
 use crate::inspect::{DrainOptions, PingOptions, ReloadOptions, Target, Task};
 use crate::layout::{Kind as _, Layout, Name, Place, Span, SpanOrZero};
+use crate::term::Format;
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("reload"), after_long_help = texts::after_long_help("reload"))]
@@ -19,12 +21,23 @@ pub(super) struct ReloadArgs {
     /// Reload all hosts, each after the trials of the one before have ended
     #[arg(long, conflicts_with = "hosts")]
     pub(super) all: bool,
+    /// With --all: skip this host, for example because it is down (repeatable)
+    #[arg(long, value_name = "HOST", value_parser = Name::read, value_delimiter = ',', requires = "all", conflicts_with = "hosts")]
+    except: Vec<String>,
+    /// Reread the layout, but replace only servers whose settings have changed
+    ///
+    /// Use this after you change guests, hosts or keys. Unchanged servers need no trial, so an idle pool does not delay --all.
+    #[arg(long)]
+    layout_only: bool,
     /// Reload only the workers and listeners of this pool [default: all, and the broker]
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     /// How long to wait for each host [default: 1m]
     #[arg(long, value_name = "TIME", default_value = "1m", hide_default_value = true, value_parser = Span::read)]
     wait: Duration,
+    /// How to print the result [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
+    format: Format,
 }
 
 #[derive(Debug, Args)]
@@ -41,6 +54,9 @@ pub(super) struct DrainArgs {
     /// If Hits still run after this time, the exit code is 3, and the host stays drained.
     #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read)]
     wait: Option<Duration>,
+    /// How to print the result [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
+    format: Format,
 }
 
 #[derive(Debug, Args)]
@@ -49,6 +65,9 @@ pub(super) struct ResumeArgs {
     /// The drained host [default: this host]
     #[arg(value_name = "HOST", value_parser = Name::read)]
     target: Option<String>,
+    /// How to print the result [default: text]
+    #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
+    format: Format,
 }
 
 pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
@@ -62,13 +81,18 @@ pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &La
     if hosts.is_empty() {
         hosts.push(place.host.clone());
     }
+    for host in &args.except {
+        known_target(Target::host(host.clone()), &place, layout)?;
+    }
     let reload = ReloadOptions {
         hosts: (!args.all).then_some(hosts),
+        except: args.except,
+        is_layout_only: args.layout_only,
         wait: args.wait,
     };
     Ok(PingOptions {
         pool: args.pool,
-        ..options(place, None, Task::Reload(reload), timing, layout)?
+        ..options(place, None, Task::Reload(reload), args.format, timing, layout)?
     })
 }
 
@@ -77,17 +101,18 @@ pub(super) fn drain(place: Place, args: DrainArgs, timing: Timing, layout: &Layo
         is_forced: args.force,
         wait: args.wait,
     };
-    options(place, args.target, Task::Drain(drain), timing, layout)
+    options(place, args.target, Task::Drain(drain), args.format, timing, layout)
 }
 
 pub(super) fn resume(place: Place, args: ResumeArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
-    options(place, args.target, Task::Resume, timing, layout)
+    options(place, args.target, Task::Resume, args.format, timing, layout)
 }
 
 fn options(
     place: Place,
     host: Option<String>,
     task: Task,
+    format: Format,
     timing: Timing,
     layout: &Layout,
 ) -> Result<PingOptions, String> {
@@ -95,6 +120,7 @@ fn options(
     Ok(PingOptions {
         target: target.transpose()?,
         task,
+        format,
         ..ping::defaults(place, timing, layout)
     })
 }

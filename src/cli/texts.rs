@@ -69,6 +69,8 @@ Apply the layout of this host
 zhit reload
 Roll out a new server on all hosts, one after the other
 zhit reload --all --pool pdf --wait 5m
+Revoke a deleted guest's key on all hosts, while gamma is down
+zhit reload --all --layout-only --except gamma
 
 drain
 Take this host out of use, and wait for its running Hits

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Order, State};
 use zhit_core::text::human::{count, span};
@@ -10,13 +11,13 @@ use zhit_core::text::one_line;
 
 use super::cluster::{busy_slots, pool_of};
 use super::inquiry::{Answer, Inquiry, Question};
-use super::orders::Host;
+use super::orders::{Host, error_text};
 use super::prober::Prober;
-use super::ready::has_slot;
+use super::ready::{has_healthy_slot, has_slot};
 use super::{DrainOptions, PingOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Output, Progress, print, shell};
+use crate::term::{Bar, Format, Output, Progress, json, print, shell};
 
 /// The progress line names so many Hits, and counts the others.
 const NAMED_MAX: usize = 2;
@@ -31,16 +32,49 @@ fn target(options: &PingOptions) -> &str {
         .map_or(&options.place.host, |target| &target.host)
 }
 
+/// Prints a line, unless the output is JSON.
+fn say(options: &PingOptions, text: &str) -> Result<(), Failure> {
+    match options.format {
+        Format::Text => print(&mut Output::Stdout, format!("{text}\n")),
+        Format::Json => Ok(()),
+    }
+}
+
+/// Ends a command. If the output is JSON, prints this object with the error.
+fn finish(options: &PingOptions, mut object: Value, result: Result<(), Failure>) -> Result<Exit, Failure> {
+    object["error"] = result.as_ref().err().map(error_text).into();
+    let printed = match options.format {
+        Format::Text => Ok(()),
+        Format::Json => print(&mut Output::Stdout, json::line(&object)),
+    };
+    result.and(printed).map(|()| Exit::Success)
+}
+
 /// Drains the host, and waits for its last Hit.
 pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+    let mut is_drained = None;
+    let result = drain_and_wait(options, drain, prober, &mut is_drained);
+    let object = json!({"kind": "drain", "host": target(options), "drained": is_drained, "finished": result.is_ok()});
+    finish(options, object, result)
+}
+
+/// Sets `is_drained` whenever the broker reports its state.
+fn drain_and_wait(
+    options: &PingOptions,
+    drain: &DrainOptions,
+    prober: &mut Prober<'_>,
+    is_drained: &mut Option<bool>,
+) -> Result<(), Failure> {
     let (name, zhit) = (target(options), shell::zhit());
     let mut host = Host::connect(name, "drain", options, prober)?;
     if host.state()?.drain.is_none() {
+        *is_drained = Some(false);
         begin(&mut host, drain.is_forced)?;
     }
-    print(
-        &mut Output::Stdout,
-        format!("{name} gets no new Hits until you run {zhit} resume {name}\n"),
+    *is_drained = Some(true);
+    say(
+        options,
+        &format!("{name} gets no new Hits until you run {zhit} resume {name}"),
     )?;
     let began_at = clock::now();
     let (mut bar, mut look_at) = (Bar::new(Progress::Auto, "drain", began_at), began_at);
@@ -52,6 +86,7 @@ pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Pr
             break;
         }
         if state.drain.is_none() {
+            *is_drained = Some(false);
             return Err(host.error(Exit::Incomplete, "it was resumed or rebooted in the meantime"));
         }
         if until.is_some_and(|until| until <= clock::now()) {
@@ -71,11 +106,7 @@ pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Pr
         host.pause()?;
     }
     bar.finish();
-    print(
-        &mut Output::Stdout,
-        format!("{name} is drained: its last Hit has ended\n"),
-    )?;
-    Ok(Exit::Success)
+    say(options, &format!("{name} is drained: its last Hit has ended"))
 }
 
 /// Drains the host, unless a pool would have no slots left.
@@ -98,20 +129,32 @@ fn begin(host: &mut Host<'_, '_>, is_forced: bool) -> Result<(), Failure> {
 fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Failure> {
     let others = host.others();
     let answers = host.try_to_ask(Inquiry::of_hosts(&others, &[]))?;
-    let is_last = |pool: &&str| !answers.pongs().any(|pong| has_slot(pong, Some(pool)));
+    let is_last = |pool: &&str| !answers.pongs().any(|pong| has_healthy_slot(pong, pool));
     let last: Vec<&str> = pools.iter().copied().filter(is_last).collect();
     if last.is_empty() {
         return Ok(());
     }
-    let why = format!(
-        "no other host has slots of pool {}; start a worker on another host, or add --force",
-        last.join(", ")
-    );
+    let is_failing = |pool: &&str| answers.pongs().any(|pong| has_slot(pong, Some(pool)));
+    let pools = last.join(", ");
+    let why = if last.iter().all(is_failing) {
+        format!(
+            "the other hosts have only a failing version of pool {pools}; reload a working one there, or add --force"
+        )
+    } else {
+        format!("no other host has slots of pool {pools}; start a worker on another host, or add --force")
+    };
     Err(host.error(Exit::Incomplete, &why))
 }
 
 /// Ends the drain of the host.
 pub(super) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+    let result = end_drain(options, prober);
+    let object = json!({"kind": "resume", "host": target(options), "was_drained": result.as_ref().ok()});
+    finish(options, object, result.map(drop))
+}
+
+/// Returns whether the host was drained.
+fn end_drain(options: &PingOptions, prober: &mut Prober<'_>) -> Result<bool, Failure> {
     let name = target(options);
     let mut host = Host::connect(name, "resume", options, prober)?;
     let was_drained = host.state()?.drain.is_some();
@@ -122,8 +165,8 @@ pub(super) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<E
     } else {
         "was not drained"
     };
-    print(&mut Output::Stdout, format!("{name} {result}\n"))?;
-    Ok(Exit::Success)
+    say(options, &format!("{name} {result}"))?;
+    Ok(was_drained)
 }
 
 /// Names the Hits that still run, such as `2 Hits: 1933f5b764407117 (pages, 12s, /orders), …`.

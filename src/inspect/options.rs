@@ -124,6 +124,10 @@ impl Task {
 pub struct ReloadOptions {
     /// The hosts, in order; `None`: all hosts, and each must pass its trials.
     pub hosts: Option<Vec<String>>,
+    /// The hosts that a reload of all hosts skips.
+    pub except: Vec<String>,
+    /// Replace only the servers whose settings have changed.
+    pub is_layout_only: bool,
     /// How long to wait for each host.
     pub wait: Duration,
 }

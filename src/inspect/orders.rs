@@ -25,6 +25,16 @@ pub(super) fn operator(options: &PingOptions) -> String {
     format!("{user} on {}", options.place.host)
 }
 
+/// The value of `error` in JSON. Only the failure after a signal has no text.
+pub(super) fn error_text(failure: &Failure) -> String {
+    let text = failure.to_string();
+    if text.is_empty() {
+        "interrupted".to_owned()
+    } else {
+        text
+    }
+}
+
 /// The connection to the broker of a host.
 pub(super) struct Host<'a, 'b> {
     pub(super) name: &'a str,
@@ -145,6 +155,7 @@ impl<'a, 'b> Host<'a, 'b> {
             host: self.name.to_owned(),
             by: operator(self.options),
             pool: self.options.pool.clone(),
+            is_layout_only: false,
         })
     }
 

@@ -148,6 +148,12 @@ pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
+/// The same, without the workers that have only a failing version left (rule Q6).
+pub(super) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
+    let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.failing_grace_ms.is_none());
+    healthy.any(|worker| can_serve(worker) && !worker.is_drained)
+}
+
 fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {
     let all = pong.workers.iter();
     all.filter(move |worker| pool.is_none_or(|pool| worker.pool == pool))

@@ -1,37 +1,68 @@
-//! `zhit reload`: makes one host after the other read its layout again, and prints the outcome of each process.
+//! `zhit reload`: makes one host after the other read its layout again.
+
+mod report;
 
 use zhit_core::Exit;
-use zhit_core::protocol::message::{Order, Outcome, Reloaded};
+use zhit_core::protocol::message::{Manage, Order, Outcome, Reloaded};
 use zhit_core::text::human::span;
 
+use self::report::{Report, Skip};
 use super::inquiry::{Answer, Question};
 use super::orders::Host;
 use super::prober::Prober;
 use super::{PingOptions, ReloadOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Cell, Output, Paint, Progress, Screen, fold, paragraph, print, shell};
+use crate::term::{Bar, Progress, fold, shell};
 
 /// Reloads the hosts, and returns the exit code.
 pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+    let mut report = Report::new(options.format);
+    let result = roll_out(options, reload, prober, &mut report);
+    // `--pool` leaves the brokers alone, so nobody expects it to change keys.
+    let changes_keys = options.pool.is_none();
+    let printed = report.finish(result.as_ref().err(), changes_keys);
+    result.and(printed).map(|()| Exit::Success)
+}
+
+fn roll_out(
+    options: &PingOptions,
+    reload: &ReloadOptions,
+    prober: &mut Prober<'_>,
+    report: &mut Report,
+) -> Result<(), Failure> {
     let hosts = match &reload.hosts {
         Some(hosts) => hosts.clone(),
-        None => all_hosts(options, prober)?,
+        None => all_hosts(options, reload, prober, report)?,
     };
+    report.plan(&hosts);
     let (mut too_old, mut has_process) = (Vec::new(), false);
-    for (at, name) in hosts.iter().enumerate() {
+    for name in &hosts {
         let mut host = Host::connect(name, "reload", options, prober)?;
-        let processes = reload_host(&mut host, reload).inspect_err(|_| print_skipped(&hosts[at + 1..]))?;
+        let processes = reload_host(&mut host, reload)?;
+        report.add(name, &processes)?;
+        require_success(name, &processes, reload)?;
         has_process |= !processes.is_empty();
         if processes.iter().any(|process| process.outcome == Outcome::TooOld) {
             too_old.push(name.clone());
         }
     }
     if !too_old.is_empty() {
-        let why = format!(
-            "the reload is incomplete on {}; send SIGHUP to the old processes there",
-            fold(&too_old)
-        );
+        let advice = if reload.is_layout_only {
+            format!(
+                "the old processes there do not know --layout-only, so upgrade them, or reload their servers too: {} reload {}{}",
+                shell::zhit(),
+                too_old.join(" "),
+                options
+                    .pool
+                    .as_ref()
+                    .map(|pool| format!(" --pool {pool}"))
+                    .unwrap_or_default()
+            )
+        } else {
+            "send SIGHUP to the old processes there".to_owned()
+        };
+        let why = format!("the reload is incomplete on {}; {advice}", fold(&too_old));
         return Err(Ended::with(Exit::Incomplete, why));
     }
     match &options.pool {
@@ -42,12 +73,17 @@ pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Pr
             );
             Err(Ended::with(Exit::NoSlot, why))
         }
-        _ => Ok(Exit::Success),
+        _ => Ok(()),
     }
 }
 
-/// The hosts of the cluster, except drained hosts that are switched off.
-fn all_hosts(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Vec<String>, Failure> {
+/// The hosts of the cluster, without those of `--except`, and without drained hosts that are switched off.
+fn all_hosts(
+    options: &PingOptions,
+    reload: &ReloadOptions,
+    prober: &mut Prober<'_>,
+    report: &mut Report,
+) -> Result<Vec<String>, Failure> {
     if let Some(why) = options.place.no_key() {
         return Err(Ended::with(Exit::Refused, format!("cannot reload all hosts: {why}")));
     }
@@ -55,42 +91,49 @@ fn all_hosts(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Vec<Strin
     let is_absent = |host: &String| *host == options.place.host && prober.is_outside_without_broker();
     let mut hosts = Vec::new();
     for ((host, question), answer) in answers.answers() {
-        if matches!(answer, Answer::Off) {
-            print(
-                &mut Output::Stdout,
-                format!("{host}: skipped: it was drained, and does not answer\n"),
-            )?;
-        } else if *question == Question::Broker && !is_absent(host) {
-            hosts.push(host.clone());
+        match answer {
+            _ if *question != Question::Broker || is_absent(host) => {}
+            _ if reload.except.contains(host) => report.skip(host, Skip::Excepted)?,
+            Answer::Off => report.skip(host, Skip::Drained)?,
+            _ => hosts.push(host.clone()),
         }
+    }
+    if hosts.is_empty() && !reload.except.is_empty() {
+        return Err("cannot reload any host: --except leaves none; name fewer hosts".into());
     }
     Ok(hosts)
 }
 
-fn print_skipped(hosts: &[String]) {
-    if !hosts.is_empty() {
-        // The command fails in any case.
-        let _ = print(&mut Output::Stdout, format!("not reloaded: {}\n", fold(hosts)));
+/// Reloads a host, and returns its processes.
+fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
+    let pong = host.ping().map_err(|failure| match failure.downcast_ref::<Ended>() {
+        Some(Ended {
+            exit: exit @ (Exit::Incomplete | Exit::NoBroker),
+            why,
+        }) if reload.hosts.is_none() => {
+            Ended::with(*exit, format!("{why}; to skip this host, add --except {}", host.name))
+        }
+        _ => failure,
+    })?;
+    if pong
+        .state
+        .is_some_and(|state| state.knows_layout_only || !reload.is_layout_only)
+    {
+        return wait_for_outcomes(host, reload);
     }
+    Ok(vec![Reloaded {
+        process: "broker".to_owned(),
+        outcome: Outcome::TooOld,
+        detail: format!("zhit {}", pong.version),
+        ..Reloaded::default()
+    }])
 }
 
-/// Reloads a host, and prints and returns its processes. An error ends the rollout.
-fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
-    let pong = host.ping()?;
-    let processes = match pong.state {
-        Some(_) => wait_for_outcomes(host, reload)?,
-        None => vec![Reloaded {
-            process: "broker".to_owned(),
-            outcome: Outcome::TooOld,
-            detail: format!("zhit {}", pong.version),
-            ..Reloaded::default()
-        }],
-    };
-    let lines: String = processes.iter().map(|process| line(host.name, process)).collect();
-    print(&mut Output::Stdout, lines)?;
+/// Fails if the rollout must stop at this host.
+fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -> Result<(), Failure> {
     let has = |outcome| processes.iter().any(|process| process.outcome == outcome);
     let tried = processes.iter().find(|process| process.outcome == Outcome::OnTrial);
-    let (name, limit) = (host.name, span(reload.wait));
+    let limit = span(reload.wait);
     let why = if has(Outcome::Refused) {
         format!("a process on {name} has refused the reload; correct the cause, and reload again")
     } else if has(Outcome::Pending) {
@@ -106,14 +149,18 @@ fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Re
             tried.pool
         )
     } else {
-        return Ok(processes);
+        return Ok(());
     };
     Err(Ended::with(Exit::Incomplete, why))
 }
 
 /// Repeats the order until each process has an outcome, or `--wait` is over.
 fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
-    let (order, until) = (host.order(Order::Reload)?, clock::now() + reload.wait);
+    let order = Manage {
+        is_layout_only: reload.is_layout_only,
+        ..host.order(Order::Reload)?
+    };
+    let until = clock::now() + reload.wait;
     let mut bar = Bar::new(Progress::Auto, "reload", clock::now());
     loop {
         let processes = host.send(&order)?.processes;
@@ -136,28 +183,4 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
         bar.tick(clock::now());
         host.pause()?;
     }
-}
-
-/// The line of a process, such as `alpha/w1 (pdf): done`.
-fn line(host: &str, process: &Reloaded) -> String {
-    let (word, paint) = match process.outcome {
-        Outcome::Done => ("done", Paint::Plain),
-        Outcome::Refused => ("refused", Paint::Bad),
-        Outcome::NeedsRestart => ("needs a restart", Paint::Warn),
-        Outcome::OnTrial => ("on trial", Paint::Warn),
-        Outcome::Pending => ("not finished", Paint::Bad),
-        Outcome::TooOld => ("too old", Paint::Bad),
-    };
-    let mut text = format!("{host}/{}", process.process);
-    if !process.pool.is_empty() {
-        text.extend([" (", &process.pool, ")"]);
-    }
-    let detail = match &process.detail[..] {
-        "" => String::new(),
-        detail => format!(": {detail}"),
-    };
-    paragraph(
-        &Cell::painted(format!("{text}: {word}{detail}"), paint),
-        Screen::stdout(),
-    )
 }

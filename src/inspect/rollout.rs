@@ -9,26 +9,36 @@ use crate::term::fold;
 
 /// The last answer of each host: its release, and the state of its layout.
 #[derive(Debug, Default)]
-pub(super) struct Rollout(BTreeMap<String, (String, HostState)>);
+pub(super) struct Rollout(BTreeMap<String, (String, Option<HostState>)>);
 
 impl Rollout {
     pub(super) fn add(&mut self, pong: &Pong) {
-        if let Some(state) = &pong.state {
-            self.0
-                .insert(pong.host.clone(), (pong.version.clone(), (**state).clone()));
-        }
+        let state = pong.state.as_deref().cloned();
+        self.0.insert(pong.host.clone(), (pong.version.clone(), state));
+    }
+
+    /// The hosts that report their layouts, each with its release.
+    fn states(&self) -> impl Iterator<Item = (&String, &str, &HostState)> {
+        let hosts = self.0.iter();
+        hosts.filter_map(|(host, (version, state))| Some((host, version.as_str(), state.as_ref()?)))
     }
 
     /// A sentence for each thing that is left to do. Suggested commands begin with `zhit`.
     pub(super) fn notes(&self, zhit: &str) -> Vec<String> {
         let mut notes = Vec::new();
-        for (host, (_, state)) in &self.0 {
+        let refusing = self.states().filter(|(.., state)| state.has_refused);
+        let refusing: Vec<String> = refusing.map(|(host, ..)| host.clone()).collect();
+        // A refused layout must not spread.
+        let warning =
+            (!refusing.is_empty()).then(|| format!("{} refused the last reload, so fix that first", fold(&refusing)));
+        for (host, _, state) in self.states() {
             let outdated = state.remarks.iter().filter(|remark| remark.is_outdated);
             let names: Vec<&str> = outdated.map(|remark| remark.process.as_str()).collect();
             if !names.is_empty() {
                 let names = names.join(", ");
+                let advice = warning.clone().unwrap_or_else(|| format!("run {zhit} reload {host}"));
                 notes.push(format!(
-                    "the layout on {host} has changed, and was not read by: {names}; run {zhit} reload {host}"
+                    "the layout on {host} has changed, and was not read by: {names}; {advice}"
                 ));
             }
             for remark in state.remarks.iter().filter(|remark| !remark.restart.is_empty()) {
@@ -38,14 +48,28 @@ impl Rollout {
                 ));
             }
         }
-        notes.extend(self.disagreements(zhit));
+        let advice = warning.unwrap_or_else(|| format!("copy one file to all, and run {zhit} reload --all"));
+        notes.extend(self.disagreements(&advice));
+        notes.extend(self.mixed_versions());
         notes
     }
 
+    fn mixed_versions(&self) -> Option<String> {
+        let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (host, (version, _)) in &self.0 {
+            versions.entry(version).or_default().push(host.clone());
+        }
+        let groups = versions
+            .iter()
+            .map(|(version, hosts)| format!("{version} on {}", fold(hosts)));
+        let groups = groups.collect::<Vec<_>>().join("; ");
+        (versions.len() > 1).then(|| format!("the hosts run different zhit versions ({groups})"))
+    }
+
     /// Only brokers of one release can be compared, because each release has its own hashes.
-    fn disagreements(&self, zhit: &str) -> Vec<String> {
+    fn disagreements(&self, advice: &str) -> Vec<String> {
         let mut releases: BTreeMap<&str, BTreeMap<LayoutDigest, Vec<String>>> = BTreeMap::new();
-        for (host, (version, state)) in &self.0 {
+        for (host, version, state) in self.states() {
             let layouts = releases.entry(version).or_default();
             layouts.entry(state.layout).or_default().push(host.clone());
         }
@@ -53,9 +77,7 @@ impl Rollout {
             let mut groups: Vec<String> = layouts.values().map(|hosts| fold(hosts)).collect();
             groups.sort();
             let groups = groups.join("; another on ");
-            format!(
-                "the hosts use different layouts (one on {groups}); copy one file to all, and run {zhit} reload --all"
-            )
+            format!("the hosts use different layouts (one on {groups}); {advice}")
         };
         let differing = releases.into_values().filter(|layouts| layouts.len() > 1);
         differing.map(describe).collect()
@@ -83,9 +105,11 @@ mod tests {
             rollout.notes("zhit")
         };
         assert_eq!(add("alpha", "1.0.0", 1), [""; 0]);
-        assert_eq!(add("beta", "1.1.0", 2), [""; 0]);
+        let versions = "the hosts run different zhit versions (1.0.0 on alpha; 1.1.0 on beta)";
+        assert_eq!(add("beta", "1.1.0", 2), [versions]);
+        let versions = versions.replace("alpha", "alpha,gamma");
         let note = "the hosts use different layouts (one on alpha; another on gamma); copy one file to all, and run zhit reload --all";
-        assert_eq!(add("gamma", "1.0.0", 2), [note]);
-        assert_eq!(add("gamma", "1.0.0", 1), [""; 0]);
+        assert_eq!(add("gamma", "1.0.0", 2), [note, &versions]);
+        assert_eq!(add("gamma", "1.0.0", 1), [versions]);
     }
 }

@@ -19,6 +19,8 @@ const LOOKS_PER_INTERVAL: u32 = 4;
 /// The layout of a process.
 pub struct Tracker {
     state: LayoutState,
+    /// Whether the order that was just accepted has `--layout-only`.
+    is_layout_only: bool,
     /// `None`: the process has no layout, or has read it from a pipe.
     watch: Option<Watch>,
 }
@@ -50,6 +52,7 @@ impl Tracker {
         let watch = |file: &Path| Watch::start(file, &place.cluster, interval / LOOKS_PER_INTERVAL);
         Self {
             state: LayoutState::default(),
+            is_layout_only: false,
             watch: place.layout_file().and_then(watch),
         }
     }
@@ -58,9 +61,20 @@ impl Tracker {
     pub fn accept(&mut self, order: &Manage) -> bool {
         let is_new = self.state.accept(order.id);
         if is_new {
-            info!("{} has ordered a reload", one_line(&order.by));
+            let scope = if order.is_layout_only {
+                " of the layout only"
+            } else {
+                ""
+            };
+            info!("{} has ordered a reload{scope}", one_line(&order.by));
+            self.is_layout_only = order.is_layout_only;
         }
         is_new
+    }
+
+    /// Whether the reload that begins now was ordered with `--layout-only`.
+    pub fn take_layout_only(&mut self) -> bool {
+        std::mem::take(&mut self.is_layout_only)
     }
 
     /// Calls `read`, which returns the options from the current layout. The reload then counts as done or refused.
@@ -94,6 +108,7 @@ impl Tracker {
     pub fn state(&self) -> LayoutState {
         LayoutState {
             is_outdated: self.watch.as_ref().is_some_and(|watch| lock(&watch.seen).has_changed),
+            knows_layout_only: true,
             ..self.state.clone()
         }
     }

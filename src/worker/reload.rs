@@ -18,6 +18,9 @@ pub(super) struct Reloads {
     pub(super) layout: Tracker,
     /// New options whose program cannot start, with the cause. The worker takes them when the program is there.
     waiting: Option<(WorkerOptions, String)>,
+    /// Whether the latest servers are the first ones with their settings. Then even `--layout-only` waits for their trial. Otherwise
+    /// repeating that command would carry refused settings to the next host.
+    has_new_settings: bool,
 }
 
 impl Reloads {
@@ -25,12 +28,14 @@ impl Reloads {
         Self {
             layout: Tracker::new(&worker.options.place, worker.options.timing.interval),
             waiting: None,
+            has_new_settings: false,
             worker,
         }
     }
 
     /// Reads the options again, for the next Hits. Running Hits keep theirs.
     pub(super) fn reload(&mut self, read: impl FnOnce() -> Result<WorkerOptions, String>) {
+        let is_layout_only = self.layout.take_layout_only();
         match self.layout.read(read) {
             // Otherwise the new handler would run in the old sandbox, or in none.
             Ok(options) if options.sandbox != self.worker.options.sandbox => {
@@ -44,7 +49,7 @@ impl Reloads {
             Ok(options) => {
                 self.worker.context.admit_only(options.guests.clone());
                 let changes = changes_after_restart(&self.worker.options, &options);
-                self.offer(options);
+                self.offer(options, is_layout_only);
                 if !changes.is_empty() {
                     warn!("restart the worker to apply: {changes}");
                 }
@@ -60,7 +65,7 @@ impl Reloads {
             && self.obstacle(options).is_none()
             && let Some((options, _)) = self.waiting.take()
         {
-            self.apply(options);
+            self.apply(options, false);
         }
         self.worker.check_program(&self.worker.latest_options());
     }
@@ -71,7 +76,7 @@ impl Reloads {
     }
 
     /// Takes these options, or keeps them until their program can start.
-    fn offer(&mut self, options: WorkerOptions) {
+    fn offer(&mut self, options: WorkerOptions, is_layout_only: bool) {
         self.waiting = None;
         match self.obstacle(&options) {
             Some(cause) => {
@@ -79,15 +84,19 @@ impl Reloads {
                 error!("cannot reload the layout: {cause}");
                 self.waiting = Some((options, cause));
             }
-            None => self.apply(options),
+            None => self.apply(options, is_layout_only),
         }
     }
 
-    fn apply(&self, options: WorkerOptions) {
+    fn apply(&mut self, options: WorkerOptions, is_layout_only: bool) {
         let worker = &self.worker;
-        // The program may have changed even if its name is the same.
-        worker.servers.set(&options.handler, options.grace);
         let (before, pool) = (worker.latest_options(), &worker.options.pool);
+        let is_changed = before.handler != options.handler || before.grace != options.grace;
+        self.has_new_settings = is_changed || (self.has_new_settings && worker.servers.renewal().0 != Outcome::Done);
+        // The program may have changed even if its name is the same.
+        if is_changed || !is_layout_only {
+            worker.servers.set(&options.handler, options.grace);
+        }
         let limits = |options: &WorkerOptions| (options.grace, options.timeout_max, options.kill_memory);
         options.warn_of_memory_limit();
         let has_layout = options.place.layout.is_some();
@@ -114,7 +123,8 @@ impl Reloads {
     /// The state, for the broker.
     pub(super) fn state(&self) -> LayoutState {
         let state = self.layout.state();
-        if state.outcome == Outcome::Refused || state.reloads.is_empty() {
+        let is_applied = self.waiting.is_none() && !self.has_new_settings;
+        if state.outcome == Outcome::Refused || (state.reloads.is_empty() && is_applied) {
             return state;
         }
         let (outcome, cause) = match self.trouble() {
@@ -124,6 +134,7 @@ impl Reloads {
         LayoutState {
             outcome: outcome.min(state.outcome),
             cause,
+            is_applied,
             ..state
         }
     }

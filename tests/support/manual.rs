@@ -16,6 +16,9 @@ pub(crate) fn json_objects(command: &str) -> impl Iterator<Item = (&'static str,
         "broadcast" => include_str!("../../man/source/json/broadcast.txt"),
         "ping" => include_str!("../../man/source/json/ping.txt"),
         "worker" => include_str!("../../man/source/json/worker.txt"),
+        "reload" => include_str!("../../man/source/json/reload.txt"),
+        "drain" => include_str!("../../man/source/json/drain.txt"),
+        "resume" => include_str!("../../man/source/json/resume.txt"),
         _ => "",
     })
 }

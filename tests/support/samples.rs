@@ -613,6 +613,8 @@ fn layout_state() -> LayoutState {
         reloads: vec![1, u64::MAX],
         outcome: Outcome::Refused,
         cause: "the server exited".into(),
+        knows_layout_only: true,
+        is_applied: true,
     }
 }
 
@@ -624,6 +626,7 @@ fn orders() -> Vec<Sample> {
         host: "alpha".into(),
         by: "root on beta".into(),
         pool: Some("cad".into()),
+        is_layout_only: true,
     };
     let managed = Managed {
         nonce: 7,
@@ -682,6 +685,8 @@ fn pong() -> Pong {
                 is_outdated: true,
                 restart: "slots 4 (now 2)".into(),
             }],
+            knows_layout_only: true,
+            has_refused: true,
         })),
     }
 }

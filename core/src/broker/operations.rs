@@ -38,11 +38,21 @@ impl Reader<'_> {
         self.layout.is_none() && self.peer.is_some()
     }
 
-    /// How far the reload with this id has come.
-    fn progress(&self, id: u64) -> Reloaded {
-        let (outcome, detail) = match self.layout.filter(|layout| layout.reloads.contains(&id)) {
-            None if self.is_too_old() => (Outcome::TooOld, String::new()),
+    /// Whether it would take this order for a full reload.
+    /// Needed by: workers and listeners of 0.8.0.
+    fn would_misread(&self, manage: &Manage) -> bool {
+        manage.is_layout_only && self.peer.is_some() && self.layout.is_some_and(|layout| !layout.knows_layout_only)
+    }
+
+    /// How far this reload has come.
+    fn progress(&self, manage: &Manage) -> Reloaded {
+        let (outcome, detail) = match self.layout.filter(|layout| layout.reloads.contains(&manage.id)) {
+            None if self.is_too_old() || self.would_misread(manage) => (Outcome::TooOld, String::new()),
             None => (Outcome::Pending, "it has not answered".to_owned()),
+            Some(layout) if manage.is_layout_only && layout.is_applied => match layout.restart.as_str() {
+                "" => (Outcome::Done, String::new()),
+                changes => (Outcome::NeedsRestart, changes.to_owned()),
+            },
             Some(layout) if !layout.cause.is_empty() => (layout.outcome, layout.cause.clone()),
             Some(layout) if layout.outcome == Outcome::OnTrial && !layout.restart.is_empty() => {
                 (layout.outcome, format!("it also needs a restart: {}", layout.restart))
@@ -121,6 +131,12 @@ impl Operations {
         remarks.take(REMARKS_MAX).collect()
     }
 
+    /// Whether a process has refused its last reload.
+    pub(super) fn has_refused(&self, shared: &Shared) -> bool {
+        let mut living = self.readers(shared).filter(|reader| !reader.is_silent);
+        living.any(|reader| reader.layout.is_some_and(|layout| layout.outcome == Outcome::Refused))
+    }
+
     /// Handles MANAGE of a sender that has the right to it.
     pub(super) fn on_manage(&self, shared: &mut Shared, members: &Members, from: Peer, manage: Manage) {
         match manage.order {
@@ -158,8 +174,13 @@ impl Operations {
         let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
         let (mut processes, mut actions) = (Vec::new(), Vec::new());
         for reader in self.readers(shared).filter(|reader| is_wanted(reader.pool)) {
-            processes.push(reader.progress(manage.id));
-            if reader.layout.is_some_and(|layout| !layout.reloads.contains(&manage.id)) {
+            let would_misread = reader.would_misread(manage);
+            // Without an order to deliver, only its silence shows that an old listener has exited.
+            if would_misread && reader.is_silent {
+                continue;
+            }
+            processes.push(reader.progress(manage));
+            if !would_misread && reader.layout.is_some_and(|layout| !layout.reloads.contains(&manage.id)) {
                 actions.push(match reader.peer {
                     Some(peer) => Action::Send(peer, Message::Manage(manage.clone())),
                     None => Action::Reload(manage.clone()),

@@ -27,6 +27,9 @@ pub struct Manage {
     /// Reload only the workers and listeners of this pool.
     #[cbor(n(5), decode_with = "fields::optional_name")]
     pub pool: Option<String>,
+    /// Replace only the servers whose settings have changed. zhit 0.8.0 would replace all, so it never gets such an order.
+    #[cbor(n(6), skip_if = "fields::is_default")]
+    pub is_layout_only: bool,
 }
 
 wire_enum! {
@@ -82,7 +85,7 @@ wire_enum! {
         Pending = 1,
         /// Its new servers run beside the old ones, until a request has succeeded there.
         OnTrial = 2,
-        /// It has an older release, and reloads only after SIGHUP.
+        /// It has an older release, which does not know this order.
         TooOld = 3,
         /// It has applied the changes that it can, and others need a restart.
         NeedsRestart = 4,
@@ -110,6 +113,12 @@ pub struct LayoutState {
     /// Why the reload was refused, or what has gone wrong in its trial; empty: nothing.
     #[cbor(n(4), with = "fields::note")]
     pub cause: String,
+    /// Whether the process knows [`Manage::is_layout_only`].
+    #[cbor(n(5), skip_if = "fields::is_default")]
+    pub knows_layout_only: bool,
+    /// Whether the layout is in effect, so that `outcome` and `cause` describe only the files of a program with unchanged settings.
+    #[cbor(n(6), skip_if = "fields::is_default")]
+    pub is_applied: bool,
 }
 
 impl LayoutState {
@@ -158,6 +167,12 @@ pub struct HostState {
     /// Processes that do not use the whole current layout.
     #[cbor(n(4), decode_with = "fields::list::<REMARKS_MAX, _, _>")]
     pub remarks: Vec<Remark>,
+    /// Whether the broker knows [`Manage::is_layout_only`].
+    #[cbor(n(5), skip_if = "fields::is_default")]
+    pub knows_layout_only: bool,
+    /// Whether a process has refused its last reload.
+    #[cbor(n(6), skip_if = "fields::is_default")]
+    pub has_refused: bool,
 }
 
 /// The drain of a host.

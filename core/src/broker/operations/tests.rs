@@ -36,7 +36,11 @@ impl Broker {
 
     /// Gives an order, and stores a drain. Returns the answer, and the other actions.
     fn order(&mut self, order: Order) -> (Managed, Vec<Action>) {
-        let mut actions = self.receive("ann", Message::Manage(manage(order)));
+        self.manage(manage(order))
+    }
+
+    fn manage(&mut self, manage: Manage) -> (Managed, Vec<Action>) {
+        let mut actions = self.receive("ann", Message::Manage(manage));
         if let Some(Action::StoreDrain(operator, manage)) = actions.first().cloned() {
             actions.clear();
             self.machine
@@ -64,6 +68,7 @@ fn manage(order: Order) -> Manage {
         host: "alpha".to_owned(),
         by: "ann".to_owned(),
         pool: None,
+        is_layout_only: false,
     }
 }
 
@@ -197,4 +202,34 @@ fn a_reload_is_forwarded_until_a_process_reports_it_and_never_to_an_older_one() 
         (outcomes(managed), actions),
         (vec![Outcome::Done, Outcome::OnTrial, Outcome::TooOld], Vec::new())
     );
+}
+
+#[test]
+fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_servers() {
+    let mut broker = Broker::new();
+    let on_trial = |is_applied| LayoutState {
+        reloads: vec![7],
+        outcome: Outcome::OnTrial,
+        knows_layout_only: true,
+        is_applied,
+        ..LayoutState::default()
+    };
+    broker.add_worker(1, |unchanged| unchanged.layout = Some(Box::new(on_trial(true))));
+    broker.add_worker(2, |changed| changed.layout = Some(Box::new(on_trial(false))));
+    broker.add_worker(3, |_| {});
+    broker.receive("listener", Message::Listens(Listens::default()));
+    let order = Manage {
+        is_layout_only: true,
+        ..manage(Order::Reload)
+    };
+    let (managed, actions) = broker.manage(order.clone());
+    let outcomes: Vec<Outcome> = managed.processes[1..].iter().map(|one| one.outcome).collect();
+    assert_eq!(
+        outcomes,
+        [Outcome::Done, Outcome::OnTrial, Outcome::TooOld, Outcome::TooOld]
+    );
+    assert_eq!(actions, [Action::Reload(order.clone())]);
+    assert_eq!(broker.order(Order::Reload).0.processes[1].outcome, Outcome::OnTrial);
+    broker.now += INTERVAL * 10;
+    assert_eq!(broker.manage(order).0.processes.len(), 4, "the listener has exited");
 }

@@ -1,0 +1,146 @@
+//! Prints the outcome of `zhit reload`: each process, and then the hosts that the rollout has left behind.
+
+use serde_json::json;
+use zhit_core::protocol::message::{Outcome, Reloaded};
+
+use crate::inspect::orders::error_text;
+use crate::term::exit::Failure;
+use crate::term::{Cell, Format, Output, Paint, Screen, fold, json, note, paragraph, print};
+
+/// Why `--all` skips a host.
+#[derive(Clone, Copy)]
+pub(super) enum Skip {
+    Excepted,
+    Drained,
+}
+
+/// How far the rollout has come on a host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Skipped,
+    Planned,
+    Answered { has_new_keys: bool },
+}
+
+pub(super) struct Report {
+    format: Format,
+    hosts: Vec<(String, Stage)>,
+}
+
+impl Report {
+    pub(super) const fn new(format: Format) -> Self {
+        Self {
+            format,
+            hosts: Vec::new(),
+        }
+    }
+
+    pub(super) fn plan(&mut self, hosts: &[String]) {
+        self.hosts
+            .extend(hosts.iter().map(|host| (host.clone(), Stage::Planned)));
+    }
+
+    pub(super) fn skip(&mut self, host: &str, why: Skip) -> Result<(), Failure> {
+        self.hosts.push((host.to_owned(), Stage::Skipped));
+        let why = match why {
+            _ if self.format == Format::Json => return Ok(()),
+            Skip::Excepted => "--except names it",
+            Skip::Drained => "it was drained, and does not answer",
+        };
+        print(&mut Output::Stdout, format!("{host}: skipped: {why}\n"))
+    }
+
+    /// Prints the processes of a planned host.
+    pub(super) fn add(&mut self, host: &str, processes: &[Reloaded]) -> Result<(), Failure> {
+        if let Some((_, stage)) = self.hosts.iter_mut().find(|(name, _)| name == host) {
+            *stage = Stage::Answered {
+                has_new_keys: processes.iter().all(has_new_keys),
+            };
+        }
+        let lines = processes.iter().map(|process| match self.format {
+            Format::Text => line(host, process),
+            Format::Json => object(host, process),
+        });
+        print(&mut Output::Stdout, lines.collect::<String>())
+    }
+
+    /// Prints what is left to do. `changes_keys`: whether the brokers were part of the reload.
+    pub(super) fn finish(&self, failure: Option<&Failure>, changes_keys: bool) -> Result<(), Failure> {
+        let left = self.names(|stage| stage == Stage::Planned);
+        let old_keys = self.names(|stage| !changes_keys || stage != Stage::Answered { has_new_keys: true });
+        if self.format == Format::Json {
+            let summary = json!({
+                "kind": "reload", "skipped": self.names(|stage| stage == Stage::Skipped), "not_reloaded": left,
+                "old_keys": old_keys, "error": failure.map(error_text),
+            });
+            return print(&mut Output::Stdout, json::line(&summary));
+        }
+        // The error about a single host says it all.
+        if self.hosts.len() < 2 {
+            return Ok(());
+        }
+        if !left.is_empty() {
+            print(&mut Output::Stdout, format!("not reloaded: {}\n", fold(&left)))?;
+        }
+        if changes_keys && !old_keys.is_empty() {
+            note(&format_args!(
+                "reload: the old keys stay in use on {}, so a guest or host that you removed may still have access there",
+                fold(&old_keys)
+            ));
+        }
+        Ok(())
+    }
+
+    fn names(&self, fits: impl Fn(Stage) -> bool) -> Vec<String> {
+        let hosts = self.hosts.iter().filter(|(_, stage)| fits(*stage));
+        let mut names: Vec<String> = hosts.map(|(name, _)| name.clone()).collect();
+        names.sort();
+        names
+    }
+}
+
+/// Brokers and listeners admit guests. A worker takes the keys before it tries its new server, so a refused server does not matter.
+fn has_new_keys(process: &Reloaded) -> bool {
+    match process.outcome {
+        Outcome::Done | Outcome::NeedsRestart | Outcome::OnTrial => true,
+        Outcome::Refused | Outcome::Pending => process.process != "broker" && !process.process.starts_with("listener"),
+        Outcome::TooOld => false,
+    }
+}
+
+/// The name of an outcome in JSON, and its words and colour for people.
+const fn describe(outcome: Outcome) -> (&'static str, &'static str, Paint) {
+    match outcome {
+        Outcome::Done => ("done", "done", Paint::Plain),
+        Outcome::Refused => ("refused", "refused", Paint::Bad),
+        Outcome::NeedsRestart => ("needs_restart", "needs a restart", Paint::Warn),
+        Outcome::OnTrial => ("on_trial", "on trial", Paint::Warn),
+        Outcome::Pending => ("not_finished", "not finished", Paint::Bad),
+        Outcome::TooOld => ("too_old", "too old", Paint::Bad),
+    }
+}
+
+fn object(host: &str, process: &Reloaded) -> String {
+    let [pool, detail] = [&process.pool, &process.detail].map(|text| (!text.is_empty()).then_some(text));
+    json::line(&json!({
+        "kind": "process", "host": host, "process": process.process, "pool": pool,
+        "outcome": describe(process.outcome).0, "detail": detail,
+    }))
+}
+
+/// The line of a process, such as `alpha/w1 (pdf): done`.
+fn line(host: &str, process: &Reloaded) -> String {
+    let (_, word, paint) = describe(process.outcome);
+    let mut text = format!("{host}/{}", process.process);
+    if !process.pool.is_empty() {
+        text.extend([" (", &process.pool, ")"]);
+    }
+    let detail = match &process.detail[..] {
+        "" => String::new(),
+        detail => format!(": {detail}"),
+    };
+    paragraph(
+        &Cell::painted(format!("{text}: {word}{detail}"), paint),
+        Screen::stdout(),
+    )
+}

@@ -1,0 +1,99 @@
+//! Finishing a rollout: `--layout-only`, `--except`, JSON, and workers that step back.
+
+use std::fs;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::{LONG, Site};
+use crate::support::host::Host;
+use crate::support::site::server;
+
+/// Starts both hosts with this handler, which runs the script `server`.
+fn start_servers(site: &mut Site, handler: &str) {
+    site.change("[./program]", handler);
+    for host in site.hosts() {
+        fs::write(host.room().join("server"), format!("exec '{}'", server())).unwrap();
+    }
+    site.start();
+    let ready = ["ping", "--wait-ready", LONG, "--workers", "2"];
+    site.hosts()[0].zhit(&ready).run().code(0);
+}
+
+/// Runs a command with `--format json`, and expects this exit code.
+fn objects(host: &Host, command: &str, code: i32) -> Vec<Value> {
+    let words: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
+    let text = host.zhit(&words).run().code(code).text();
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
+    let mut site = Site::new();
+    let web = site.guest("web", "pools: [default]");
+    start_servers(&mut site, "{server: [sh, server]}");
+    let [alpha, beta] = site.hosts();
+    let reload = || alpha.zhit(&["reload", "--all", "--layout-only", "--wait", LONG]).run();
+    web.client(&["--on", "beta", "--wait", LONG, "1"]).run().code(0);
+    // The trial on alpha never ends, and a new server on beta would be refused.
+    alpha.zhit(&["reload", "--wait", LONG]).run().code(0);
+    fs::write(beta.room().join("server"), "exit 9").unwrap();
+    site.change("access:\n  web:", "# web:");
+    let done = "alpha/broker: done\nalpha/w1 (default): done\nbeta/broker: done\nbeta/w1 (default): done\n";
+    reload().code(0).quiet().wrote(done);
+    web.zhit(&["ping", "beta"]).run().code(7).says("does not know your key");
+    beta.zhit(&["ping", "beta"]).run().code(0);
+
+    site.change("[sh, server]", "[sh, -c, 'exit 9']");
+    for _ in 0..2 {
+        reload()
+            .code(3)
+            .says("on alpha has refused")
+            .says("the old keys stay in use on beta,");
+    }
+    let notes = objects(alpha, "ping", 3).pop().unwrap()["rollout"].to_string();
+    assert!(
+        notes.contains("alpha refused the last reload") && !notes.contains("run "),
+        "{notes}"
+    );
+    site.0.stop();
+}
+
+#[test]
+fn a_rollout_can_skip_a_host_that_is_down() {
+    let mut site = Site::started();
+    let alpha = &mut site.0.hosts[0];
+    alpha.take_worker().end_by(Signal::TERM).code(0);
+    alpha.zhit(&["broker", "--stop"]).run().code(0);
+    let beta = site.hosts()[1];
+    let done = |process: &str, pool: Option<&str>| json!({"kind": "process", "host": "beta", "process": process, "pool": pool, "outcome": "done", "detail": null});
+    let summary =
+        json!({"kind": "reload", "skipped": ["alpha"], "not_reloaded": [], "old_keys": ["alpha"], "error": null});
+    assert_eq!(
+        objects(beta, "reload --all --except alpha", 0),
+        [done("broker", None), done("w1", Some("default")), summary]
+    );
+    for (hosts, error) in [("alhpa", "alhpa"), ("alpha,beta", "--except leaves none")] {
+        beta.zhit(&["reload", "--all", "--except", hosts])
+            .run()
+            .code(2)
+            .says(error);
+    }
+    site.0.stop();
+}
+
+#[test]
+fn drain_and_resume_print_json_even_if_they_fail() {
+    let site = Site::started();
+    let alpha = site.hosts()[0];
+    let drained = json!({"kind": "drain", "host": "beta", "drained": true, "finished": true, "error": null});
+    assert_eq!(objects(alpha, "drain beta", 0), [drained]);
+    let refused = objects(alpha, "drain", 3).remove(0);
+    assert_eq!([&refused["drained"], &refused["finished"]], [false; 2]);
+    assert!(refused["error"].as_str().unwrap().contains("no other host"));
+    for was_drained in [true, false] {
+        let resumed = json!({"kind": "resume", "host": "beta", "was_drained": was_drained, "error": null});
+        assert_eq!(objects(alpha, "resume beta", 0), [resumed]);
+    }
+    site.0.stop();
+}
