@@ -10,6 +10,7 @@
 //! | `leasing` | leases slots to Hits, and keeps the queue |
 //! | `permits` | knows which listeners may keep a backlog |
 //! | `other_hosts`, `wants` | know the idle slots of other hosts, and which hosts need the idle slots of this one |
+//! | `stepping_back` | keeps Hits away from workers that have only a failing version left |
 //! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |
 //! | `operations` | reloads, drains and resumes the host |
@@ -31,6 +32,7 @@ mod queue;
 mod recovery;
 mod registry;
 mod shared;
+mod stepping_back;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -137,7 +139,7 @@ impl Machine {
         result
     }
 
-    /// A pool begins or ends on this host (rules Q3 to Q5).
+    /// A pool begins or ends on this host (rules Q3 to Q6).
     fn on_pool_turned(&mut self, pool: &str) {
         if is_off(Rule::UntoldEnd) {
             return;

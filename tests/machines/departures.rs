@@ -1,8 +1,10 @@
-//! The simulator of hosts that go (rules Q3 to Q5). Pages keep four hosts under load. One or two of them end in order, or vanish. They stay
+//! The simulator of hosts that go (rules Q3 to Q6). Pages keep four hosts under load. One or two of them end in order, or vanish. They stay
 //! in the layout, and messages to them get lost without an error. In the second simulator, they are drained or lose their program instead.
+//! In the third, they have only a failing version left.
 //!
 //! Brokers, slots, sessions and the listener's watch are the program's own state machines.
 
+mod failing;
 mod hosts;
 mod pages;
 mod world;
@@ -26,6 +28,14 @@ fn no_seed_gives_a_page_to_a_host_that_is_drained_or_lacks_its_program() {
 }
 
 #[test]
+fn no_seed_prefers_a_failing_worker_to_a_healthy_one() {
+    Simulator {
+        run: world::run_failing,
+    }
+    .run_seeds(48);
+}
+
+#[test]
 fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(2);
 }
@@ -38,6 +48,16 @@ fn each_missing_rule_is_noticed() {
     for rule in [Rule::UntoldEnd, Rule::UnwatchedHosts] {
         switch_off(Some(rule));
         let breaks = |seed| world::run(seed, false).is_err_and(|broken| broken.invariant == world::NO_DELAY);
+        let is_noticed = (0..48).any(breaks);
+        switch_off(None);
+        assert!(is_noticed, "no seed notices {rule:?}");
+    }
+    for (rule, promise) in [
+        (Rule::Q6, failing::STEPS_BACK),
+        (Rule::EndlessHold, failing::STAYS_IN_USE),
+    ] {
+        switch_off(Some(rule));
+        let breaks = |seed| world::run_failing(seed, false).is_err_and(|broken| broken.invariant == promise);
         let is_noticed = (0..48).any(breaks);
         switch_off(None);
         assert!(is_noticed, "no seed notices {rule:?}");

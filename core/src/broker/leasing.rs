@@ -47,6 +47,8 @@ pub(super) struct Leasing {
     wants: Wants,
     /// When the queue of a pool has waited long enough for a wake.
     wake_at: BTreeMap<String, Moment>,
+    /// When to check whether clients in the queue of a pool may take the slots of failing workers (rule Q6).
+    hold_check_at: BTreeMap<String, Moment>,
     is_stopping: bool,
 }
 

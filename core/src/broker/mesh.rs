@@ -511,6 +511,7 @@ fn own_news(shared: &Shared) -> News {
         .filter(|(pool, _)| !shared.is_drained(pool))
         .map(|(pool, (slots, idle))| PoolNews {
             server: state_of(shared, &pool),
+            is_failing: shared.registry.is_failing(&pool),
             pool,
             slots,
             idle,

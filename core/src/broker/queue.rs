@@ -317,23 +317,27 @@ impl Queue {
 
     /// The next client of a pool that would use another host.
     pub(super) fn first_mover(&self, pool: &str) -> Option<&PendingOpen> {
-        self.first_with(pool, |open| open.moves)
+        self.first_with(pool, |pending| pending.open.moves)
     }
 
     /// The next client of a pool whose OPEN fits.
-    pub(super) fn first_with(&self, pool: &str, fits: impl Fn(&Open) -> bool) -> Option<&PendingOpen> {
+    pub(super) fn first_with(&self, pool: &str, fits: impl Fn(&PendingOpen) -> bool) -> Option<&PendingOpen> {
         let lines = self.pools.get(pool)?;
         let in_turn = lines.order.iter().filter_map(|(.., origin)| lines.all.get(origin));
         let waiting = in_turn.flat_map(|line| &line.waiting);
         waiting
             .filter_map(|(_, key)| self.opens.get(key))
-            .find(|pending| fits(&pending.open))
+            .find(|pending| fits(pending))
     }
 
     /// Removes this client. It has had the turn of its line.
     pub(super) fn dequeue_mover(&mut self, pool: &str) -> Option<PendingOpen> {
-        let mover = self.first_mover(pool)?;
-        let (key, origin) = (mover.open.hit, mover.origin().to_owned());
+        self.dequeue_key(pool, self.first_mover(pool)?.open.hit)
+    }
+
+    /// The same for any client.
+    pub(super) fn dequeue_key(&mut self, pool: &str, key: HitKey) -> Option<PendingOpen> {
+        let origin = self.get(key)?.origin().to_owned();
         self.pools.get_mut(pool)?.change(&origin, |line| line.round += 1);
         self.remove(key)
     }

@@ -2,12 +2,14 @@
 //! takes logarithmic time, because one broker serves thousands of slots.
 
 mod demand;
+mod failing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 pub(super) use self::demand::Reserve;
+pub(super) use self::failing::Among;
 use crate::protocol::ids::Side;
 use crate::protocol::message::{LayoutState, PongWorker, Processes, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
@@ -41,6 +43,8 @@ struct Pool {
     able: u32,
     /// Number of workers that stay, and cannot start their program.
     without_program: u32,
+    /// Number of workers that can serve, but [have only a failing version](Worker::is_failing).
+    failing: u32,
     slots: u32,
     /// Number of slots that serve a Hit.
     busy: u32,
@@ -108,7 +112,7 @@ pub(super) struct Registry {
     private: BTreeMap<Member, String>,
     /// Counts the changes of [`pools`](Self::pools).
     changes: u64,
-    /// The pools for which [`stays`](Self::stays) or [`lacks_program`](Self::lacks_program) has changed.
+    /// The pools for which the [outline](Pool::outline) has changed.
     turned: BTreeSet<String>,
 }
 
@@ -116,6 +120,11 @@ impl Pool {
     /// Whether its workers stay, but fail each request.
     const fn lacks_program(&self) -> bool {
         self.able == 0 && self.without_program > 0
+    }
+
+    /// The facts that other hosts must learn at once.
+    const fn outline(&self) -> [bool; 3] {
+        [self.staying > 0, self.lacks_program(), self.is_failing()]
     }
 }
 
@@ -159,9 +168,16 @@ impl Worker {
         self.stays() && !self.lacks_program() && self.server.0 != ServerState::Failed
     }
 
-    /// Its share of [`Pool::staying`], [`Pool::able`] and [`Pool::without_program`].
-    fn shares(&self) -> [u32; 3] {
-        [self.stays(), self.is_able(), self.stays() && self.lacks_program()].map(u32::from)
+    /// Its share of [`Pool::staying`], [`Pool::able`], [`Pool::without_program`] and [`Pool::failing`].
+    fn shares(&self) -> [u32; 4] {
+        let (stays, is_able) = (self.stays(), self.is_able());
+        [
+            stays,
+            is_able,
+            stays && self.lacks_program(),
+            is_able && self.is_failing(),
+        ]
+        .map(u32::from)
     }
 
     /// Whether its slots accept leases. Without a program, they fail each request.
@@ -302,7 +318,7 @@ impl Registry {
         self.workers().filter(|(id, _)| !self.private.contains_key(id))
     }
 
-    /// A pool that has begun or ended, or has lost or regained its program. Each is returned once.
+    /// A pool that has begun or ended, or has lost or regained its program or its last healthy worker. Each is returned once.
     pub(super) fn take_turned(&mut self) -> Option<String> {
         self.turned.pop_first()
     }
@@ -370,17 +386,18 @@ impl Registry {
         #[cfg(test)]
         CHANGES.set(CHANGES.get() + 1);
         let worker = self.workers.get_mut(&id)?;
-        let ((slots, busy), [stayed, was_able, lacked]) = (worker.counts(), worker.shares());
+        let ((slots, busy), [stayed, was_able, lacked, was_failing]) = (worker.counts(), worker.shares());
         let result = change(worker);
         if !self.pools.contains_key(&worker.pool) {
             self.pools.insert(worker.pool.clone(), Pool::default());
         }
         let pool = self.pools.get_mut(&worker.pool)?;
-        let (outline, [stays, is_able, lacks]) = ((pool.staying > 0, pool.lacks_program()), worker.shares());
+        let (outline, [stays, is_able, lacks, is_failing]) = (pool.outline(), worker.shares());
         pool.staying = pool.staying + stays - stayed;
         pool.able = pool.able + is_able - was_able;
         pool.without_program = pool.without_program + lacks - lacked;
-        if outline != (pool.staying > 0, pool.lacks_program()) {
+        pool.failing = pool.failing + is_failing - was_failing;
+        if outline != pool.outline() {
             self.turned.insert(worker.pool.clone());
         }
         let counts = worker.counts();
@@ -552,9 +569,17 @@ impl Registry {
 
     /// Takes an idle slot of the least busy worker of a pool. Workers that would not start a Hit at once are skipped.
     /// A worker without its program is chosen only if the pool [has no other](Self::lacks_program).
-    pub(super) fn take_idle(&mut self, now: Moment, pool: &str, silence_max: Duration) -> Option<SlotKey> {
+    pub(super) fn take_idle(
+        &mut self,
+        now: Moment,
+        pool: &str,
+        among: Among,
+        silence_max: Duration,
+    ) -> Option<SlotKey> {
         loop {
-            let (load, id) = self.pools.get(pool)?.idle.first().copied()?;
+            let fits =
+                |id: &Member| among == Among::All || self.worker(*id).is_some_and(|worker| worker.is_among(now, among));
+            let (load, id) = *self.pools.get(pool)?.idle.iter().find(|(_, id)| fits(id))?;
             if load.0 && !self.lacks_program(pool) {
                 return None;
             }
@@ -570,10 +595,10 @@ impl Registry {
     }
 
     /// How many slots with a program [`take_idle`](Self::take_idle) would take.
-    pub(super) fn count_idle(&self, now: Moment, pool: &str, silence_max: Duration) -> usize {
+    pub(super) fn count_idle(&self, now: Moment, pool: &str, among: Among, silence_max: Duration) -> usize {
         let listed = self.pools.get(pool).into_iter().flat_map(|pool| &pool.idle);
         let workers = listed.filter_map(|(_, id)| self.workers.get(id));
-        let workers = workers.filter(|worker| !worker.lacks_program());
+        let workers = workers.filter(|worker| !worker.lacks_program() && worker.is_among(now, among));
         workers.map(|worker| worker.count_idle(now, silence_max)).sum()
     }
 
@@ -605,7 +630,7 @@ impl Registry {
         worker.map_or_else(String::new, |worker| worker.server.1.clone())
     }
 
-    /// For each pool, the number of slots, and how many of them [`take_idle`](Self::take_idle) would take.
+    /// For each pool, the number of slots, and how many of them a new client could get.
     pub(super) fn pools(&self, now: Moment, silence_max: Duration) -> BTreeMap<String, (u32, u32)> {
         let mut pools: BTreeMap<String, (u32, u32)> = BTreeMap::new();
         for worker in self.workers.values() {
@@ -615,7 +640,7 @@ impl Registry {
             let pool = pools.entry(worker.pool.clone()).or_default();
             *pool = (
                 pool.0 + worker.slots_count(),
-                pool.1 + idle.take(worker.room()).count() as u32,
+                pool.1 + idle.take(worker.advertised_max(now)).count() as u32,
             );
         }
         pools

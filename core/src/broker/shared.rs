@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::backlogs::Backlogs;
 use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
-use super::registry::{Registry, Reserve, SlotKey, Worker};
+use super::registry::{Among, Registry, Reserve, SlotKey, Worker};
 use super::totals::Totals;
 use crate::protocol::message::{
     AckPoint, Ask, Close, CloseReason, Drain, Manage, Message, Open, Placement, Probe, RefusalReason, Registered,
@@ -200,8 +200,9 @@ impl Shared {
         worker.is_some_and(|worker| worker.is_responsive(self.now, 0, self.config.silence_max()))
     }
 
-    pub(super) fn take_idle(&mut self, pool: &str) -> Option<SlotKey> {
-        self.registry.take_idle(self.now, pool, self.config.silence_max())
+    pub(super) fn take_idle(&mut self, pool: &str, among: Among) -> Option<SlotKey> {
+        self.registry
+            .take_idle(self.now, pool, among, self.config.silence_max())
     }
 
     /// `None`: no server of this pool ever sleeps.

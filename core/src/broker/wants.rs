@@ -6,8 +6,10 @@
 //! time, where the hosts take turns (rule Q2).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use super::Shared;
+use super::registry::Among;
 use crate::protocol::limits::{PROMISES_PER_INTERVAL, WANTING_HOSTS_MAX};
 use crate::protocol::mesh::{Room, Want};
 use crate::protocol::message::Message;
@@ -30,6 +32,8 @@ struct Wanted {
     lagging: VecDeque<Peer>,
     /// The brokers that wake their own servers, so they get no promise of sleeping ones.
     waking: BTreeSet<Peer>,
+    /// The last broker whose clients have waited long enough for the slots of failing workers (rule Q6).
+    overdue: Option<Peer>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -48,7 +52,18 @@ impl Wants {
             promises,
             lagging,
             waking,
+            overdue,
         } = self.0.entry(want.pool.clone()).or_default();
+        overdue.take_if(|broker| *broker == from);
+        // A client must not leave a healthy server that is waking for it.
+        if want.waits
+            && !want.wakes_enough
+            && !shared
+                .hold(&want.pool)
+                .outlasts(Duration::from_millis(want.waited_ms.into()))
+        {
+            *overdue = Some(from);
+        }
         lagging.retain(|broker| *broker != from);
         if lags && lagging.len() < WANTING_HOSTS_MAX {
             lagging.push_front(from);
@@ -78,12 +93,13 @@ impl Wants {
     }
 
     /// Divides the idle slots of a pool that are not promised yet among the brokers that want them. The slots of sleeping
-    /// servers go to the first broker that cannot wake enough of its own.
+    /// servers go to the first broker that cannot wake enough of its own, and those of failing workers to the overdue one.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
         let Some(Wanted {
             brokers,
             promises,
             waking,
+            overdue,
             ..
         }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom))
         else {
@@ -95,7 +111,11 @@ impl Wants {
         if shared.is_drained(pool) {
             return;
         }
-        let idle = shared.registry.count_idle(now, pool, config.silence_max());
+        let count_idle = |among| shared.registry.count_idle(now, pool, among, config.silence_max());
+        let idle = count_idle(Among::Healthy);
+        let overdue =
+            overdue.filter(|one| shared.registry.has_failing(pool) && brokers.iter().any(|(broker, _)| broker == one));
+        let failing = overdue.map_or(0, |_| count_idle(Among::All) - idle);
         let mut free = idle.saturating_sub(promises.len());
         let share = free.div_ceil(brokers.len().max(1));
         while free > 0
@@ -109,13 +129,19 @@ impl Wants {
             shared.send(broker, Message::Room(Room { pool, slots }));
         }
         let wakeable = shared.reserve(pool).map_or(0, |reserve| reserve.wakeable as usize);
-        let asleep = (idle + wakeable.min(PROMISED_SLEEPERS_MAX)).saturating_sub(promises.len());
-        if asleep > 0
-            && let Some((broker, _)) = brokers.iter().find(|(broker, _)| !waking.contains(broker))
-        {
-            promises.extend(std::iter::repeat_n((*broker, until), asleep));
-            let (pool, slots) = (pool.to_owned(), asleep as u32);
-            shared.send(*broker, Message::Room(Room { pool, slots }));
+        let may_wake =
+            |broker: &Peer| !waking.contains(broker) && (overdue == Some(*broker) || !shared.registry.is_failing(pool));
+        let waker = brokers.iter().map(|(broker, _)| *broker).find(may_wake);
+        let mut offered = idle;
+        for (broker, more) in [(waker, wakeable.min(PROMISED_SLEEPERS_MAX)), (overdue, failing)] {
+            let Some(broker) = broker else { continue };
+            offered += more;
+            let slots = offered.saturating_sub(promises.len());
+            if slots > 0 {
+                promises.extend(std::iter::repeat_n((broker, until), slots));
+                let (pool, slots) = (pool.to_owned(), slots as u32);
+                shared.send(broker, Message::Room(Room { pool, slots }));
+            }
         }
     }
 

@@ -48,6 +48,10 @@ pub enum Rule {
     Q4,
     /// A drained host leases its slots.
     Q5,
+    /// A worker that has only a failing version left gets Hits like any other.
+    Q6,
+    /// Q6: a client never takes the slot of such a worker while another host is healthy, even if that host is full.
+    EndlessHold,
     /// Messages with an old attach number count.
     O8,
     /// A client that leaves a host keeps its attach number.

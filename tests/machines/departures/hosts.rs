@@ -9,13 +9,14 @@ use zhit_core::protocol::{DirId, Incarnation, Message, Moment, SlotId, Status, T
 use zhit_core::slot::{self, End, Slot};
 use zhit_core::state::Step;
 
+use super::failing::GRACE;
 use super::world::{HOSTS, POOL, Party, START, World, number_of};
 
 /// The time that a worker without Hits needs to exit: a few messages.
 const EXIT_TAKES: Duration = Duration::from_millis(12);
 
 /// The time of a lease from the broker to its slot, with a margin.
-const LEASE_TAKES: Duration = Duration::from_millis(6);
+pub(super) const LEASE_TAKES: Duration = Duration::from_millis(6);
 
 /// How a host stops serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub(super) enum Departure {
     IsDrained,
     /// Only a slot that gets a lease notices this at once.
     LosesProgram,
+    /// Its worker reports that only a failing version is left.
+    Fails,
 }
 
 struct Thread {
@@ -98,8 +101,17 @@ impl Host {
 
     /// Since when a slot could serve a page.
     pub(super) fn idle_since(&self) -> Option<Moment> {
-        let since = self.threads.iter().filter_map(|thread| thread.idle_since).min();
-        since.filter(|_| self.departure.is_none())
+        self.unused_since().filter(|_| self.departure.is_none())
+    }
+
+    /// Since when a slot has had no page.
+    pub(super) fn unused_since(&self) -> Option<Moment> {
+        self.threads.iter().filter_map(|thread| thread.idle_since).min()
+    }
+
+    /// Whether its broker knew that the worker is failing when it sent the leases that arrive now.
+    pub(super) fn is_failing(&self, now: Moment) -> bool {
+        matches!(self.departure, Some((Departure::Fails, at)) if now.since(at) > LEASE_TAKES)
     }
 
     pub(super) fn end(&mut self, world: &mut World, departure: Departure) {
@@ -119,6 +131,10 @@ impl Host {
                 });
             }
             Departure::LosesProgram => return self.heartbeat.server = ServerState::NoProgram,
+            Departure::Fails => {
+                self.heartbeat.processes.failing_grace_ms = Some(GRACE.as_millis() as u32);
+                return self.heartbeat_at = world.now;
+            }
         }
         self.heartbeat.draining = true;
         self.heartbeat_at = world.now;
@@ -194,11 +210,14 @@ impl Host {
                 .to_brokers
                 .push((self.number, Party::Thread(0), Message::Register(self.heartbeat.clone())));
         }
-        let is_out = self.departure.is_some_and(|(_, at)| now.since(at) > LEASE_TAKES);
+        let is_out = self
+            .departure
+            .is_some_and(|(how, at)| how != Departure::Fails && now.since(at) > LEASE_TAKES);
         for (number, thread) in (1..).zip(&mut self.threads) {
-            for action in thread.out.iter().filter(|_| is_out) {
+            for action in &thread.out {
                 if let slot::Action::Record(Step::Leased { key, .. }) = action {
-                    world.misplaced = Some((self.number, *key));
+                    world.leased.push(self.number);
+                    world.misplaced = world.misplaced.or(is_out.then_some((self.number, *key)));
                 }
             }
             thread.turn(world, self.number, number);

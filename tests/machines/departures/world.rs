@@ -6,6 +6,7 @@ use std::time::Duration;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::{HitKey, Message, Moment, Peer};
 
+use super::failing::Judge;
 use super::hosts::{Departure, Host};
 use super::pages::Listener;
 use crate::support::rng::{Rng, mix};
@@ -19,7 +20,7 @@ pub(super) const START: Moment = Moment::from_micros(100_000_000);
 const STEP: Duration = Duration::from_millis(2);
 
 /// How long a page may wait beside an idle slot: enough to ask each host twice, and less than any timer of the protocol.
-const DELAY_MAX: Duration = STEP.saturating_mul(40);
+pub(super) const DELAY_MAX: Duration = STEP.saturating_mul(40);
 
 /// The other end of a broker's connection.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +61,8 @@ pub(super) struct World {
     pub(super) vanished: BTreeSet<usize>,
     /// A Hit that has begun on a host that should get none.
     pub(super) misplaced: Option<(usize, HitKey)>,
+    /// The host of each lease that a slot has accepted in this step.
+    pub(super) leased: Vec<usize>,
 }
 
 pub(super) fn number_of(host: &str) -> usize {
@@ -87,6 +90,35 @@ pub(super) fn run_maintenance(seed: u64, is_traced: bool) -> Result<Summary, Bro
     run_with(seed, departure, is_traced)
 }
 
+pub(super) fn run_failing(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
+    run_with(seed, Departure::Fails, is_traced)
+}
+
+/// Delivers the messages of the last step.
+fn deliver(world: &mut World, hosts: &mut [Host], listeners: &mut [Listener], is_traced: bool) {
+    let now = world.now;
+    let (inbound, outbound) = (
+        std::mem::take(&mut world.to_brokers),
+        std::mem::take(&mut world.from_brokers),
+    );
+    for (host, from, message) in inbound {
+        if is_traced {
+            println!("{now:?} {from:?} to {}: {message:?}", HOSTS[host]);
+        }
+        hosts[host].on_message(world, from, message);
+    }
+    for (host, to, message) in outbound {
+        if is_traced {
+            println!("{now:?} {} to {to:?}: {message:?}", HOSTS[host]);
+        }
+        match to {
+            Party::Broker(other) => hosts[other].on_answer(world, host, message),
+            Party::Thread(number) => hosts[host].on_slot_message(now, number, message),
+            Party::Listener(listener) => listeners[listener].on_message(world, host, message),
+        }
+    }
+}
+
 fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let mut rng = Rng::of([seed, 8, 9]);
     let (slots, vanishes, has_local_pages) = (
@@ -97,7 +129,10 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
     let first_at = START + rng.millis(4000..5000);
     let second_at = first_at + rng.millis(0..600) * u32::from(rng.chance(50.0));
     let mut ends = [None, None, rng.chance(50.0).then_some(second_at), Some(first_at)];
-    let stays_up = matches!(departure, Departure::IsDrained | Departure::LosesProgram);
+    let stays_up = matches!(
+        departure,
+        Departure::IsDrained | Departure::LosesProgram | Departure::Fails
+    );
     if stays_up {
         // The first host has pages of its own.
         ends.swap(0, 2);
@@ -106,7 +141,14 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
     // for one more interval.
     let noticed_within = INTERVAL * if has_local_pages { LIVENESS + 1 } else { 3 };
     let judged_from = if vanishes { second_at + noticed_within } else { first_at };
-    let users = rng.within(2..slots * 6);
+    // Only an overload makes pages wait for longer than a hold.
+    let is_overloaded = departure == Departure::Fails && seed % 8 == 3;
+    let users = if is_overloaded {
+        slots * 30
+    } else {
+        rng.within(2..slots * 6)
+    };
+    let mut judge = Judge::default();
     let mut hosts: Vec<Host> = (0..HOSTS.len()).map(|host| Host::new(host, slots as u32)).collect();
     let mut listeners = [
         Listener::new(0, users),
@@ -123,27 +165,9 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
     while world.now < judged_from + INTERVAL * 3 {
         let now = world.now + STEP;
         world.now = now;
-        let (inbound, outbound) = (
-            std::mem::take(&mut world.to_brokers),
-            std::mem::take(&mut world.from_brokers),
-        );
-        hash = mix(hash ^ inbound.len() as u64);
-        for (host, from, message) in inbound {
-            if is_traced {
-                println!("{now:?} {from:?} to {}: {message:?}", HOSTS[host]);
-            }
-            hosts[host].on_message(&mut world, from, message);
-        }
-        for (host, to, message) in outbound {
-            if is_traced {
-                println!("{now:?} {} to {to:?}: {message:?}", HOSTS[host]);
-            }
-            match to {
-                Party::Broker(other) => hosts[other].on_answer(&mut world, host, message),
-                Party::Thread(number) => hosts[host].on_slot_message(now, number, message),
-                Party::Listener(listener) => listeners[listener].on_message(&mut world, host, message),
-            }
-        }
+        world.leased.clear();
+        hash = mix(hash ^ world.to_brokers.len() as u64);
+        deliver(&mut world, &mut hosts, &mut listeners, is_traced);
         for (host, ends_at) in hosts.iter_mut().zip(ends) {
             if ends_at.is_some_and(|at| at <= now) {
                 host.end(&mut world, departure);
@@ -154,6 +178,7 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
             listener.turn(&mut world)?;
         }
         let waiting = listeners.iter().flat_map(Listener::waiting).min();
+        judge.turn(&world, &hosts, waiting.map(|(came_at, _)| came_at))?;
         if let Some(((came_at, page), idle_since)) = waiting.zip(hosts.iter().filter_map(Host::idle_since).min()) {
             require(
                 now.since(came_at.max(idle_since).max(judged_from)) <= DELAY_MAX,
@@ -165,6 +190,9 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
                 },
             )?;
         }
+    }
+    if has_local_pages && hosts[0].is_failing(world.now) {
+        judge.check_chance(world.now)?;
     }
     let twice = world.runs.iter().find(|(_, runs)| **runs > 1);
     require(twice.is_none(), "O6: no request runs twice", || format!("{twice:?}"))?;

@@ -6,7 +6,8 @@ use super::{Leasing, ttl_of};
 use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
 use crate::broker::queue::PendingOpen;
-use crate::broker::registry::SlotKey;
+use crate::broker::registry::{Among, SlotKey};
+use crate::broker::stepping_back::HOLD_CHECKS_PER_INTERVAL;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
@@ -31,7 +32,7 @@ impl Leasing {
         } else if self.permits.is_recalled(&open.pool) || shared.excludes(&open) {
             None
         } else {
-            shared.take_idle(&open.pool)
+            shared.take_for(&open)
         };
         if let Some(slot) = slot {
             return self.lease(shared, slot, PendingOpen::new(shared.now, from, &open), open);
@@ -100,10 +101,11 @@ impl Leasing {
         let Open { pool, listener, .. } = &pending.open;
         let reserve = shared.reserve(pool).unwrap_or_default();
         let (slots, busy) = shared.count_for(&pending.open);
-        // Slots of other hosts make no offers, and pages in a backlog would wake no server.
+        // Slots of other hosts and of failing workers make no offers, and pages in a backlog would wake no server.
         let is_alone = *listener != 0
             && slots > 0
             && !reserve.has_sleeper
+            && !shared.registry.has_failing(pool)
             && self.queue.has_only(pool, *listener)
             && !self.wants.has(pool)
             && !shared.other_hosts.serve(pool);
@@ -127,6 +129,14 @@ impl Leasing {
             let waiting = (pending.waited(shared.now), self.wakes_enough(shared, pool));
             shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
+        if shared.registry.has_failing(pool) {
+            self.check_holds_soon(shared, pool.clone());
+        }
+    }
+
+    fn check_holds_soon(&mut self, shared: &Shared, pool: String) {
+        let at = shared.now + shared.config.interval / HOLD_CHECKS_PER_INTERVAL;
+        self.hold_check_at.entry(pool).or_insert(at);
     }
 
     /// A slot of this pool has become idle. If it gets no lease, it offers itself to this listener; 0: to none.
@@ -155,6 +165,9 @@ impl Leasing {
                 self.wants.invite(shared, pool);
             }
         }
+        if self.queue.has(pool) && shared.registry.has_failing(pool) {
+            self.check_holds_soon(shared, pool.to_owned());
+        }
         for (slot, (_, hit)) in self.unconfirmed_ends.extract_if(.., |_, (of, _)| of == pool) {
             shared.send(slot, Message::Released(Released { hit }));
         }
@@ -168,11 +181,17 @@ impl Leasing {
         if !self.queue.has(pool) {
             return None;
         }
-        if shared.is_drained(pool) || shared.registry.lacks_program(pool) {
-            let hit = self.queue.first_with(pool, |open| !shared.excludes(open))?.open.hit;
-            return Some((shared.take_idle(pool)?, self.queue.remove(hit)?));
+        if !shared.is_drained(pool) && !shared.registry.lacks_program(pool) {
+            let slot = shared.take_unrestricted(pool);
+            if slot.is_some() || !shared.registry.has_failing(pool) {
+                return Some((slot?, self.queue.dequeue(pool)?));
+            }
         }
-        Some((shared.take_idle(pool)?, self.queue.dequeue(pool)?))
+        let hold = shared.hold(pool);
+        let fits =
+            |next: &PendingOpen| !shared.excludes(&next.open) && !hold.applies_to(&next.open, next.waited(shared.now));
+        let hit = self.queue.first_with(pool, fits)?.open.hit;
+        Some((shared.take_idle(pool, Among::All)?, self.queue.dequeue_key(pool, hit)?))
     }
 
     /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a recall the message waits
@@ -288,11 +307,13 @@ impl Leasing {
         }
     }
 
-    /// Stops waiting for listeners that have not answered RECALL, and for clients that have not come after ROOM. Orders the wakes
-    /// that are due.
+    /// Stops waiting for listeners that have not answered RECALL, and for clients that have not come after ROOM. Ends holds, and orders
+    /// the wakes that are due.
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);
         pools.extend(self.wants.expire_promises(shared.now));
+        let held = self.hold_check_at.extract_if(.., |_, at| *at <= shared.now);
+        pools.extend(held.map(|(pool, _)| pool));
         for pool in pools {
             self.serve_queue(shared, &pool);
         }
@@ -304,7 +325,7 @@ impl Leasing {
 
     /// When to call [`end_waits`](Self::end_waits).
     pub(in crate::broker) fn next_deadline(&self) -> Option<Moment> {
-        let wake_at = self.wake_at.values().min().copied();
+        let wake_at = self.wake_at.values().chain(self.hold_check_at.values()).min().copied();
         earliest(
             earliest(self.permits.next_deadline(), self.wants.next_deadline()),
             wake_at,

@@ -17,7 +17,11 @@ impl Leasing {
     /// How many clients in the queue may get a slot here.
     fn waiting_for(&self, shared: &Shared, pool: &str) -> u32 {
         if shared.is_drained(pool) {
-            u32::from(self.queue.first_with(pool, |open| !shared.excludes(open)).is_some())
+            u32::from(
+                self.queue
+                    .first_with(pool, |pending| !shared.excludes(&pending.open))
+                    .is_some(),
+            )
         } else {
             self.queue.len_of(pool)
         }
@@ -53,7 +57,9 @@ impl Leasing {
 
     /// Whether the sleeping servers of this host suffice for the queue of this pool, so that no other host should wake one.
     pub(super) fn wakes_enough(&self, shared: &Shared, pool: &str) -> bool {
-        let reserve = shared.reserve(pool).filter(|_| !shared.is_drained(pool));
+        let reserve = shared
+            .reserve(pool)
+            .filter(|_| !shared.is_drained(pool) && !shared.registry.is_failing(pool));
         reserve.is_some_and(|reserve| reserve.coming.saturating_add(reserve.wakeable) >= self.queue.len_of(pool))
     }
 }

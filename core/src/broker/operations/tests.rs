@@ -1,7 +1,8 @@
 use super::super::testing::{INTERVAL, config, peer, receive, register};
 use super::*;
 use crate::broker::Machine;
-use crate::protocol::message::{Disconnect, Open, Ping, RefusalReason, Register, ServerState};
+use crate::protocol::mesh::Want;
+use crate::protocol::message::{Demand, Disconnect, Open, Ping, RefusalReason, Register, ServerState};
 use crate::protocol::{Attach, Attempt, HitKey};
 
 const START: Moment = Moment::from_micros(100_000_000);
@@ -232,4 +233,63 @@ fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_serv
     assert_eq!(broker.order(Order::Reload).0.processes[1].outcome, Outcome::OnTrial);
     broker.now += INTERVAL * 10;
     assert_eq!(broker.manage(order).0.processes.len(), 4, "the listener has exited");
+}
+
+/// Worker 1 is failing, and has just had the Hit of this grace period. Three of its slots are idle.
+fn with_failing_worker() -> Broker {
+    let mut broker = Broker::new();
+    broker.add_worker(1, |worker| worker.processes.failing_grace_ms = Some(500));
+    for number in 2..=4 {
+        broker.receive(&format!("w1.{number}"), Message::Register(register(1, number)));
+    }
+    assert!(result(broker.receive("a", open(9, "default", false))).is_ok());
+    broker
+}
+
+#[test]
+fn a_failing_worker_gets_a_hit_only_if_it_is_due_or_no_healthy_slot_is_free() {
+    let mut broker = with_failing_worker();
+    broker.add_worker(2, |_| {});
+    for number in 2..=3 {
+        broker.receive(&format!("w2.{number}"), Message::Register(register(2, number)));
+    }
+    for (number, (pause, slot)) in (1..).zip([(0, "w2.1"), (0, "w2.2"), (1, "w1.2"), (0, "w2.3"), (0, "w1.3")]) {
+        broker.now += INTERVAL * pause / 2;
+        assert_eq!(
+            result(broker.receive("a", open(number, "default", false))),
+            Ok((peer(slot), true))
+        );
+    }
+}
+
+#[test]
+fn only_a_pinned_client_gets_a_failing_worker_while_a_healthy_server_sleeps() {
+    let mut broker = with_failing_worker();
+    let asleep = Demand {
+        asleep: 1,
+        wakeable: 1,
+        share: 1,
+        ..Demand::default()
+    };
+    broker.add_worker(2, |worker| worker.processes.demand = Some(Box::new(asleep)));
+    let mut ask = |number, is_pinned| result(broker.receive("a", open(number, "default", is_pinned)));
+    assert_eq!(ask(1, false), Err(Some(RefusalReason::Busy)));
+    assert_eq!(ask(2, true), Ok((peer("w1.2"), true)));
+}
+
+#[test]
+fn failing_slots_are_not_promised_to_a_host_whose_servers_are_waking() {
+    let mut broker = with_failing_worker();
+    for wakes_enough in [true, false] {
+        let want = Want {
+            pool: "default".to_owned(),
+            waits: true,
+            waited_ms: 5000,
+            wakes_enough,
+        };
+        let Machine { leasing, shared, .. } = &mut broker.machine;
+        leasing.on_want(shared, peer("beta").public(), &want);
+        let has_room = matches!(shared.actions.pop(), Some(Action::Send(_, Message::Room(_))));
+        assert_eq!(has_room, !wakes_enough);
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Registry, Worker};
+use super::{Among, Registry, Worker};
 use crate::protocol::message::Demand;
 use crate::protocol::{Member, Moment, Peer};
 
@@ -44,7 +44,7 @@ impl Worker {
 
 impl Registry {
     /// The workers of this pool that may have sleeping servers, and would follow an order.
-    fn on_demand(
+    fn all_on_demand(
         &self,
         now: Moment,
         pool: &str,
@@ -56,6 +56,24 @@ impl Registry {
             let listens = worker.stays() && worker.is_responsive(now, 0, silence_max);
             listens.then_some((*id, worker, worker.demand()?))
         })
+    }
+
+    /// The same, without failing workers while a healthy one can wake instead (rule Q6).
+    fn on_demand(
+        &self,
+        now: Moment,
+        pool: &str,
+        silence_max: Duration,
+    ) -> impl Iterator<Item = (Member, &Worker, &Demand)> {
+        let has_choice = self.has_failing(pool) && self.has_healthy_sleeper(now, pool, silence_max);
+        let all = self.all_on_demand(now, pool, silence_max);
+        all.filter(move |(_, worker, _)| !has_choice || !worker.is_failing() || worker.is_among(now, Among::Due))
+    }
+
+    /// Whether a healthy worker has a server that wakes, or could.
+    pub(in crate::broker) fn has_healthy_sleeper(&self, now: Moment, pool: &str, silence_max: Duration) -> bool {
+        let mut all = self.all_on_demand(now, pool, silence_max);
+        all.any(|(_, worker, demand)| !worker.is_failing() && (demand.waking > 0 || demand.wakeable > 0))
     }
 
     /// `None`: no server of this pool ever sleeps.

@@ -34,7 +34,7 @@ fn a_lease_costs_the_same_in_pools_of_all_sizes() {
     let now = Moment::ZERO + Duration::from_secs(10);
     let cost = |workers| {
         let mut registry = pool(workers);
-        let take = |registry: &mut Registry| registry.take_idle(now, "default", Duration::from_secs(3));
+        let take = |registry: &mut Registry| registry.take_idle(now, "default", Among::All, Duration::from_secs(3));
         let key = HitKey::from_bytes([1; 16]);
         // The first lease puts silent workers aside.
         let first = take(&mut registry).expect("an idle slot");
@@ -66,7 +66,7 @@ fn a_worker_gets_hits_only_while_its_server_works() {
             registry.release((register.member(), number));
         }
         let idle = registry.pools(Moment::ZERO, Duration::MAX)[POOL].1;
-        let slot = registry.take_idle(Moment::ZERO, POOL, Duration::MAX);
+        let slot = registry.take_idle(Moment::ZERO, POOL, Among::All, Duration::MAX);
         if let Some(slot) = slot {
             registry.release(slot);
         }

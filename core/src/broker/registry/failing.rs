@@ -1,0 +1,59 @@
+//! The workers that have only a failing version left (rule Q6).
+
+use std::time::Duration;
+
+use super::{Pool, Registry, Worker};
+use crate::protocol::Moment;
+use crate::protocol::mutation::{Rule, is_off};
+
+/// The workers whose slots a client may get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::broker) enum Among {
+    All,
+    Healthy,
+    /// Failing workers that have had no Hit for their grace period.
+    Due,
+}
+
+impl Worker {
+    /// Whether it has only a failing version left.
+    pub(super) fn is_failing(&self) -> bool {
+        self.processes.failing_grace_ms.is_some() && !is_off(Rule::Q6)
+    }
+
+    pub(super) fn is_among(&self, now: Moment, among: Among) -> bool {
+        let grace = Duration::from_millis(self.processes.failing_grace_ms.unwrap_or(0).into());
+        match among {
+            Among::All => true,
+            Among::Healthy => !self.is_failing(),
+            Among::Due => self.is_failing() && now.since(self.leased_at) >= grace,
+        }
+    }
+
+    /// Most idle slots that NEWS may report.
+    pub(super) fn advertised_max(&self, now: Moment) -> usize {
+        if self.is_failing() {
+            self.room().min(self.is_among(now, Among::Due).into())
+        } else {
+            self.room()
+        }
+    }
+}
+
+impl Pool {
+    pub(super) const fn is_failing(&self) -> bool {
+        self.failing > 0 && self.failing == self.able
+    }
+}
+
+impl Registry {
+    /// Whether this pool has a failing worker that can serve.
+    pub(in crate::broker) fn has_failing(&self, pool: &str) -> bool {
+        self.pools.get(pool).is_some_and(|pool| pool.failing > 0)
+    }
+
+    /// Whether only such workers can serve it.
+    pub(in crate::broker) fn is_failing(&self, pool: &str) -> bool {
+        self.pools.get(pool).is_some_and(Pool::is_failing)
+    }
+}

@@ -1,0 +1,83 @@
+//! Keeps Hits away from workers that have only a failing version left, while a healthy slot is free (rule Q6).
+//!
+//! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a client in the
+//! queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
+
+use std::time::Duration;
+
+use super::Shared;
+use super::registry::{Among, SlotKey};
+use crate::protocol::message::Open;
+use crate::protocol::mutation::{Rule, is_off};
+
+/// A hold lasts this fraction of an interval, which is enough for WANT and ROOM to reach a distant host and return.
+const HOLDS_PER_INTERVAL: u32 = 4;
+
+/// How often in an interval the broker looks for holds that have ended.
+pub(super) const HOLD_CHECKS_PER_INTERVAL: u32 = 16;
+
+/// Which clients must leave the slots of failing workers alone.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Hold {
+    Nobody,
+    /// Clients that can move to another host, until they have waited this long.
+    Movers(Duration),
+    /// All but `--on`, because a healthy server of this host can wake.
+    Everybody,
+}
+
+impl Hold {
+    /// Whether a client that can move is still held after this time in a queue.
+    pub(super) fn outlasts(self, waited: Duration) -> bool {
+        match self {
+            Self::Nobody => false,
+            Self::Movers(limit) => waited < limit || is_off(Rule::EndlessHold),
+            Self::Everybody => true,
+        }
+    }
+
+    pub(super) fn applies_to(self, open: &Open, waited: Duration) -> bool {
+        let waited = if open.was_queued { waited } else { Duration::ZERO };
+        !open.is_pinned && (open.moves || matches!(self, Self::Everybody)) && self.outlasts(waited)
+    }
+}
+
+impl Shared {
+    pub(super) fn hold(&self, pool: &str) -> Hold {
+        if !self.registry.has_failing(pool) {
+            return Hold::Nobody;
+        }
+        if self
+            .registry
+            .has_healthy_sleeper(self.now, pool, self.config.silence_max())
+        {
+            return Hold::Everybody;
+        }
+        match self.other_hosts.healthy_idle(pool) {
+            None if !self.is_new() => Hold::Nobody,
+            None | Some(0) => Hold::Movers(self.config.interval / HOLDS_PER_INTERVAL),
+            Some(_) => Hold::Movers(self.config.interval),
+        }
+    }
+
+    /// Takes an idle slot that any client may get: the one chance of a failing worker in its grace period, or else a healthy slot.
+    pub(super) fn take_unrestricted(&mut self, pool: &str) -> Option<SlotKey> {
+        if !self.registry.has_failing(pool) {
+            return self.take_idle(pool, Among::All);
+        }
+        self.take_idle(pool, Among::Due)
+            .or_else(|| self.take_idle(pool, Among::Healthy))
+    }
+
+    /// Takes an idle slot for a client that has just asked.
+    pub(super) fn take_for(&mut self, open: &Open) -> Option<SlotKey> {
+        if !open.is_pinned && self.registry.has_failing(&open.pool) {
+            let slot = self.take_unrestricted(&open.pool);
+            let waited = Duration::from_millis(open.waited_ms.into());
+            if slot.is_some() || self.hold(&open.pool).applies_to(open, waited) {
+                return slot;
+            }
+        }
+        self.take_idle(&open.pool, Among::All)
+    }
+}
