@@ -186,11 +186,11 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Returns whether the slot may offer itself. If the host is drained or the program cannot start, the broker must choose the slots
-    /// (rules Q4 and Q5).
+    /// Returns whether the slot may offer itself. If the host is drained, the program cannot start or only a failing version is left,
+    /// the broker must choose the slots (rules Q4 to Q6).
     fn follow_host(&mut self, now: Moment) -> Result<bool, NetError> {
         let is_drained = self.worker.host_drain.is_drained();
-        let may_offer = !is_drained && !self.worker.program.is_missing(now);
+        let may_offer = !is_drained && !self.worker.program.is_missing(now) && !self.worker.servers.is_failing();
         if !may_offer {
             self.withdraw_offer()?;
         }

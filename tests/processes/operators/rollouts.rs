@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{LONG, Site};
-use crate::support::host::Host;
+use crate::support::host::{Host, eventually};
 use crate::support::site::server;
 
 /// Starts both hosts with this handler, which runs the script `server`.
@@ -95,5 +95,46 @@ fn drain_and_resume_print_json_even_if_they_fail() {
         let resumed = json!({"kind": "resume", "host": "beta", "was_drained": was_drained, "error": null});
         assert_eq!(objects(alpha, "resume beta", 0), [resumed]);
     }
+    site.0.stop();
+}
+
+#[test]
+fn a_worker_with_only_a_failing_version_steps_back_until_a_request_succeeds() {
+    let mut site = Site::new();
+    start_servers(
+        &mut site,
+        "{server: [sh, server], processes: 2, stop_first: true}, grace: 10m",
+    );
+    let [alpha, beta] = site.hosts();
+    let send = |flags: &[&str]| {
+        alpha
+            .client(&[flags, &["--wait", LONG, "--format", "json"]].concat())
+            .run()
+    };
+    let is_failing = || {
+        eventually("an answer", || alpha.pong_now()).workers[0]
+            .processes
+            .failing_grace_ms
+            .is_some()
+    };
+    send(&["--on", "alpha", "1"]).code(0);
+    alpha.zhit(&["reload", "--wait", LONG]).run().code(0);
+    // The request `x` ends the server.
+    eventually("the refusal", || {
+        drop(send(&["--on", "alpha", "x"]));
+        is_failing().then_some(())
+    });
+    alpha.zhit(&["ping", "alpha", "--wait-ready", LONG]).run().code(3);
+    for _ in 0..3 {
+        let reply = send(&["1"]).code(0).text();
+        assert!(reply.contains("beta/w1"), "{reply}");
+    }
+    beta.zhit(&["drain"])
+        .run()
+        .code(3)
+        .says("only a failing version of pool default");
+    send(&["--on", "alpha", "1"]).code(0);
+    eventually("the recovery", || (!is_failing()).then_some(()));
+    beta.zhit(&["drain"]).run().code(0);
     site.0.stop();
 }
