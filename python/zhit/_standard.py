@@ -1,7 +1,8 @@
 """Keeps a user's module, such as ast.py, from replacing a module of the standard library that zhit imports late.
 
 Needed by: programs for 0.7.0 that add its folder to `sys.path` after they have imported zhit. That release had imported these modules by
-then. Each list names only modules that it had imported, so that a user's module which replaced a standard one still does."""
+then. Each list names only modules that it had imported, so that a user's module which replaced a standard one still does.
+The lists are frozen: do not add the imports of later releases."""
 
 from __future__ import annotations
 
@@ -14,9 +15,9 @@ from types import ModuleType
 
 OF_PACKAGE = (
     *("ast", "base64", "bisect", "bz2", "copy", "dataclasses", "dis", "fnmatch", "inspect", "lzma", "opcode", "pathlib", "random"),
-    *("shutil", "ssl", "subprocess", "zlib"),
+    *("shutil", "ssl", "subprocess", "token", "tokenize", "zlib"),
     *(("locale",) if sys.version_info >= (3, 11) else ()),
-    *(("glob", "selectors") if sys.version_info >= (3, 14) else ()),
+    *(("compression", "glob", "selectors") if sys.version_info >= (3, 14) else ()),
 )
 OF_SERVER = ("hashlib", "hmac", "pkgutil")
 OF_PAGE = (*OF_SERVER, "heapq", "mmap", "queue", "tempfile")

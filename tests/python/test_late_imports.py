@@ -178,6 +178,14 @@ if __name__ == "__main__":
     equal(run(site, source), "2\n")
 
 
+@pytest.mark.modes("program", "python39", "python314")
+def test_a_later_folder_does_not_break_gzip_or_dataclasses(site):
+    for name in "compression", "token", "tokenize":
+        site.write(f"app/{name}.py", "raise SystemExit(f'{__file__} was imported')")
+    source = "import zhit, sys; sys.path.insert(0, 'app'); import dataclasses, gzip"
+    site.run(sys.executable, "-S", "-c", source, env={"PYTHONPATH": str(ROOT / "python")})
+
+
 def test_a_plain_import_hides_no_module_of_the_user_and_survives_a_new_directory(site):
     site.write("vendor/hmac.py", "NAME = 'vendored'")
     site.write("work/random.py", "raise SystemExit('the random.py of the user was imported')")
