@@ -21,6 +21,7 @@ pub mod kernel;
 pub(crate) mod mapped;
 pub mod memory;
 pub mod notify;
+pub mod peers;
 mod process;
 mod random;
 mod role_thread;

@@ -326,6 +326,8 @@ impl Sandbox {
 pub fn explain(sandbox: Option<&Arc<Sandbox>>, failure: String) -> String {
     match sandbox.filter(|sandbox| sandbox.allowed.keeper.is_none()) {
         Some(_) if failure.is_empty() => ADVICE.to_owned(),
+        // A refused template comes with its own fix.
+        Some(_) if failure.contains(" it in setup") || failure.contains(" them in setup") => failure,
         Some(_) if !failure.contains(ADVICE) => format!("{failure}; {ADVICE}"),
         _ => failure,
     }

@@ -42,6 +42,7 @@ INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The same af
 RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
 READ_SECONDS = 5  # After the end of its connection, the thread of a seat has read the rest within this time.
 LOOK_SECONDS = 0.01  # A greenlet looks this often whether its pool has ended.
+_PRELOAD_ADVICE = (" it in setup", " them in setup")  # A refused template comes with its own fix, and no wider sandbox would help.
 
 _POLL_MILLISECONDS = 2**31 - 1  # The longest time that `poll` takes.
 
@@ -185,7 +186,7 @@ class Seat:
         if "output" in line:
             if "is_late" in line:
                 return Busy(f"cannot start the pool of {self.name}: {line['output']}{note}")
-            if self._guard:
+            if self._guard and not any(advice in line["output"] for advice in _PRELOAD_ADVICE):
                 note += "\nzhit: the servers run in a sandbox; zhit.Sandbox(read=[...], write=[...], env=[...]) allows what they lack"
             return RuntimeError(f"cannot start the pool of {self.name}:\n{line['output']}{note}")
         message, guard = base64.b64decode(line["failure"]), self._guard

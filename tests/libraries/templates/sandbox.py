@@ -64,7 +64,8 @@ with Site() as site:
     equal(served("1"), 1)
     assert "the sandbox does not separate them" in served.log()
 
-    assert "could overwrite what others have appended" in Served(site, "log = open('log', 'a')", *SANDBOX).failure()
+    refusal = Served(site, "log = open('log', 'a')", *SANDBOX).failure()
+    assert "could overwrite what others have appended" in refusal and "strace" not in refusal, refusal
     # A copy could make this mapping writable.
     code = """
 import ctypes, mmap

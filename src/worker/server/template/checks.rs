@@ -2,10 +2,10 @@
 
 use std::io;
 use std::os::fd::RawFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::os::heritage::{Descriptor, Usage, shared_memory};
-use crate::os::{family, program_name};
+use crate::os::{family, peers, program_name};
 use crate::worker::server::channel::FILES_MAX;
 use crate::worker::server::process::Process;
 
@@ -51,7 +51,7 @@ pub(super) fn descriptors(
             // The program has chosen another place for its output.
             _ if outputs.contains(&target) => continue,
             Usage::Appends if !is_sandboxed => continue,
-            Usage::Appends | Usage::Other => return Err(refusal(one.number, &one.target, one.usage)),
+            Usage::Appends | Usage::Other => return Err(refusal(pid, &one)),
         };
         replaced.push((one, substitute));
     }
@@ -63,14 +63,15 @@ pub(super) fn descriptors(
     Ok(replaced)
 }
 
-fn refusal(number: RawFd, target: &Path, usage: Usage) -> String {
-    let harm = if usage == Usage::Appends {
+fn refusal(pid: u32, one: &Descriptor) -> String {
+    let harm = if one.usage == Usage::Appends {
         "so a server in the sandbox could overwrite what others have appended"
     } else {
         "which all servers would share"
     };
-    let target = target.display();
-    format!("the template has left {target} open (descriptor {number}), {harm}; open it in setup")
+    let (number, target) = (one.number, one.target.display());
+    let peer = peers::describe(pid, number, &one.target).map_or_else(String::new, |peer| format!(", {peer}"));
+    format!("the template has left {target} open (descriptor {number}{peer}), {harm}; close it, or open it in setup")
 }
 
 /// Refuses child processes and shared memory.
