@@ -3298,12 +3298,243 @@ static inline int zhit_inherited_socket_(void) {
     return fd;
 }
 
+/* ======== descriptors.h ======== */
+
+/* The descriptors that a copy inherits from its template and from fork hooks. */
+
+#define ZHIT_O_PATH_ 010000000 /* the C library defines these two flags only on request */
+#define ZHIT_O_CLOEXEC_ 02000000
+#define ZHIT_TARGET_BYTES_ 4096 /* PATH_MAX */
+
+extern ssize_t zhit_readlink_(const char *, char *, size_t) __asm__("readlink");
+
+typedef struct zhit_descriptor_ {
+    int flags; /* -1 if it is closed */
+    struct stat file;
+    char *log_path; /* where the file was when the template had loaded; NULL unless it is open for appending */
+} zhit_descriptor_;
+
+/** A snapshot of all descriptors, indexed by their numbers. It is empty if /proc cannot be read. */
+typedef struct zhit_descriptors_ {
+    int count;
+    zhit_descriptor_ *all;
+} zhit_descriptors_;
+
+typedef struct zhit_fd_path_ {
+    char text[32];
+} zhit_fd_path_;
+
+static inline zhit_fd_path_ zhit_path_of_fd_(int number) {
+    zhit_fd_path_ path;
+    snprintf(path.text, sizeof path.text, "/proc/self/fd/%d", number);
+    return path;
+}
+
+static inline void zhit_read_target_(int number, char *target, size_t size) {
+    zhit_fd_path_ path = zhit_path_of_fd_(number);
+    ssize_t length = zhit_readlink_(path.text, target, size - 1);
+    target[length < 0 ? 0 : length] = 0;
+}
+
+static inline zhit_descriptor_ zhit_describe_fd_(int number) {
+    zhit_descriptor_ one;
+    memset(&one, 0, sizeof one);
+    one.flags = fstat(number, &one.file) ? -1 : fcntl(number, F_GETFL);
+    return one;
+}
+
+static inline zhit_descriptors_ zhit_list_descriptors_(void) {
+    int size = (int)zhit_status_("FDSize:", 10);
+    zhit_descriptors_ list = {0, (zhit_descriptor_ *)calloc((size_t)size + 1, sizeof(zhit_descriptor_))};
+    for (; list.all && list.count < size; list.count++) {
+        list.all[list.count] = zhit_describe_fd_(list.count);
+    }
+    return list;
+}
+
+static inline void zhit_free_descriptors_(zhit_descriptors_ list) {
+    for (int number = 0; number < list.count; number++) {
+        free(list.all[number].log_path);
+    }
+    free(list.all);
+}
+
+static inline int zhit_has_file_(const zhit_descriptor_ *one) {
+    return S_ISREG(one->file.st_mode) || S_ISDIR(one->file.st_mode);
+}
+
+static inline int zhit_is_same_inode_(const struct stat *one, const struct stat *other) {
+    return one->st_dev == other->st_dev && one->st_ino == other->st_ino;
+}
+
+static inline int zhit_is_among_(const zhit_descriptor_ *one, const zhit_descriptor_ *others, int count) {
+    for (int i = 0; i < count; i++) {
+        if (zhit_is_same_inode_(&one->file, &others[i].file) &&
+            (!zhit_has_file_(one) || one->flags == others[i].flags)) {
+            return 1;
+        }
+    }
+    return 0;
+}
+
+/** Like dup2, but keeps the number's FD_CLOEXEC. Returns 0 on failure. */
+static inline int zhit_replace_fd_(int number, int file) {
+    int flags = fcntl(number, F_GETFD);
+    return dup2(file, number) == number && !fcntl(number, F_SETFD, flags < 0 ? 0 : flags);
+}
+
+/** Lists the descriptors of a template that has loaded its code. */
+static inline zhit_descriptors_ zhit_list_loaded_(void) {
+    zhit_descriptors_ list = zhit_list_descriptors_();
+    for (int number = 0; number < list.count; number++) {
+        zhit_descriptor_ *one = &list.all[number];
+        if (zhit_has_file_(one) && (one->flags & O_ACCMODE) == O_RDONLY) {
+            /* Files ignore this flag. It tells the template's descriptor from one that a hook has reopened. */
+            fcntl(number, F_SETFL, one->flags | O_NONBLOCK);
+            *one = zhit_describe_fd_(number);
+        } else if (zhit_has_file_(one) && (one->flags & O_APPEND) && one->file.st_nlink > 0) {
+            one->log_path = (char *)malloc(ZHIT_TARGET_BYTES_);
+            if (one->log_path) {
+                zhit_read_target_(number, one->log_path, ZHIT_TARGET_BYTES_);
+            }
+        }
+    }
+    return list;
+}
+
+/** Whether no hook has closed or reopened this descriptor. */
+static inline int zhit_is_untouched_(zhit_descriptors_ loaded, int number) {
+    zhit_descriptor_ now = zhit_describe_fd_(number);
+    int is_known = number < loaded.count && loaded.all[number].flags >= 0;
+    return now.flags >= 0 && (!is_known || zhit_is_among_(&now, &loaded.all[number], 1));
+}
+
+/** Reopens each log that has been rotated. If that fails, the copy keeps the old file. */
+static inline void zhit_follow_logs_(zhit_descriptors_ loaded) {
+    for (int number = 0; number < loaded.count; number++) {
+        const zhit_descriptor_ *one = &loaded.all[number];
+        if (!one->log_path || !zhit_is_untouched_(loaded, number)) {
+            continue;
+        }
+        struct stat current;
+        if (stat(one->log_path, &current) || !zhit_is_same_inode_(&current, &one->file)) {
+            int file = open(one->log_path, one->flags | O_CREAT, one->file.st_mode & 0777);
+            if (file < 0) {
+                fprintf(stderr, "cannot reopen the rotated log %s: %s; open it in setup\n", one->log_path,
+                        strerror(errno));
+                continue;
+            }
+            zhit_replace_fd_(number, file);
+            close(file);
+        }
+        lseek(number, 0, SEEK_END);
+    }
+}
+
+/** Whether a sandboxed copy may keep a descriptor. `outside` lists those from before it entered its sandbox. */
+static inline int zhit_may_keep_(int number, const zhit_descriptor_ *one, zhit_descriptors_ outside) {
+    char target[sizeof "anon_inode:"];
+    zhit_read_target_(number, target, sizeof target);
+    if ((one->flags & ZHIT_O_PATH_) || strcmp(target, "anon_inode:") == 0) {
+        return 1; /* an eventfd, for example, gives access to nothing */
+    }
+    if ((*target != '/' || one->file.st_nlink == 0) && zhit_is_among_(one, outside.all, outside.count)) {
+        return 0; /* Landlock does not check pipes, sockets and memfds, which may lead to the template */
+    }
+    /* The probe stays open, because closing it would release this process's locks on the file. */
+    zhit_fd_path_ path = zhit_path_of_fd_(number);
+    return *target != '/' ||
+           open(path.text, (one->flags & (O_ACCMODE | O_APPEND)) | O_NONBLOCK | O_NOCTTY | ZHIT_O_CLOEXEC_) >= 0;
+}
+
+/** Revokes what the worker has not `granted` and the sandbox would refuse. Returns 0 on failure. */
+static inline int zhit_revoke_descriptors_(zhit_descriptors_ outside, const zhit_descriptor_ *granted, int count) {
+    zhit_descriptors_ now = zhit_list_descriptors_();
+    int dead = open("/dev/null", ZHIT_O_PATH_); /* keeps the number taken; reads and writes fail with EBADF */
+    int is_done = dead >= 0 && outside.count > 0 && now.count > 0;
+    for (int number = 0; is_done && number < now.count; number++) {
+        const zhit_descriptor_ *one = &now.all[number];
+        if (one->flags >= 0 && !zhit_is_among_(one, granted, count) && !zhit_may_keep_(number, one, outside)) {
+            is_done = zhit_replace_fd_(number, dead);
+        }
+    }
+    if (dead >= 0) {
+        close(dead);
+    }
+    zhit_free_descriptors_(now);
+    return is_done;
+}
+
+/* ======== mappings.h ======== */
+
+/* The mappings that matter for a fork: OpenMP runtimes and shared memory. */
+
+#define ZHIT_MAPS_LINE_BYTES_ (ZHIT_TARGET_BYTES_ + 128)
+#define ZHIT_RTLD_LOADED_ 5 /* RTLD_LAZY | RTLD_NOLOAD */
+#define ZHIT_OMP_PAUSE_SOFT_ 1
+
+/* These references are weak, so a program needs neither -ldl nor -fopenmp. */
+static void *zhit_dlopen_(const char *, int) __attribute__((weakref("dlopen")));
+static void *zhit_dlsym_(void *, const char *) __attribute__((weakref("dlsym")));
+static int zhit_omp_pause_(int) __attribute__((weakref("omp_pause_resource_all")));
+
+/** Returns 0 if this runtime is too old. */
+static inline int zhit_pause_libgomp_(const char *path) {
+    if (!zhit_dlopen_ || !zhit_dlsym_) {
+        return zhit_omp_pause_ != NULL;
+    }
+    void *library = zhit_dlopen_(path, ZHIT_RTLD_LOADED_);
+    void *symbol = library ? zhit_dlsym_(library, "omp_pause_resource_all") : NULL;
+    int (*pause_all)(int);
+    memcpy((void *)&pause_all, (const void *)&symbol, sizeof pause_all);
+    return symbol && !pause_all(ZHIT_OMP_PAUSE_SOFT_);
+}
+
+/** Ends the threads of each libgomp, or a copy would wait for them for ever. LLVM's runtime has its own fork hook. */
+static inline void zhit_pause_openmp_(void) {
+    if (zhit_omp_pause_) { /* it may be linked statically */
+        zhit_omp_pause_(ZHIT_OMP_PAUSE_SOFT_);
+    }
+    FILE *maps = fopen("/proc/self/maps", "re");
+    if (!maps) {
+        return;
+    }
+    for (char line[ZHIT_MAPS_LINE_BYTES_]; fgets(line, sizeof line, maps);) {
+        line[strcspn(line, "\n")] = 0;
+        const char *path = strchr(line, '/');
+        if (path && strstr(line, " r-xp ") && strstr(strrchr(path, '/'), "libgomp") && !zhit_pause_libgomp_(path) &&
+            zhit_status_("Threads:", 10) > 1) {
+            fprintf(stderr,
+                    "cannot stop the template's OpenMP threads: %s is too old, so a server may hang; "
+                    "upgrade it, or set OMP_NUM_THREADS=1\n",
+                    path);
+        }
+    }
+    fclose(maps);
+}
+
+/** Whether this process has writable shared memory, or cannot tell. */
+static inline int zhit_may_share_memory_(void) {
+    FILE *maps = fopen("/proc/self/maps", "re");
+    if (!maps) {
+        return 1;
+    }
+    int is_shared = 0;
+    for (char line[ZHIT_MAPS_LINE_BYTES_]; !is_shared && fgets(line, sizeof line, maps);) {
+        char rights[5] = "";
+        is_shared = sscanf(line, "%*s %4s", rights) == 1 && rights[1] == 'w' && rights[3] == 's';
+    }
+    fclose(maps);
+    return is_shared;
+}
+
 /* ======== template.h ======== */
 
 /* With `--preload`, this process is a template: it forks a copy for each server. docs/sockets.md has the protocol. */
 
 #define ZHIT_ORDER_BYTES_ 65536 /* the limits of one order */
 #define ZHIT_ORDER_FILES_ 253
+#define ZHIT_STANDARD_FILES_ 4            /* the descriptors 0 to 3 are the listener and the outputs */
 #define ZHIT_LANDLOCK_RESTRICT_SELF_ 446L /* older headers lack the number of this system call */
 
 /* With -std=c99 or -std=c11, the C library hides these declarations. */
@@ -3318,7 +3549,10 @@ typedef struct zhit_order_ {
     size_t length;
     size_t file_count;
     size_t files_taken;
-    int files[ZHIT_ORDER_FILES_]; /* the first one is the link to the worker */
+    int files[ZHIT_ORDER_FILES_];                /* the first one is the link to the worker */
+    zhit_descriptor_ granted[ZHIT_ORDER_FILES_]; /* describes `files` */
+    int standard[ZHIT_STANDARD_FILES_];          /* the replacement for each of these numbers, or -1 */
+    int is_sandboxed;
     char entries[ZHIT_ORDER_BYTES_ + 1];
 } zhit_order_;
 
@@ -3375,7 +3609,25 @@ static inline void zhit_set_number_(const char *name, long number) {
     zhit_require_(!zhit_setenv_(name, text, 1), name);
 }
 
-static inline void zhit_apply_entry_(zhit_order_ *order, char *entry) {
+/** A process or shared memory from a hook's first run would connect the copy to the template's wider sandbox. */
+static inline void zhit_refuse_escapes_(void) {
+    pid_t child;
+    do {
+        child = waitpid(-1, NULL, WNOHANG);
+    } while (child > 0);
+    if (child == 0 || zhit_may_share_memory_()) {
+        zhit_exit_at_once_(1, "cannot start a copy of the template: a fork hook or a thread has created a process or "
+                              "shared memory outside the copy's sandbox; create it in setup\n");
+    }
+}
+
+static inline void zhit_replace_standard_(const zhit_order_ *order) {
+    for (int number = 0; number < ZHIT_STANDARD_FILES_; number++) {
+        zhit_require_(order->standard[number] < 0 || zhit_replace_fd_(number, order->standard[number]), "dup2");
+    }
+}
+
+static inline void zhit_apply_entry_(zhit_order_ *order, zhit_descriptors_ loaded, char *entry) {
     char *value = strchr(entry, '=');
     if (value) {
         *value++ = 0;
@@ -3384,16 +3636,27 @@ static inline void zhit_apply_entry_(zhit_order_ *order, char *entry) {
     }
     errno = EMFILE; /* then the kernel drops descriptors of a message */
     zhit_require_(order->files_taken < order->file_count, entry);
+    int is_file = zhit_has_file_(&order->granted[order->files_taken]);
     int file = order->files[order->files_taken++];
     if (*entry >= '0' && *entry <= '9') {
         int number = atoi(entry);
-        int flags = fcntl(number, F_GETFD);
-        zhit_require_(dup2(file, number) == number && !fcntl(number, F_SETFD, flags < 0 ? 0 : flags), "dup2");
+        if (number < ZHIT_STANDARD_FILES_ && !is_file) {
+            order->standard[number] = file;
+            return;
+        }
+        zhit_require_(!zhit_is_untouched_(loaded, number) || zhit_replace_fd_(number, file), "dup2");
         close(file);
     } else if (strcmp(entry, "sandbox") == 0) {
         const char *home = getenv("HOME");
+        order->is_sandboxed = 1;
+        zhit_refuse_escapes_();
         zhit_require_(!zhit_syscall_(ZHIT_LANDLOCK_RESTRICT_SELF_, (long)file, 0L), "landlock_restrict_self");
-        zhit_require_(home && !chdir(home), "chdir");
+        struct pollfd link = {order->files[0], POLLIN, 0};
+        int is_at_home = home && !chdir(home);
+        if (!is_at_home && poll(&link, 1, 0) > 0) {
+            _Exit(1); /* the worker no longer wants this copy, and has removed its directory */
+        }
+        zhit_require_(is_at_home, "chdir");
         close(file);
     } else {
         zhit_set_number_(entry, file);
@@ -3410,24 +3673,55 @@ static inline void zhit_reseed_(void) {
     /* NOLINTEND(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp) */
 }
 
-/** Forks again, so that the worker adopts the copy. Returns only in this copy. */
-static inline void zhit_become_copy_(int control, zhit_order_ *order) {
+static inline void zhit_apply_order_(zhit_order_ *order, zhit_descriptors_ loaded) {
+    for (size_t i = 0; i < order->file_count; i++) {
+        order->granted[i] = zhit_describe_fd_(order->files[i]);
+    }
+    memset(order->standard, -1, sizeof order->standard);
+    order->is_sandboxed = 0;
+    for (char *entry = order->entries, *next; entry < order->entries + order->length; entry = next) {
+        next = entry + strlen(entry) + 1;
+        zhit_apply_entry_(order, loaded, entry);
+    }
+    zhit_replace_standard_(order); /* last, because the worker still reads errors from the template's output */
+    zhit_follow_logs_(loaded);
+}
+
+/**
+ * Forks again, so that the worker adopts the copy. Landlock binds only the calling thread, so this fork also leaves
+ * behind the threads that hooks have started outside the sandbox. The hooks then run again, inside it.
+ */
+static inline void zhit_fork_again_(const zhit_order_ *order) {
+    zhit_descriptors_ outside = {0, NULL};
+    if (order->is_sandboxed) {
+        outside = zhit_list_descriptors_();
+    }
     pid_t copy = fork();
     zhit_require_(copy >= 0, "fork");
     if (copy > 0) {
         _Exit(0);
     }
-    close(control);
+    zhit_replace_standard_(order);
+    for (int number = 0; number < ZHIT_STANDARD_FILES_; number++) {
+        if (order->standard[number] >= 0) {
+            close(order->standard[number]);
+        }
+    }
+    zhit_require_(!order->is_sandboxed || zhit_revoke_descriptors_(outside, order->granted, (int)order->file_count),
+                  "/proc/self/fd");
+    zhit_free_descriptors_(outside);
+}
+
+/** Runs in the template's child, and returns only in the copy. */
+static inline void zhit_become_copy_(zhit_order_ *order, zhit_descriptors_ loaded) {
     char byte;
     int link = order->files[order->files_taken++];
+    zhit_apply_order_(order, loaded);
+    zhit_fork_again_(order);
     if (zhit_send_some_(link, "c", 1, 1) != 1 || zhit_receive_some_(link, &byte, 1, 1) != 1) {
         _Exit(1); /* the worker no longer wants this copy */
     }
     close(link);
-    for (char *entry = order->entries, *next; entry < order->entries + order->length; entry = next) {
-        next = entry + strlen(entry) + 1;
-        zhit_apply_entry_(order, entry);
-    }
     const char *parent = getenv("ZHIT_PARENT");
     zhit_require_(!prctl(PR_SET_PDEATHSIG, (unsigned long)SIGKILL, 0UL, 0UL, 0UL), "PR_SET_PDEATHSIG");
     if (!parent || atol(parent) != (long)getppid()) {
@@ -3476,7 +3770,7 @@ static inline int zhit_receive_order_(int control, zhit_order_ *order) {
 }
 
 /** Forks a copy for each order. Returns only in a copy. */
-static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
+static inline void zhit_fork_copies_(int control, zhit_order_ *order, zhit_descriptors_ loaded) {
     while (zhit_receive_order_(control, order)) {
         if (order->file_count == 0) {
             continue;
@@ -3484,7 +3778,8 @@ static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
         zhit_flush_all_(); /* a thread may have written since */
         pid_t child = fork();
         if (child == 0) {
-            zhit_become_copy_(control, order);
+            close(control);
+            zhit_become_copy_(order, loaded);
             return;
         }
         while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR) {
@@ -3494,6 +3789,7 @@ static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
             close(order->files[i]);
         }
     }
+    zhit_free_descriptors_(loaded);
     free(order);
     exit(0);
 }
@@ -3513,16 +3809,20 @@ static inline int zhit_preload_(const char *address) {
     zhit_unsetenv_("ZHIT_TEMPLATE");
     /* If the program has been a client, it has kept some shared memory for its next Hit. */
     zhit_unmap_(__atomic_exchange_n(&zhit_own_keeper_()->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL));
+    zhit_pause_openmp_();
     zhit_flush_all_();
+    zhit_descriptors_ loaded = zhit_list_loaded_();
     zhit_order_ *order = (zhit_order_ *)malloc(sizeof *order);
     if (!order || fcntl(control, F_SETFD, FD_CLOEXEC) || fcntl(control, F_SETFL, 0) ||
         zhit_send_some_(control, ready, sizeof ready - 1, 1) < 0) {
         fprintf(stderr, "cannot preload: %s; a script must pass on the descriptor of $ZHIT_TEMPLATE\n",
                 strerror(errno));
+        zhit_free_descriptors_(loaded);
         free(order);
         return 0;
     }
-    zhit_fork_copies_(control, order);
+    zhit_fork_copies_(control, order, loaded);
+    zhit_free_descriptors_(loaded);
     free(order);
     return 1;
 }

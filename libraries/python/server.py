@@ -17,6 +17,7 @@ import re
 import select
 import signal
 import socket
+import stat
 import struct
 import sys
 import sysconfig
@@ -25,10 +26,12 @@ import time
 import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
+from operator import methodcaller
 from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload
 
 if sys.platform != "win32":  # The package imports this file on Windows, too.
+    from fcntl import F_GETFL, fcntl
     from resource import RLIM_INFINITY, RLIMIT_STACK, getrlimit
 
 if TYPE_CHECKING:
@@ -48,6 +51,7 @@ OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a 
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
 ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
+STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
 
 BAD_REQUEST, BAD_SERVER = 65, 70  # Codes of failed requests, as in sysexits.h.
@@ -96,6 +100,7 @@ _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
 _CO_VARARGS = 0x04  # As in `inspect`.
 _retirement: threading.Event | None = None  # Replaces that memory in the servers that a `Pool` starts without the program.
+_before_first_hit: list[Callable[[], None]] = []  # Only a copy of a template has such a step.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
 
@@ -625,6 +630,9 @@ class _Hit:
 
     def begin(self) -> None:
         try:
+            if _before_first_hit:
+                with contextlib.suppress(IndexError):  # Another thread was faster.
+                    _before_first_hit.pop()()
             self.states.append(self.open())
         except (Exception, SystemExit) as error:  # noqa: BLE001 - it ends only the first request
             _exit_if_child(error)
@@ -929,6 +937,7 @@ def forked(control: int) -> Iterator[None]:
     try:
         if numpy_random := sys.modules.get("numpy.random"):  # Python's `random` reseeds itself.
             numpy_random.seed()
+        _before_first_hit.append(template.follow_logs)  # The copy that this one replaces may still be serving, and rotate a log.
         _find_memory()
         yield
         copy.code = 0
@@ -958,20 +967,26 @@ class _Template:
         self._control.setblocking(True)
         self._control.set_inheritable(False)
         libc, self._errno = ctypes.CDLL(None, use_errno=True), ctypes.get_errno
-        self._syscall, self._prctl, self._fflush = libc.syscall, libc.prctl, libc.fflush
+        self._syscall, self._prctl, self._fflush, self._send = libc.syscall, libc.prctl, libc.fflush, libc.send
+        self._send.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_int]
         self._syscall.argtypes, self._prctl.argtypes = [ctypes.c_long] * 3, [ctypes.c_ulong] * 5
         gc.collect()  # Otherwise garbage could keep a descriptor open for ever.
         self._files = _writable_files()
+        self._hooks, self._descriptors = _ForkHooks(), _Descriptors()
 
     def flush(self) -> None:
-        handlers = [handler() for handler in getattr(sys.modules.get("logging"), "_handlerList", ())]
-        for file in (*handlers, sys.stdout, sys.stderr, *self._files):
+        for file in (*_log_handlers(), sys.stdout, sys.stderr, *self._files):
             with contextlib.suppress(Exception):
                 file.flush()
         self._fflush(None)
 
+    def follow_logs(self) -> None:
+        self._descriptors.follow_logs()
+        _reschedule_rotations()
+
     def fork_copies(self) -> None:
         """Returns only in a copy."""
+        _pause_openmp()
         self.flush()
         _name_threads()
         gc.freeze()  # The collector of a copy would write to all shared pages.
@@ -984,6 +999,7 @@ class _Template:
             finally:
                 os._exit(1)
         if not is_copy:
+            self.follow_logs()  # An exit handler may log.
             gc.unfreeze()  # Otherwise the exit would skip the destructors of most globals.
             sys.exit()
 
@@ -1000,40 +1016,47 @@ class _Template:
             files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
             self.flush()  # A thread may have written since.
             with contextlib.suppress(OSError):
-                if not (child := os.fork()):
-                    self._become_copy(order, files)
+                if not (child := self._hooks.fork(functools.partial(self._become_copy, order, files))):
+                    with _starting_copy():
+                        self._descriptors.replace_standard(is_final=True)  # A hook may have closed or redirected them.
                     return True
                 os.waitpid(child, 0)
-            if files:
-                with contextlib.suppress(OSError), socket.socket(fileno=files.pop(0)) as link:
-                    link.send(b"t", NO_SIGPIPE)
+            if files:  # After `setdefaulttimeout`, a socket object would make the link non-blocking, even for the copy.
+                self._send(files[0], b"t", 1, NO_SIGPIPE)
             for file in files:
                 os.close(file)
 
     def _become_copy(self, order: bytes, files: list[int]) -> None:
-        """Forks again, so that the worker adopts the copy. No exception may lead back into the template's loop."""
-        try:
-            if os.fork():
-                os._exit(0)
+        """Applies the order, and forks again so that the worker adopts the copy. Landlock binds only the calling thread, so this fork also
+        leaves behind the threads that native hooks have started outside the sandbox. Those hooks then run again, inside it."""
+        with _starting_copy():
             self._control.close()
-            os.write(link := files.pop(0), b"c")
+            entries, granted = os.fsdecode(order).split("\0")[:-1], set(map(_Descriptor.of, files))
+            link = files.pop(0)
+            try:
+                for entry in entries:
+                    self._apply(entry, files)
+            except FileNotFoundError:
+                (events := select.poll()).register(link, select.POLLIN)
+                if events.poll(0):  # The worker no longer needs this copy, and has removed its directory.
+                    os._exit(1)
+                raise
+            self._descriptors.replace_standard()  # Last, because the worker still reads errors from the template's output.
+            self.follow_logs()
+            outside = set(_Descriptor.all().values()) if "sandbox" in entries else None
+            if self._hooks.fork_without_hooks():
+                os._exit(0)
+            os.write(link, b"c")
             if not os.read(link, 1):
                 os._exit(1)
             os.close(link)
-            for entry in os.fsdecode(order).split("\0")[:-1]:
-                self._apply(entry, files)
+            if outside is not None:
+                _revoke_descriptors(outside, granted)
             self._check(self._prctl(self._PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
             if os.getppid() != int(os.environ["ZHIT_PARENT"]):
                 os._exit(1)
             self._prctl(self._PR_SET_PTRACER, os.getppid(), 0, 0, 0)
             os.environ["LISTEN_PID"] = str(os.getpid())
-        except ConnectionError:  # The worker no longer needs this copy.
-            os._exit(1)
-        except BaseException as error:  # noqa: BLE001 - it ends the process
-            try:
-                os.write(2, f"cannot start a copy of the template: {error!r}\n".encode(errors="replace"))
-            finally:
-                os._exit(1)
 
     def _apply(self, entry: str, files: list[int]) -> None:
         name, is_variable, value = entry.partition("=")
@@ -1042,9 +1065,9 @@ class _Template:
                 vars(tempfile)["tempdir"] = None  # It has cached the template's directory.
             os.environ[name] = value
         elif name.isdecimal():
-            os.dup2(files[0], int(name), os.get_inheritable(int(name)))
-            os.close(files.pop(0))
+            self._descriptors.replace(int(name), files.pop(0))
         elif name == "sandbox":
+            _refuse_escapes()
             self._check(self._syscall(self._LANDLOCK_RESTRICT_SELF, files[0], 0))
             os.close(files.pop(0))
             os.chdir(os.environ["HOME"])
@@ -1054,6 +1077,223 @@ class _Template:
     def _check(self, result: int) -> None:
         if result:
             raise OSError(self._errno(), os.strerror(self._errno()))
+
+
+@contextlib.contextmanager
+def _starting_copy() -> Iterator[None]:
+    """Exits on any exception, because none may lead back into the template's loop."""
+    try:
+        yield
+    except ConnectionError:  # The worker no longer needs this copy.
+        os._exit(1)
+    except BaseException as error:  # noqa: BLE001 - it ends the process
+        try:
+            reason = str(error) if type(error) is RuntimeError else repr(error)
+            os.write(2, f"cannot start a copy of the template: {reason}\n".encode(errors="replace"))
+        finally:
+            os._exit(1)
+
+
+class _ForkHooks:
+    """Makes the hooks of `os.register_at_fork` run once per copy, after it has entered its sandbox.
+
+    Python has no API for this, but its garbage collector knows the three lists of hooks. If an interpreter hides them, the hooks run after
+    both forks, which is as safe as it is for native hooks."""
+
+    def __init__(self) -> None:
+        import ctypes
+
+        python, self._errno = ctypes.PyDLL(None, use_errno=True), ctypes.get_errno
+        self._steps = [getattr(python, name, None) for name in ("PyOS_BeforeFork", "fork", "PyOS_AfterFork_Child")]
+        self._pending: dict[int, Callable[[], None]] = {}  # By thread, because other threads of the template may fork, too.
+        self._has_run = False
+        marker, first = lambda: None, self._run_pending
+        os.register_at_fork(before=marker, after_in_parent=marker, after_in_child=first)
+        gc.unfreeze()  # The search skips objects that the program has frozen.
+        self._lists = [each for each in gc.get_referrers(marker, first) if type(each) is list]
+        for hooks in self._lists:
+            hooks.sort(key=lambda hook: hook is not first)
+
+    def fork(self, first: Callable[[], None]) -> int:
+        """Like `os.fork`, but the child calls `first` ahead of its hooks."""
+        self._pending[threading.get_ident()] = first
+        try:
+            child = os.fork()
+        finally:
+            self._pending.clear()
+        if not child and not self._has_run:  # Python ignores an exception in a hook, such as one from a signal handler.
+            os._exit(1)
+        return child
+
+    def fork_without_hooks(self) -> int:
+        """The parent must exit at once. This avoids `os.fork`, because filelock's audit hook refuses a fork that begins within another."""
+        saved = [hooks.copy() for hooks in self._lists]
+        for hooks in self._lists:
+            hooks.clear()
+        try:
+            if not all(self._steps):
+                return os.fork()
+            _, child, _ = map(methodcaller("__call__"), self._steps)  # No bytecode may run between the steps.
+            if child < 0:
+                raise OSError(self._errno(), os.strerror(self._errno()))
+            return int(child)
+        finally:
+            for hooks, old in zip(self._lists, saved):
+                hooks[:0] = old
+
+    def _run_pending(self) -> None:
+        if first := self._pending.pop(threading.get_ident(), None):
+            first()
+            self._has_run = True
+
+
+class _Descriptor(NamedTuple):
+    """Identifies what a descriptor refers to."""
+
+    device: int
+    inode: int
+    flags: int | None  # None unless it is a file or a directory.
+
+    @staticmethod
+    def of(number: int) -> _Descriptor | None:
+        try:
+            file = os.fstat(number)
+            is_file = stat.S_ISREG(file.st_mode) or stat.S_ISDIR(file.st_mode)
+            return _Descriptor(file.st_dev, file.st_ino, fcntl(number, F_GETFL) if is_file else None)
+        except OSError:
+            return None
+
+    @staticmethod
+    def all() -> dict[int, _Descriptor]:
+        return {number: one for number in map(int, os.listdir("/proc/self/fd")) if (one := _Descriptor.of(number))}
+
+
+class _Descriptors:
+    """The descriptors of a template that has loaded its code, and their replacement in a copy."""
+
+    def __init__(self) -> None:
+        self._standard: dict[int, int] = {}  # The copy's listener and outputs, by the numbers that they replace.
+        self._logs: dict[int, str] = {}  # The paths of the files that are open for appending.
+        self._loaded: dict[int, _Descriptor] = {}
+        with contextlib.suppress(OSError):  # The worker explains why it cannot read /proc.
+            for number, one in _Descriptor.all().items():
+                if one.flags is not None:
+                    self._note_file(number, one.flags)
+            self._loaded = _Descriptor.all()
+
+    def _note_file(self, number: int, flags: int) -> None:
+        with contextlib.suppress(OSError):
+            if flags & os.O_ACCMODE == os.O_RDONLY:
+                os.set_blocking(number, False)  # Files ignore this flag. It tells this descriptor from one that a hook has reopened.
+            elif flags & os.O_APPEND and os.fstat(number).st_nlink:
+                self._logs[number] = os.readlink(f"/proc/self/fd/{number}")
+
+    def _is_untouched(self, number: int) -> bool:
+        now = _Descriptor.of(number)
+        return now is not None and self._loaded.get(number, now) == now
+
+    def replace(self, number: int, file: int) -> None:
+        """Takes over `file`. A descriptor that a hook has closed or reopened belongs to the hook, unless it is zhit's own."""
+        if number < STANDARD_FILES and (new := _Descriptor.of(file)) and new.flags is None:
+            self._standard[number] = file
+            return
+        if self._is_untouched(number):
+            _replace_descriptor(number, file)
+        os.close(file)
+
+    def replace_standard(self, is_final: bool = False) -> None:
+        for number, file in self._standard.items():
+            _replace_descriptor(number, file)
+            if is_final:
+                os.close(file)
+
+    def follow_logs(self) -> None:
+        """Reopens each log that has been rotated. If that fails, the copy keeps the old file."""
+        for number in filter(self._is_untouched, self._logs):
+            path = self._logs[number]
+            try:
+                old = os.fstat(number)
+                if not os.path.exists(path) or not os.path.samestat(os.stat(path), old):
+                    _replace_descriptor(number, file := os.open(path, fcntl(number, F_GETFL) | os.O_CREAT, old.st_mode & 0o777))
+                    os.close(file)
+                    self._loaded[number] = _Descriptor.of(number) or self._loaded[number]
+                os.lseek(number, 0, os.SEEK_END)
+            except OSError as error:
+                os.write(2, os.fsencode(f"cannot reopen the rotated log {path}: {error.strerror}; open it in setup\n"))
+
+
+def _replace_descriptor(number: int, file: int) -> None:
+    os.dup2(file, number, not _Descriptor.of(number) or os.get_inheritable(number))
+
+
+def _revoke_descriptors(outside: set[_Descriptor], granted: set[_Descriptor | None]) -> None:
+    """Revokes what the worker has not `granted` and the sandbox would refuse. `outside` was open before the copy entered its sandbox."""
+    for number, one in _Descriptor.all().items():
+        if one not in granted and not _may_keep(number, one in outside) and _Descriptor.of(number) == one:
+            _replace_descriptor(number, dead := os.open(os.devnull, os.O_PATH))  # The number stays taken, and I/O fails with EBADF.
+            os.close(dead)
+
+
+def _may_keep(number: int, is_from_outside: bool) -> bool:
+    try:
+        flags, target = fcntl(number, F_GETFL), os.readlink(link := f"/proc/self/fd/{number}")
+        if flags & os.O_PATH or target.startswith("anon_inode:"):  # An eventfd, for example, gives access to nothing.
+            return True
+        if is_from_outside and not (os.path.isabs(target) and os.fstat(number).st_nlink):
+            return False  # Landlock does not check pipes, sockets and memfds, which may lead to the template.
+        if os.path.isabs(target):  # The probe stays open, because closing it would release this process's locks on the file.
+            os.open(link, flags & (os.O_ACCMODE | os.O_APPEND) | os.O_NONBLOCK | os.O_NOCTTY)
+    except OSError:
+        return False
+    return True
+
+
+def _refuse_escapes() -> None:
+    """A process or shared memory that exists by now would connect the copy to the template's wider sandbox."""
+    has_child = False
+    with contextlib.suppress(ChildProcessError):
+        while not has_child:
+            has_child = not os.waitpid(-1, os.WNOHANG)[0]
+    maps = _mappings()
+    if has_child or any(rights in maps for rights in (" rw-s ", " rwxs ", " -w-s ", " -wxs ")):
+        raise RuntimeError("a fork hook or a thread has created a process or shared memory outside the copy's sandbox; create it in setup")
+
+
+def _mappings() -> str:
+    with open("/proc/self/maps", "rb") as file:
+        return os.fsdecode(file.read())
+
+
+def _pause_openmp() -> None:
+    """Ends the threads of each libgomp, or a copy would wait for them for ever. Wheels bundle it under names such as libgomp-a34b3233.so.1.
+    LLVM's runtime has its own fork hook."""
+    import ctypes
+
+    soft_pause, too_old = 1, []
+    for path in sorted(set(re.findall(r" (/.*libgomp[^/\n]*)$", _mappings(), re.MULTILINE))):
+        try:
+            ctypes.CDLL(path, os.RTLD_NOLOAD).omp_pause_resource_all(soft_pause)
+        except (OSError, AttributeError):
+            too_old.append(path)
+    for path in too_old if _status("Threads") != "1" else ():
+        fix = "upgrade it, or set OMP_NUM_THREADS=1"
+        print(f"cannot stop the template's OpenMP threads: {path} is too old, so a server may hang; {fix}", file=sys.stderr)
+
+
+def _log_handlers() -> list[Any]:
+    return [handler() for handler in getattr(sys.modules.get("logging"), "_handlerList", ())]
+
+
+def _reschedule_rotations() -> None:
+    """Sets the next timed rotation as a new handler would. Once the template's is overdue, every copy would otherwise repeat it."""
+    timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
+    for handler in _log_handlers():
+        if isinstance(handler, timed):
+            try:
+                written_at = os.stat(handler.baseFilename).st_mtime
+            except OSError:
+                written_at = time.time()
+            handler.rolloverAt = handler.computeRollover(int(written_at))
 
 
 class _Copy:
@@ -1271,12 +1511,12 @@ def _is_listen_pid() -> bool:
 def _listener_at(file: int, name: str | None = None) -> socket.socket | None:
     """Returns the socket of a file descriptor if it listens, and has this name."""
     try:
-        listener = socket.socket(fileno=file)
+        was_blocking, listener = os.get_blocking(file), socket.socket(fileno=file)
     except OSError:
         return None
     if listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) and name in (None, listener.getsockname()):
         return listener
-    listener.detach()
+    os.set_blocking(listener.detach(), was_blocking)  # After `setdefaulttimeout`, the socket object has changed this.
     return None
 
 

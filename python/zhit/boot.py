@@ -82,6 +82,7 @@ def _join(door: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
     """Returns a new connection to the keeper, and the plan."""
     keeper: Peer[ToServer, FromServer] = Peer(_inherited() if door == INHERITED else socket.socket(socket.AF_UNIX))
     if door != INHERITED:
+        keeper.socket.setblocking(True)  # The template may have called `setdefaulttimeout`.
         keeper.socket.connect(door)
     while (lines := keeper.receive(takes_file=True)) == []:
         pass

@@ -260,16 +260,19 @@ def test_a_signal_for_the_template_leaves_the_folders_of_open_pages(here, number
         assert page.run("os.path.exists(folder.name)")
 
 
-def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site):
+@pytest.mark.parametrize("entries", [b"", b"HOME=removed\0sandbox\0"], ids=["plain", "sandbox"])
+def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site, entries):
     """This test plays the worker."""
+    site.write("lib.py", LIB + SKIP_SECOND_SANDBOX + "socket.setdefaulttimeout(30)")
     (ours, theirs), (closed, link) = socket.socketpair(type=socket.SOCK_SEQPACKET), socket.socketpair()
     with ours, theirs, link:
         closed.close()
-        socket.send_fds(ours, [b"ZHIT_PARENT=1\0"], [link.fileno()])
+        socket.send_fds(ours, [b"ZHIT_PARENT=1\0" + entries], [link.fileno()])
         ours.shutdown(socket.SHUT_WR)
         command = sys.executable, "-m", "zhit.host", "lib:Lib"
         template = site.start(*command, env={"ZHIT_TEMPLATE": str(theirs.fileno())}, pass_fds=[theirs.fileno()], stderr=subprocess.PIPE)
         equal((template.communicate(timeout=PATIENCE)[1], template.returncode), (b"", 0))
+        assert os.get_blocking(link.fileno())
 
 
 # The remains of the imports
@@ -337,8 +340,56 @@ def test_a_copy_closes_the_files_that_it_has_opened(here):
 )
 def test_what_copies_cannot_share_fails_the_start(here, code, thing, sandbox):
     here.write("data/shared", "")
-    with pytest.raises(RuntimeError, match=f"{thing}.*setup"):
+    with pytest.raises(RuntimeError, match=f"{thing}.*setup") as refusal:
         pool_with(code, sandbox=sandbox and zhit.Sandbox(write=["data"])).start()
+    assert "Sandbox(" not in str(refusal.value)
+
+
+@pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_UNIX], ids=["tcp", "unix"])
+def test_a_refused_socket_is_described_by_its_peer(here, family):
+    with socket.create_server("hub.sock" if family == socket.AF_UNIX else ("127.0.0.1", 0), family=family) as hub:
+        address = hub.getsockname()
+        peer = address if family == socket.AF_UNIX else f"127.0.0.1:{address[1]}"
+        with pytest.raises(RuntimeError, match=f"connected to {peer}.*close it, or open it in setup"):
+            pool_with(f"kept = socket.socket({int(family)}); kept.connect({address!r})").start()
+
+
+@pytest.mark.modes("program", "python39", "python314")
+def test_fork_hooks_run_once_and_own_the_files_that_they_close(here):
+    here.write("font", "abc")
+    code = """
+runs, closed, reopened = [], open("font"), open("font", "rb", 0)
+reopened.read(1)
+def in_child():
+    global reopened
+    runs.append("child"), closed.close(), reopened.close()
+    reopened = open("font", "rb", 0)
+    os.close(3)
+os.register_at_fork(before=lambda: runs.append("before"), after_in_parent=runs.clear, after_in_child=in_child)
+sys.addaudithook(lambda event, _: event == "os.fork" and runs and sys.exit("filelock refuses a nested fork"))
+import gc; gc.freeze()
+"""
+    equal(in_copies(code, *["runs, reopened.read()"] * 2), [(["before", "child"], b"abc")] * 2)
+
+
+def test_a_default_timeout_leaves_the_sockets_of_zhit_blocking(here):
+    timeouts = "[each.socket.gettimeout() for each in gc.get_objects() if type(each).__name__ == 'Peer']"
+    equal(in_copies("import gc; socket.setdefaulttimeout(0)", *[timeouts] * 3), [[None]] * 3)
+
+
+@pytest.mark.modes("program", "python39", "python314")
+def test_copies_rotate_a_log_only_when_it_is_full(here):
+    code = "import logging.handlers; logging.root.addHandler(logging.handlers.RotatingFileHandler('lines', maxBytes=7, backupCount=2))"
+    in_copies(code, *(f"logging.warning({number})" for number in range(8)), processes=1)
+    equal([Path(name).read_text() for name in ("lines.2", "lines.1", "lines")], ["0\n1\n2\n", "3\n4\n5\n", "6\n7\n"])
+
+
+@pytest.mark.modes("program", "python39", "python314")
+def test_only_one_copy_performs_an_overdue_rotation(here):
+    os.utime(here.write("lines", "old\n"), (1e9, 1e9))
+    code = "import logging.handlers; logging.root.addHandler(logging.handlers.TimedRotatingFileHandler('lines', 'D'))"
+    in_copies(code, *(f"logging.warning({number})" for number in range(3)), processes=1)
+    equal([path.read_text() for path in sorted(Path().glob("lines*"))], ["0\n1\n2\n", "old\n"])
 
 
 def test_plain_forks_share_those_things(site):
@@ -396,6 +447,14 @@ def test_a_copy_keeps_its_exit_code(site):
 # In a sandbox
 
 PROBES = """
+from concurrent.futures import ThreadPoolExecutor
+
+def in_child():
+    global helper, folders_of_hook
+    helper = ThreadPoolExecutor(1)
+    folders_of_hook = helper.submit(lambda: {os.environ["HOME"], tempfile.gettempdir()}).result()
+
+os.register_at_fork(after_in_child=in_child)
 HOME = tempfile.gettempdir()
 with open("model", "w") as file:
     file.write("of the template")
@@ -430,6 +489,7 @@ def test_a_page_reaches_neither_another_page_nor_the_template(here, is_narrowed)
     with pool_with(PROBES if is_narrowed else PROBES + SKIP_SECOND_SANDBOX, sandbox=True, processes=2) as pool, pool.open() as other:
         victim = other.run("open('upload', 'w').close() or (os.getpid(), os.getcwd())")
         results = pool.call("run", f"succeeding{victim}")
+        equal(pool.call("run", f"helper.submit(succeeding, *{victim}).result(), folders_of_hook == {{os.getcwd()}}"), (results, True))
     scope = Path("/proc/sys/kernel/yama/ptrace_scope")
     has_yama = scope.exists() and scope.read_text().strip() != "0"  # Then no sibling can open the memory anyway.
     equal(results, {name: not is_narrowed and not (has_yama and "memory" in name) for name in results})

@@ -90,6 +90,10 @@
 #else
 #include "inherited.h"
 
+#include "descriptors.h"
+
+#include "mappings.h"
+
 #include "template.h"
 
 #include "server_linux.h"

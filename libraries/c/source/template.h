@@ -2,6 +2,7 @@
 
 #define ZHIT_ORDER_BYTES_ 65536 /* the limits of one order */
 #define ZHIT_ORDER_FILES_ 253
+#define ZHIT_STANDARD_FILES_ 4            /* the descriptors 0 to 3 are the listener and the outputs */
 #define ZHIT_LANDLOCK_RESTRICT_SELF_ 446L /* older headers lack the number of this system call */
 
 /* With -std=c99 or -std=c11, the C library hides these declarations. */
@@ -16,7 +17,10 @@ typedef struct zhit_order_ {
     size_t length;
     size_t file_count;
     size_t files_taken;
-    int files[ZHIT_ORDER_FILES_]; /* the first one is the link to the worker */
+    int files[ZHIT_ORDER_FILES_];                /* the first one is the link to the worker */
+    zhit_descriptor_ granted[ZHIT_ORDER_FILES_]; /* describes `files` */
+    int standard[ZHIT_STANDARD_FILES_];          /* the replacement for each of these numbers, or -1 */
+    int is_sandboxed;
     char entries[ZHIT_ORDER_BYTES_ + 1];
 } zhit_order_;
 
@@ -73,7 +77,25 @@ static inline void zhit_set_number_(const char *name, long number) {
     zhit_require_(!zhit_setenv_(name, text, 1), name);
 }
 
-static inline void zhit_apply_entry_(zhit_order_ *order, char *entry) {
+/** A process or shared memory from a hook's first run would connect the copy to the template's wider sandbox. */
+static inline void zhit_refuse_escapes_(void) {
+    pid_t child;
+    do {
+        child = waitpid(-1, NULL, WNOHANG);
+    } while (child > 0);
+    if (child == 0 || zhit_may_share_memory_()) {
+        zhit_exit_at_once_(1, "cannot start a copy of the template: a fork hook or a thread has created a process or "
+                              "shared memory outside the copy's sandbox; create it in setup\n");
+    }
+}
+
+static inline void zhit_replace_standard_(const zhit_order_ *order) {
+    for (int number = 0; number < ZHIT_STANDARD_FILES_; number++) {
+        zhit_require_(order->standard[number] < 0 || zhit_replace_fd_(number, order->standard[number]), "dup2");
+    }
+}
+
+static inline void zhit_apply_entry_(zhit_order_ *order, zhit_descriptors_ loaded, char *entry) {
     char *value = strchr(entry, '=');
     if (value) {
         *value++ = 0;
@@ -82,16 +104,27 @@ static inline void zhit_apply_entry_(zhit_order_ *order, char *entry) {
     }
     errno = EMFILE; /* then the kernel drops descriptors of a message */
     zhit_require_(order->files_taken < order->file_count, entry);
+    int is_file = zhit_has_file_(&order->granted[order->files_taken]);
     int file = order->files[order->files_taken++];
     if (*entry >= '0' && *entry <= '9') {
         int number = atoi(entry);
-        int flags = fcntl(number, F_GETFD);
-        zhit_require_(dup2(file, number) == number && !fcntl(number, F_SETFD, flags < 0 ? 0 : flags), "dup2");
+        if (number < ZHIT_STANDARD_FILES_ && !is_file) {
+            order->standard[number] = file;
+            return;
+        }
+        zhit_require_(!zhit_is_untouched_(loaded, number) || zhit_replace_fd_(number, file), "dup2");
         close(file);
     } else if (strcmp(entry, "sandbox") == 0) {
         const char *home = getenv("HOME");
+        order->is_sandboxed = 1;
+        zhit_refuse_escapes_();
         zhit_require_(!zhit_syscall_(ZHIT_LANDLOCK_RESTRICT_SELF_, (long)file, 0L), "landlock_restrict_self");
-        zhit_require_(home && !chdir(home), "chdir");
+        struct pollfd link = {order->files[0], POLLIN, 0};
+        int is_at_home = home && !chdir(home);
+        if (!is_at_home && poll(&link, 1, 0) > 0) {
+            _Exit(1); /* the worker no longer wants this copy, and has removed its directory */
+        }
+        zhit_require_(is_at_home, "chdir");
         close(file);
     } else {
         zhit_set_number_(entry, file);
@@ -108,24 +141,55 @@ static inline void zhit_reseed_(void) {
     /* NOLINTEND(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp) */
 }
 
-/** Forks again, so that the worker adopts the copy. Returns only in this copy. */
-static inline void zhit_become_copy_(int control, zhit_order_ *order) {
+static inline void zhit_apply_order_(zhit_order_ *order, zhit_descriptors_ loaded) {
+    for (size_t i = 0; i < order->file_count; i++) {
+        order->granted[i] = zhit_describe_fd_(order->files[i]);
+    }
+    memset(order->standard, -1, sizeof order->standard);
+    order->is_sandboxed = 0;
+    for (char *entry = order->entries, *next; entry < order->entries + order->length; entry = next) {
+        next = entry + strlen(entry) + 1;
+        zhit_apply_entry_(order, loaded, entry);
+    }
+    zhit_replace_standard_(order); /* last, because the worker still reads errors from the template's output */
+    zhit_follow_logs_(loaded);
+}
+
+/**
+ * Forks again, so that the worker adopts the copy. Landlock binds only the calling thread, so this fork also leaves
+ * behind the threads that hooks have started outside the sandbox. The hooks then run again, inside it.
+ */
+static inline void zhit_fork_again_(const zhit_order_ *order) {
+    zhit_descriptors_ outside = {0, NULL};
+    if (order->is_sandboxed) {
+        outside = zhit_list_descriptors_();
+    }
     pid_t copy = fork();
     zhit_require_(copy >= 0, "fork");
     if (copy > 0) {
         _Exit(0);
     }
-    close(control);
+    zhit_replace_standard_(order);
+    for (int number = 0; number < ZHIT_STANDARD_FILES_; number++) {
+        if (order->standard[number] >= 0) {
+            close(order->standard[number]);
+        }
+    }
+    zhit_require_(!order->is_sandboxed || zhit_revoke_descriptors_(outside, order->granted, (int)order->file_count),
+                  "/proc/self/fd");
+    zhit_free_descriptors_(outside);
+}
+
+/** Runs in the template's child, and returns only in the copy. */
+static inline void zhit_become_copy_(zhit_order_ *order, zhit_descriptors_ loaded) {
     char byte;
     int link = order->files[order->files_taken++];
+    zhit_apply_order_(order, loaded);
+    zhit_fork_again_(order);
     if (zhit_send_some_(link, "c", 1, 1) != 1 || zhit_receive_some_(link, &byte, 1, 1) != 1) {
         _Exit(1); /* the worker no longer wants this copy */
     }
     close(link);
-    for (char *entry = order->entries, *next; entry < order->entries + order->length; entry = next) {
-        next = entry + strlen(entry) + 1;
-        zhit_apply_entry_(order, entry);
-    }
     const char *parent = getenv("ZHIT_PARENT");
     zhit_require_(!prctl(PR_SET_PDEATHSIG, (unsigned long)SIGKILL, 0UL, 0UL, 0UL), "PR_SET_PDEATHSIG");
     if (!parent || atol(parent) != (long)getppid()) {
@@ -174,7 +238,7 @@ static inline int zhit_receive_order_(int control, zhit_order_ *order) {
 }
 
 /** Forks a copy for each order. Returns only in a copy. */
-static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
+static inline void zhit_fork_copies_(int control, zhit_order_ *order, zhit_descriptors_ loaded) {
     while (zhit_receive_order_(control, order)) {
         if (order->file_count == 0) {
             continue;
@@ -182,7 +246,8 @@ static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
         zhit_flush_all_(); /* a thread may have written since */
         pid_t child = fork();
         if (child == 0) {
-            zhit_become_copy_(control, order);
+            close(control);
+            zhit_become_copy_(order, loaded);
             return;
         }
         while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR) {
@@ -192,6 +257,7 @@ static inline void zhit_fork_copies_(int control, zhit_order_ *order) {
             close(order->files[i]);
         }
     }
+    zhit_free_descriptors_(loaded);
     free(order);
     exit(0);
 }
@@ -211,16 +277,20 @@ static inline int zhit_preload_(const char *address) {
     zhit_unsetenv_("ZHIT_TEMPLATE");
     /* If the program has been a client, it has kept some shared memory for its next Hit. */
     zhit_unmap_(__atomic_exchange_n(&zhit_own_keeper_()->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL));
+    zhit_pause_openmp_();
     zhit_flush_all_();
+    zhit_descriptors_ loaded = zhit_list_loaded_();
     zhit_order_ *order = (zhit_order_ *)malloc(sizeof *order);
     if (!order || fcntl(control, F_SETFD, FD_CLOEXEC) || fcntl(control, F_SETFL, 0) ||
         zhit_send_some_(control, ready, sizeof ready - 1, 1) < 0) {
         fprintf(stderr, "cannot preload: %s; a script must pass on the descriptor of $ZHIT_TEMPLATE\n",
                 strerror(errno));
+        zhit_free_descriptors_(loaded);
         free(order);
         return 0;
     }
-    zhit_fork_copies_(control, order);
+    zhit_fork_copies_(control, order, loaded);
+    zhit_free_descriptors_(loaded);
     free(order);
     return 1;
 }

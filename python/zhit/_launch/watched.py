@@ -55,6 +55,7 @@ class _Watched(_Connection):
                 silent, other = socket.socketpair()
                 other.detach()
                 with silent:
+                    silent.setblocking(True)  # This overrides `setdefaulttimeout`.
                     os.dup2(silent.fileno(), file, inheritable=False)
 
     def _on_silence(self) -> None:

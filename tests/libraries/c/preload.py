@@ -83,6 +83,20 @@ def check_lives(*server):
     return [event for event, pid in lines if pid == leaver]
 
 
+def check_rotation(*server):
+    """The log is renamed as logrotate does it, first without `create` and then with it."""
+    journal = site.write("journal", "")
+    pool = Pool(*server, "journal")
+    for creates in False, True:
+        journal.rename(site.folder / "journal.1")
+        if creates:
+            journal.touch()
+        pool.ask("pids")  # This copy may have started before the rotation.
+        line = f"teardown {pool.ask('pids').split()[2]}\n"
+        eventually("the next copy writes to the new log", lambda line=line: journal.exists() and line in journal.read_text())
+    pool.stop()
+
+
 def check_seeds(*server):
     pool = Pool(*server, "seed")
     assert len({pool.ask("random") for _ in range(3)}) == 3
@@ -128,6 +142,7 @@ with Site() as site:
     equal(check_lives(*in_python), [])  # It has called `os._exit`.
     for server in in_c, in_python:
         check_seeds(*server)
+        check_rotation(*server)
     check_faults([signal.SIGKILL, signal.SIGSTOP], *in_c)
     check_faults([signal.SIGKILL], *in_python)
     check_unseeded(*in_c)

@@ -12,7 +12,7 @@ REFUSED = {
     "os.system('sleep 1000 &')": "has started the process",
     "files = [open('data') for _ in range(250)]": "more than 249 open files",
     "del os.environ['ZHIT_TEMPLATE']": "the program serves without becoming a template",
-    "os.register_at_fork(after_in_child=lambda: os._exit(1))": "the template has failed to fork",
+    "os.fork = lambda: os.close(-1)": "the template has failed to fork",
 }
 KEPT = """
 data = open('data', 'rb', buffering=0); data.read(2); os.remove('data')
@@ -33,6 +33,8 @@ with Site() as site:
     for code, text in REFUSED.items():
         log = Served(site, code).failure()
         assert "cannot preload the server: " in log and text in log, log
+
+    assert "(exit 9)" in Served(site, "os.register_at_fork(after_in_child=lambda: os._exit(9))").failure()
 
     served = Served(site, KEPT, "--processes", "1", "--max-hits", "1")
     equal([served("data.read(3), log.write(b'x'), len(random.read(1))") for _ in range(3)], [(b"234", 1, 1)] * 3)
