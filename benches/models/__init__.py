@@ -1,0 +1,1 @@
+"""Real libraries and a real model, with and without preload."""
