@@ -22,7 +22,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
-RELEASES = {"0.7.0": "c59304d7", "0.6.0": "3307851f", "0.5.0": "884339da", "0.4.0": "f3f2e052", "0.3.0": "94a00897"}
+RELEASES = {"0.8.0": "cb570006", "0.7.0": "c59304d7", "0.6.0": "3307851f", "0.5.0": "884339da", "0.4.0": "f3f2e052", "0.3.0": "94a00897"}
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md")
 # In tests/libraries. The first three run the examples.
 TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")

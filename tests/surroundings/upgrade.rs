@@ -185,12 +185,13 @@ fn an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host(old: &st
     }
     cluster.wait_until_connected();
     let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
-    let text = beta.zhit(&["reload", "--all"]).run().code(3).text();
+    let text = beta.zhit(&["reload", "--all", "--layout-only"]).run().code(3).text();
     assert!(
         text.starts_with("alpha/broker: too old: ") && text.ends_with("beta/w1 (default): done\n"),
         "{text}"
     );
-    beta.zhit(&["drain", "alpha"]).run().code(3).says("too old");
+    beta.zhit(&["drain", "alpha"]).run().code(0);
+    beta.zhit(&["resume", "alpha"]).run().code(0);
     beta.zhit(&["drain"]).run().code(0);
     for host in [alpha, beta] {
         assert_all_replies(clients(host, &large()), &large());
