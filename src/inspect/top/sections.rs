@@ -20,7 +20,7 @@ use crate::term::{Cell, Paint, Table};
 /// next two columns.
 const SPARE_COLUMNS: [&str; 3] = [">SLOTS", ">MEDIAN", ">P99"];
 
-/// The column with the failed requests of a second. It exists only while some fail.
+/// The column with the failed requests of a second. It exists only while some fail, so it comes last, where it moves no other column.
 const FAILED: &str = ">FAIL/S";
 
 /// Where the tables of requests and waiting clients have the pool.
@@ -69,19 +69,19 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
                 ">BUSY",
                 ">WAITING",
                 ">REQ/S",
-                FAILED,
                 ">MEDIAN",
                 ">P99",
                 SERVERS,
                 "STATE",
                 "LAST CRASH",
+                FAILED,
             ],
             rows: pools(facts, &filter),
             empty: "no pools".to_owned(),
         },
         Section {
             headings: vec![
-                "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", FAILED, ">MEDIAN", ">P99", "STATE",
+                "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", ">MEDIAN", ">P99", "STATE", FAILED,
             ],
             rows: hosts(facts, &filter),
             empty: "no hosts".to_owned(),
@@ -150,6 +150,7 @@ fn pools(facts: &Facts, filter: &Filter) -> Vec<Row> {
         let mut row = Row::new(name, &load);
         row.cells.push(load.state.servers_cell());
         row.cells.extend(load.state.cells());
+        row.cells.push(failures(&load));
         row
     };
     pools.into_iter().map(row).collect()
@@ -184,7 +185,7 @@ fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
         let mut row = Row::new(name, &load);
         let state = host.problem.clone().unwrap_or_else(|| "ok".into());
         if host.is_reached {
-            row.cells.push(state);
+            row.cells.extend([state, failures(&load)]);
         } else {
             row.cells = vec![Cell::painted(format!("{name:width$}  {}", state.text()), state.paint())];
         }
@@ -268,10 +269,6 @@ impl Row {
                 .as_ref()
                 .map_or_else(dash, |recent| rate(recent.per_second))
                 .into(),
-            match failure_rate(load) {
-                failed if failed > 0.0 => Cell::painted(rate(failed), Paint::Bad),
-                _ => "0".into(),
-            },
             median.into(),
             p99.into(),
         ];
@@ -285,6 +282,13 @@ impl Row {
 
 fn dash() -> String {
     "-".to_owned()
+}
+
+fn failures(load: &Load) -> Cell {
+    match failure_rate(load) {
+        failed if failed > 0.0 => Cell::painted(rate(failed), Paint::Bad),
+        _ => "0".into(),
+    }
 }
 
 fn failure_rate(load: &Load) -> f64 {

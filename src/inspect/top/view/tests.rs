@@ -361,3 +361,22 @@ fn the_name_of_a_pool_does_not_find_longer_names() {
         "{shown}"
     );
 }
+
+#[test]
+fn failures_move_no_column() {
+    let mut facts = facts(3);
+    let before = screen(&facts, &Choices::default(), 100, 24);
+    let loads = facts.hosts.values_mut().flat_map(|host| host.pools.values_mut());
+    for recent in loads.filter_map(|load| load.recent.as_mut()) {
+        recent.failed_per_second = 2.0;
+    }
+    let after = screen(&facts, &Choices::default(), 100, 24);
+    assert_eq!(after.matches("FAIL/S\n").count(), 2, "{after}");
+    assert!(
+        after
+            .lines()
+            .zip(before.lines())
+            .all(|(after, before)| after.starts_with(before)),
+        "{after}"
+    );
+}
