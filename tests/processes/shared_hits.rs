@@ -161,7 +161,9 @@ fn a_hold_survives_its_broker_but_not_its_worker() {
     worker.signal(Signal::KILL);
     let ended = holder.wait().code(6);
     assert!(ended.text().ends_with("ended\n"), "{}", ended.text());
-    ended.says("the Hit was lost");
+    ended
+        .says("the Hit was lost")
+        .says("--hold cannot see which requests ran");
     worker.wait();
     host.stop();
 }

@@ -78,6 +78,10 @@ pub(super) fn has_read_requests(reason: ClosedReason) -> bool {
 
 /// Lists which requests were answered, which may have run, and which never ran.
 pub fn ledger(session: &Session) -> String {
+    if session.config.leave == super::Leave::Hold {
+        return "--hold cannot see which requests ran, so check the result of each zhit client in the command"
+            .to_owned();
+    }
     let all = session.ledger_for_user();
     let next = all.maybe + 1;
     if session.is_complete() && next + session.number_offset() >= session.seq() {
