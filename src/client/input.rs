@@ -11,6 +11,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use zhit_core::session::Session;
 
+use super::meter::Meter;
 use crate::client::Input;
 
 /// With less room, stdin is not read. The room often grows soon after, and small reads would make small packets.
@@ -42,13 +43,15 @@ pub(super) struct Source {
     is_mid_request: bool,
     /// The first bytes of stdin, up to [`START_BYTES`].
     start: Vec<u8>,
+    pub(super) meter: Meter,
 }
 
 impl Source {
-    /// The requests that the command line asks for.
-    pub(super) fn new(input: Input) -> Self {
+    /// Takes the requests that the command line asks for.
+    pub(super) fn new(input: &mut Input) -> Self {
+        let meter = Meter::new(input);
         let (arguments, stdin) = match input {
-            Input::Arguments(requests) => (requests, Stdin::Done),
+            Input::Arguments(requests) => (std::mem::take(requests), Stdin::Done),
             Input::Lines => (Vec::new(), Stdin::Lines),
             Input::Stdin => (Vec::new(), Stdin::Whole),
             Input::Replay(_) => (Vec::new(), Stdin::Replaced),
@@ -58,6 +61,7 @@ impl Source {
             stdin,
             is_mid_request: stdin == Stdin::Whole,
             start: Vec::new(),
+            meter,
         }
     }
 
@@ -80,7 +84,9 @@ impl Source {
         while let Some((bytes, is_last)) = self.parts.front_mut() {
             let before = bytes.len();
             let is_written = session.write_part(now, bytes, *is_last);
-            written += (before - bytes.len()) as u64;
+            let count = (before - bytes.len()) as u64;
+            written += count;
+            self.meter.on_sent(count, is_written && *is_last);
             if !is_written {
                 break;
             }

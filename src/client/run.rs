@@ -1,7 +1,7 @@
 //! The loop of `zhit client`, for requests from arguments or stdin, and for `--hold`.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use rustix::stdio::stdin;
@@ -104,11 +104,12 @@ impl Client {
             started_at = clock::now();
         }
         let is_exact = options.input == Input::Stdin;
+        let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
+        let source = Source::new(&mut options.input);
         let replay = match &mut options.input {
             Input::Replay(record) => Some(Replay::new(std::mem::take(record))),
             _ => None,
         };
-        let source = Source::new(options.input);
         hit.wait = hit.wait.map(|wait| wait.max(WAIT_MIN));
         hit.process = this_process().filter(|_| matches!(options.hit_use, HitUse::Own | HitUse::Hold(_)));
         let (mut attached, mut command_words) = (None, Vec::new());
@@ -140,7 +141,10 @@ impl Client {
             refusal: None,
             replay,
             printer: Printer::new(options.format, is_exact, Screen::stderr().is_terminal()),
-            sink: Sink::new(waker.clone(), Bar::new(options.progress, "client", clock::now())),
+            sink: Sink::new(
+                waker.clone(),
+                Bar::beside_input(options.progress, "client", clock::now(), is_typed),
+            ),
             has_warned: false,
             patience: timing.patience,
             prints_name,
@@ -192,7 +196,8 @@ impl Client {
             Some(Verdict::Send) => {}
             // The client leaves in order, so that the next one can use the Hit.
             Some(Verdict::Refuse(why)) => {
-                (self.source, self.replay, self.refusal) = (Source::new(Input::Arguments(Vec::new())), None, Some(why));
+                (self.source, self.replay, self.refusal) =
+                    (Source::new(&mut Input::Arguments(Vec::new())), None, Some(why));
             }
         }
         self.comparison = None;
@@ -276,6 +281,9 @@ impl Client {
             let length = piece.bytes.len() as u64;
             session.consumed(length, piece.end.is_some());
             self.sink.bar.received(length);
+            if piece.end.is_some() {
+                self.source.meter.on_answer();
+            }
             let is_printed = self.replay.as_ref().is_none_or(Replay::is_recorded);
             let difference = self.replay.as_mut().and_then(|replay| replay.on_piece(&piece));
             if is_printed {
@@ -295,6 +303,7 @@ impl Client {
         let progress = session.work().and_then(|work| work.progress.as_ref());
         let progress = progress.map(|progress| (progress.done, progress.total, progress.note.as_str()));
         self.sink.bar.work(progress);
+        self.sink.bar.extent(self.source.meter.extent(session));
         self.sink.bar.wait_for(|| report::wait_reason(session));
         if !session.is_holder() {
             self.sink.bar.tick(clock::now());

@@ -1,5 +1,6 @@
 //! The progress bar of clients and broadcasts on stderr. It appears after a second, if stderr is a terminal and the
-//! process is in its foreground, and disappears at the end.
+//! process is in its foreground, and disappears at the end. If stdout is a pipe, its reader may be using the terminal, so only
+//! `--progress always` draws a bar.
 //!
 //! Only [`Bar::tick`] draws. All other output to the same terminal must go through [`Bar::with_hidden`].
 
@@ -7,6 +8,7 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use rustix::fs::{FileType, fstat};
 use zhit_core::protocol::Moment;
 use zhit_core::text::{Choice, human, one_line};
 
@@ -31,6 +33,7 @@ const LINE_EVERY: Duration = Duration::from_secs(1);
 const HIDDEN: &str = "";
 const WAITING: &str = "{prefix}  {wide_msg}";
 const SENDING: &str = "{prefix}  {binary_bytes_per_sec}  {elapsed}  {wide_msg}";
+const COUNTING: &str = "{prefix}  [{bar:20}] {wide_msg}";
 const WORKING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {eta} left  {elapsed}  {wide_msg}";
 
 /// When to show a progress bar on stderr.
@@ -57,6 +60,46 @@ impl Choice for Progress {
     ];
 }
 
+/// How much of its input a client has finished.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// The answered requests; `None`: there is only one.
+    pub answered: Option<u64>,
+    /// The number of all requests, if it is known.
+    pub requests: Option<u64>,
+    /// The finished bytes of a file, and its size.
+    pub bytes: Option<(u64, u64)>,
+    /// All requests are answered, and someone may be typing the next one into a pipeline.
+    pub is_idle: bool,
+}
+
+impl Extent {
+    /// The finished part and the total, if both are known and something remains.
+    fn share(&self) -> Option<(u64, u64)> {
+        let share = self.answered.zip(self.requests).or(self.bytes);
+        share.filter(|(done, total)| done < total)
+    }
+
+    /// A text such as `25%  9.0s left  3 of 12 requests  `.
+    fn text(&self, elapsed: Duration) -> String {
+        let share = self.share().map(|(done, total)| {
+            // This fails while nothing is done.
+            let left = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (total - done) as f64 / done as f64);
+            let left = left.map(|left| format!("{} left  ", human::span(left)));
+            format!("{}%  {}", done.saturating_mul(100) / total, left.unwrap_or_default())
+        });
+        share.unwrap_or_default() + &self.count()
+    }
+
+    fn count(&self) -> String {
+        match (self.answered, self.requests) {
+            (Some(done), Some(total)) => format!("{done} of {total} requests  "),
+            (Some(done), None) => format!("{} done  ", human::count(done, "request")),
+            (None, _) => String::new(),
+        }
+    }
+}
+
 /// Where the bar appears.
 enum Place {
     Nowhere,
@@ -70,6 +113,10 @@ enum Place {
 /// A progress bar. It disappears when it is dropped.
 pub struct Bar {
     place: Place,
+    progress: Progress,
+    extent: Extent,
+    /// When the wait for a slot ended.
+    began_at: Moment,
     is_in_foreground: fn() -> bool,
     /// Stdout leads to the same terminal.
     shares_stdout: bool,
@@ -88,9 +135,15 @@ pub struct Bar {
 impl Bar {
     /// Creates the bar of a transfer that starts now. The bar begins with `label`.
     pub fn new(progress: Progress, label: &str, now: Moment) -> Self {
+        Self::beside_input(progress, label, now, false)
+    }
+
+    /// The same for a command whose input may come from the keyboard.
+    pub fn beside_input(progress: Progress, label: &str, now: Moment, is_typed: bool) -> Self {
+        let is_free = || progress == Progress::Always || !(is_typed || feeds_pipeline());
         let on_screen = Screen::stderr().is_terminal() && !is_dumb(std::env::var("TERM").ok().as_deref());
         let place = match progress {
-            Progress::Auto | Progress::Always if on_screen => {
+            Progress::Auto | Progress::Always if on_screen && is_free() => {
                 Place::Screen(new_bar(label, ProgressDrawTarget::stderr()))
             }
             Progress::Always => Place::Lines(label.to_owned()),
@@ -109,6 +162,9 @@ impl Bar {
         };
         Self {
             place,
+            progress,
+            extent: Extent::default(),
+            began_at: now,
             is_in_foreground,
             shares_stdout: shares_stdout && on_screen,
             sent: 0,
@@ -129,6 +185,11 @@ impl Bar {
     /// Adds to the number of received bytes.
     pub fn received(&mut self, bytes: u64) {
         self.received += bytes;
+    }
+
+    /// Sets how much of the input is finished.
+    pub const fn extent(&mut self, extent: Extent) {
+        self.extent = extent;
     }
 
     /// Sets the progress that the handler has reported for the current request: done, total (0: unknown), and a text.
@@ -152,19 +213,22 @@ impl Bar {
 
     /// Draws the bar if it is time.
     pub fn tick(&mut self, now: Moment) {
+        if self.wait_reason.is_some() {
+            self.began_at = now;
+        }
         let is_early = self.wait_reason.is_some() && now < self.wait_appears_at;
         if now < self.next_draw_at || is_early || self.is_line_open {
             return;
         }
-        let (template, text) = self.text();
+        let (template, text) = self.text(now);
         match &self.place {
             Place::Screen(bar) => {
                 self.next_draw_at = now + DRAW_EVERY;
                 if (self.is_in_foreground)() {
                     let (done, total) = match &self.work {
                         Some((done, total, _)) if *total > 0 => (*done, *total),
-                        // Without a total from the handler, the larger direction counts.
-                        _ => (self.sent.max(self.received), 0),
+                        // Without any total, the larger direction counts.
+                        _ => self.extent.share().unwrap_or((self.sent.max(self.received), 0)),
                     };
                     bar.set_style(style(template));
                     bar.update(|state| {
@@ -193,15 +257,24 @@ impl Bar {
     }
 
     /// The template for the bar, and its text.
-    fn text(&self) -> (&'static str, String) {
+    fn text(&self, now: Moment) -> (&'static str, String) {
         match (&self.wait_reason, &self.work) {
             (Some(reason), _) => (WAITING, reason.clone()),
-            (None, Some((done, total, text))) if *total > 0 => (WORKING, format!("{done} of {total}  {text}")),
+            _ if self.extent.is_idle && self.progress == Progress::Auto => (HIDDEN, String::new()),
+            (None, Some((done, total, text))) if *total > 0 => {
+                (WORKING, format!("{}{done} of {total}  {text}", self.extent.count()))
+            }
             (None, work) => {
                 let (sent, received) = (bytes(self.sent), bytes(self.received));
                 let work = work.as_ref().map(|(done, _, text)| format!("  {done} done  {text}"));
                 let work = work.unwrap_or_default();
-                (SENDING, format!("sent {sent}  received {received}{work}"))
+                let extent = self.extent.text(now.since(self.began_at));
+                match (self.extent.share(), self.extent.answered, &self.place) {
+                    // The sizes would not fit into 80 columns.
+                    (Some(_), Some(_), Place::Screen(_)) => (COUNTING, format!("{}{work}", extent.trim_end())),
+                    (Some(_), None, Place::Screen(_)) => (COUNTING, format!("{extent}received {received}{work}")),
+                    _ => (SENDING, format!("{extent}sent {sent}  received {received}{work}")),
+                }
             }
         }
     }
@@ -242,6 +315,12 @@ fn style(template: &str) -> ProgressStyle {
     // The templates are constants, and the tests use each of them.
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
     style.progress_chars("=> ")
+}
+
+/// Whether another program reads stdout. Some shells build their pipelines from sockets.
+fn feeds_pipeline() -> bool {
+    fstat(io::stdout())
+        .is_ok_and(|stat| matches!(FileType::from_raw_mode(stat.st_mode), FileType::Fifo | FileType::Socket))
 }
 
 /// Whether this process may write to the terminal. In the background, another process uses it.

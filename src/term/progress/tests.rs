@@ -149,3 +149,29 @@ fn the_reason_for_a_wait_appears_after_two_seconds_and_changes() {
     bar.tick(millis(2200));
     assert!(line.contents().contains("sent"), "the bar of the transfer");
 }
+
+#[test]
+fn the_bar_shows_how_much_of_the_input_is_done() {
+    for (answered, requests, bytes, wanted) in [
+        (Some(0), Some(12), None, "] 0%  0 of 12 requests"),
+        (Some(3), Some(12), None, "] 25%  30s left  3 of 12 requests"),
+        (Some(3), None, Some((50, 100)), "] 50%  10s left  3 requests done"),
+        (None, Some(1), Some((20, 100)), "] 20%  40s left  received 0 B"),
+        (Some(1), None, None, "s  1 request done  sent 0 B  received 0 B"),
+    ] {
+        let (mut bar, line) = bar(Progress::Auto, true);
+        let mut extent = Extent {
+            answered,
+            requests,
+            bytes,
+            is_idle: false,
+        };
+        bar.extent(extent);
+        bar.tick(millis(10_000));
+        assert!(line.contents().ends_with(wanted), "{}", line.contents());
+        extent.is_idle = true;
+        bar.extent(extent);
+        bar.tick(millis(11_000));
+        assert_eq!(line.contents(), "");
+    }
+}
