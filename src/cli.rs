@@ -8,6 +8,7 @@ mod broker;
 mod check;
 mod client;
 mod complete;
+mod completions;
 mod convert;
 mod find;
 mod flags;
@@ -77,6 +78,8 @@ pub enum Command {
     Keygen(KeygenOptions),
     /// `zhit check`.
     Check(CheckOptions),
+    /// `zhit completions`, with the script to print.
+    Completions(&'static str),
 }
 
 /// Parses the command line of this process. Exits after `--help` and `--version` (code 0), and if there is an error
@@ -158,18 +161,25 @@ struct PlaceArgs {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 enum CommandArgs {
-    /// Run your server, and a socket for the pages that call it
+    /// Route requests between the clients and workers of this host
     ///
-    /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
-    /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
+    /// You rarely need this command: workers start a broker if their host has none, and it exits after the last worker
+    /// and client. If a broker dies or hangs, the workers start the next one, and running Hits go on.
     ///
-    /// This command is a worker with --server and its listener in one. It runs until you stop it. Outside of a terminal,
-    /// SIGHUP replaces the server without a gap.
-    Serve(Box<serve::ServeArgs>),
+    /// If you start a broker, it replaces the one that a worker has started, and runs until you stop it.
+    Broker(broker::BrokerArgs),
+    /// Serve requests with a program, a server or a builtin
+    ///
+    /// CMD starts anew for each request. It reads the request from stdin and writes the reply to stdout. If its exit
+    /// code is not 0, the request has failed. With --request-end or --framing, CMD starts once for each Hit. With --server, it starts
+    /// once, and serves each Hit on a thread.
+    ///
+    /// CMD runs without a shell. For pipes and variables, use -- sh -c 'TEXT'.
+    Worker(Box<worker::WorkerArgs>),
     /// Send requests to a slot and print the replies
     ///
     /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the next ones still run. By
-    /// default, the worker starts its program anew for each request. With --framing or --server, one process serves the
+    /// default, the worker starts its program anew for each request. With --request-end, --framing or --server, one process serves the
     /// whole Hit.
     ///
     /// Only replies go to stdout. The reply to stdin is printed unchanged. Replies to arguments and lines end with a
@@ -193,6 +203,21 @@ enum CommandArgs {
     /// wait for a pool without workers. With --hops, it is 3 if an answer is lost.
     #[command(visible_alias = "status")]
     Ping(ping::PingArgs),
+    /// Run your server, and a socket for the pages that call it
+    ///
+    /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
+    /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
+    ///
+    /// This command is a worker with --server and its listener in one. It runs until you stop it. Outside of a terminal,
+    /// SIGHUP replaces the server without a gap.
+    Serve(Box<serve::ServeArgs>),
+    /// Create a socket for pages, and open a Hit for each connection
+    ///
+    /// Workers serve the Hits, on this host or on others. docs/pages.md shows clients for Python, PHP, Node, Java, .NET
+    /// and C.
+    ///
+    /// Outside of a terminal, SIGHUP replaces the listener by a new process, without a gap. With a CMD, the signal is for CMD.
+    Listen(Box<listen::ListenArgs>),
     /// Show pools, hosts, long requests and waiting clients, live
     ///
     /// The screen changes each second, or each --interval. Its last line names the keys. Without a terminal, zhit prints
@@ -223,28 +248,6 @@ enum CommandArgs {
     ///
     /// If the host is not drained, nothing changes, and the exit code is 0.
     Resume(orders::ResumeArgs),
-    /// Serve requests with a program, a server or a builtin
-    ///
-    /// CMD starts anew for each request. It reads the request from stdin and writes the reply to stdout. If its exit
-    /// code is not 0, the request has failed. With --framing, CMD starts once for each Hit. With --server, it starts
-    /// once, and serves each Hit on a thread.
-    ///
-    /// CMD runs without a shell. For pipes and variables, use -- sh -c 'TEXT'.
-    Worker(Box<worker::WorkerArgs>),
-    /// Create a socket for pages, and open a Hit for each connection
-    ///
-    /// Workers serve the Hits, on this host or on others. docs/pages.md shows clients for Python, PHP, Node, Java, .NET
-    /// and C.
-    ///
-    /// Outside of a terminal, SIGHUP replaces the listener by a new process, without a gap. With a CMD, the signal is for CMD.
-    Listen(Box<listen::ListenArgs>),
-    /// Route requests between the clients and workers of this host
-    ///
-    /// You rarely need this command: workers start a broker if their host has none, and it exits after the last worker
-    /// and client. If a broker dies or hangs, the workers start the next one, and running Hits go on.
-    ///
-    /// If you start a broker, it replaces the one that a worker has started, and runs until you stop it.
-    Broker(broker::BrokerArgs),
     /// Check a layout file, and show what it would change
     ///
     /// zhit compares FILE with the current layout. The exit code is 0 if FILE is valid, and otherwise 2.
@@ -257,4 +260,9 @@ enum CommandArgs {
     /// The secret key stays in its file, which only you can read. To share it with a service of another user, use that
     /// user's group: chgrp GROUP FILE; chmod 640 FILE. zhit never overwrites a key.
     Keygen(keygen::KeygenArgs),
+    /// Print the completion script for bash, zsh or fish
+    ///
+    /// The Debian package installs these scripts, but pip and cargo do not. Load the script in your shell's start-up file; in zsh, do so
+    /// after compinit.
+    Completions(completions::CompletionsArgs),
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `files` | finds and reads the file |
 //! | `read` | turns its YAML into a [`Layout`] |
-//! | `entries`, `pools`, `handler`, `journals`, `listen`, `sandbox` | read hosts, pools and guests |
+//! | `entries`, `pools`, `handler`, `journals`, `listen`, `marks`, `sandbox` | read hosts, pools and guests |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
 //! | `check` | checks what the keys mean for each other |
 //! | `error`, `position` | describe errors, and find their line and column |
@@ -25,6 +25,7 @@ mod journals;
 mod kind;
 mod listed;
 mod listen;
+mod marks;
 mod place;
 mod pools;
 mod position;
@@ -44,14 +45,16 @@ use std::time::Duration;
 use serde::Deserialize;
 
 pub use changes::changes;
-pub use check::{Misplaced, sample_keys};
+pub use check::{Misplaced, odd_modes, sample_keys};
 pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_file};
 pub use handler::{
-    AnyFraming, BROADCAST_VARIABLE, Builtin, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource, Upkeep,
+    AnyFraming, BROADCAST_VARIABLE, Builtin, Ends, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
+    Upkeep,
 };
 pub use journals::{Journals, Kept, RecordBytes, Recording};
 pub use kind::Kind;
 pub use listen::{Listen, ListenAddress, Mode};
+pub use marks::{EndText, Marks};
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
 pub use sandbox::{Allowed, VariableName};

@@ -10,7 +10,7 @@ use zhit_core::broadcast::target::{Glob, Targets};
 use zhit_core::broadcast::{Batch, coordinator};
 use zhit_core::protocol::Timing;
 
-use super::flags::TimingArgs;
+use super::flags::{JsonArgs, TimingArgs};
 use super::hosts::{is_guest, is_outside, other_hosts, unknown_host};
 use super::settings::default_pool;
 use super::texts;
@@ -59,6 +59,8 @@ pub(super) struct BroadcastArgs {
     /// How to print the replies [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<ReportFormat>())]
     format: ReportFormat,
+    #[command(flatten)]
+    json: JsonArgs,
     /// When to show a progress bar on stderr [default: auto]
     #[arg(long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
@@ -124,7 +126,7 @@ pub(super) fn options(
         unlisted_pool,
         largest_code: args.largest,
         fold: args.fold,
-        format: args.format,
+        format: args.json.choose(ReportFormat::Json, args.format),
         progress: args.progress,
         joblog: args.joblog,
     })

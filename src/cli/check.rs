@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::json;
 use zhit_core::text::human::count;
 
+use super::flags::JsonArgs;
 use super::roles::CheckOptions;
 use super::{settings, shell, texts, values};
 use crate::layout::{self, Layout, Place};
@@ -25,12 +26,14 @@ pub(super) struct CheckArgs {
     )]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = values::choice::<Format>())]
     format: Format,
+    #[command(flatten)]
+    json: JsonArgs,
 }
 
 /// `now`: the current layout. `cluster`: the value of `--cluster`.
 pub(super) fn options(
     place: Place,
-    CheckArgs { file, format }: &CheckArgs,
+    CheckArgs { file, format, json }: &CheckArgs,
     now: Layout,
     cluster: Option<String>,
 ) -> Result<CheckOptions, String> {
@@ -39,6 +42,7 @@ pub(super) fn options(
         settings::check_layout(layout)?;
         let mut doubts = shell::check(layout, &place.host)?;
         doubts.extend(layout::sample_keys(layout));
+        doubts.extend(layout::odd_modes(layout));
         Ok(doubts)
     };
     let (layouts, doubts) = layout::parse_checked(&name, &layout::read_file(file, "correct the path")?, check)?;
@@ -50,7 +54,7 @@ pub(super) fn options(
     Ok(CheckOptions {
         next: layout::choose(&name, layouts, cluster.as_deref())?,
         file: name,
-        format: *format,
+        format: json.choose(Format::Json, *format),
         place,
         now,
     })

@@ -13,7 +13,7 @@ use zhit_core::protocol::{Timing, limits};
 use zhit_core::session::HitName;
 use zhit_core::text;
 
-use super::flags::{HitArgs, SandboxArgs, TimingArgs};
+use super::flags::{HitArgs, JsonArgs, MarkArgs, SandboxArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, texts};
@@ -72,7 +72,12 @@ pub(super) struct ClientArgs {
     /// Print replies as they are, or a JSON object for each [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
     format: Format,
+    #[command(flatten)]
+    json: JsonArgs,
     /// When to show a progress bar on stderr [default: auto]
+    ///
+    /// The bar counts the answered requests, or shows the percentage and remaining time of a file on stdin. With auto, there is no bar
+    /// while you type requests, or if stdout is a pipe.
     #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
     /// Run a worker and a broker inside this command, for this Hit only
@@ -92,6 +97,8 @@ pub(super) struct ClientArgs {
     /// Its request fails. The memory counts as for zhit worker --kill-memory, together with the handler's children.
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]
     kill_memory: Option<u64>,
+    #[command(flatten)]
+    marks: MarkArgs,
     #[command(flatten)]
     sandbox: SandboxArgs,
     #[command(flatten)]
@@ -168,6 +175,12 @@ pub(super) fn options(
     layout: &Layout,
 ) -> Result<Command, String> {
     args.check_flags_of_handler()?;
+    let marks = args.marks.marks()?;
+    if marks.is_some() && args.handler.is_none() {
+        return Err(
+            "--request-end and --reply-end need --local --handler; for a pool, give them to its workers".to_owned(),
+        );
+    }
     if args.replay.is_some() && args.pool.is_none() && !args.local {
         let text = "--replay needs --pool NAME: the requests run again, so choose a pool that no users need";
         return Err(text.to_owned());
@@ -223,7 +236,7 @@ pub(super) fn options(
     };
     let handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
-        (None, Some(text)) => Handler::Shell(text).framed(args.framing, None, None)?,
+        (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,
         (None, None) => Handler::default(),
     };
     Ok(Command::Client(Box::new(ClientOptions {
@@ -234,7 +247,7 @@ pub(super) fn options(
         local: args.local.then_some(handler),
         kill_memory: args.kill_memory,
         others,
-        format: args.format,
+        format: args.json.choose(Format::Json, args.format),
         progress: args.progress,
         hit_use,
         expected,

@@ -90,6 +90,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
     if let CommandArgs::Keygen(args) = role {
         return Ok((Command::Keygen(keygen::options(args, place.key)), Layout::default()));
     }
+    if let CommandArgs::Completions(args) = role {
+        return Ok((Command::Completions(args.script()), Layout::default()));
+    }
     let site = site(&place, &role, is_reload)?;
     let cluster = place.cluster;
     let Site { place, layout, .. } = site;
@@ -114,7 +117,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
         CommandArgs::Broker(args) if args.stop => Ok(Command::StopBroker(place)),
         CommandArgs::Broker(args) => Ok(Command::Broker(broker::options(place, &args, timing, &layout))),
         CommandArgs::Check(args) => check::options(place, &args, layout.clone(), cluster).map(Command::Check),
-        CommandArgs::Keygen(_) => Err("keygen does not use a layout".to_owned()),
+        CommandArgs::Keygen(_) | CommandArgs::Completions(_) => Err("this command does not use a layout".to_owned()),
     }?;
     let reads_stdin = match &command {
         Command::Client(options) => matches!(options.input, Input::Stdin | Input::Lines),

@@ -92,6 +92,10 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
             rules.rounds(options.count);
         }
         Command::Check(options) => rules.place(&options.place),
+        Command::Completions(_) => rules.ignore(
+            &["cluster", "host", "key", "layout"],
+            "here, because the script fits any cluster",
+        ),
         Command::Keygen(options) => {
             rules.ignore(
                 &["cluster", "host", "layout"],
@@ -180,7 +184,7 @@ impl Rules<'_> {
                 "with --close, which sends no requests"
             }
         };
-        self.ignore(&["format"], why);
+        self.ignore(&["format", "json"], why);
         // Without requests, a client needs only the broker.
         if options.hit.routing != Routing::Broker {
             self.ignore(&["route"], why);
@@ -228,7 +232,7 @@ impl Rules<'_> {
             Task::Votes => self.ignore(&["wait"], "with --vote, which reads the votes from files"),
             Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             Task::Close(_) => {
-                let flags = ["pool", "timeout", "ttl", "label", "route", "format", "progress"];
+                let flags = ["pool", "timeout", "ttl", "label", "route", "format", "json", "progress"];
                 self.ignore(&flags, "with --close ID, which ends this Hit in any case");
             }
             _ => {}

@@ -65,6 +65,7 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
         grace: GRACE,
         has_no_deadlines: false,
         handler,
+        lacks_handler: false,
         sandbox: options.sandbox.take(),
         elects: false,
         direct: None,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use zhit_core::protocol::Timing;
 
+use super::flags::JsonArgs;
 use super::hosts::known_target;
 use super::values::choice;
 use super::{ping, texts};
@@ -38,6 +39,8 @@ pub(super) struct ReloadArgs {
     /// How to print the result [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
     format: Format,
+    #[command(flatten)]
+    json: JsonArgs,
 }
 
 #[derive(Debug, Args)]
@@ -57,6 +60,8 @@ pub(super) struct DrainArgs {
     /// How to print the result [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
     format: Format,
+    #[command(flatten)]
+    json: JsonArgs,
 }
 
 #[derive(Debug, Args)]
@@ -68,6 +73,8 @@ pub(super) struct ResumeArgs {
     /// How to print the result [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<Format>())]
     format: Format,
+    #[command(flatten)]
+    json: JsonArgs,
 }
 
 pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
@@ -92,7 +99,14 @@ pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &La
     };
     Ok(PingOptions {
         pool: args.pool,
-        ..options(place, None, Task::Reload(reload), args.format, timing, layout)?
+        ..options(
+            place,
+            None,
+            Task::Reload(reload),
+            args.json.choose(Format::Json, args.format),
+            timing,
+            layout,
+        )?
     })
 }
 
@@ -101,11 +115,25 @@ pub(super) fn drain(place: Place, args: DrainArgs, timing: Timing, layout: &Layo
         is_forced: args.force,
         wait: args.wait,
     };
-    options(place, args.target, Task::Drain(drain), args.format, timing, layout)
+    options(
+        place,
+        args.target,
+        Task::Drain(drain),
+        args.json.choose(Format::Json, args.format),
+        timing,
+        layout,
+    )
 }
 
 pub(super) fn resume(place: Place, args: ResumeArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
-    options(place, args.target, Task::Resume, args.format, timing, layout)
+    options(
+        place,
+        args.target,
+        Task::Resume,
+        args.json.choose(Format::Json, args.format),
+        timing,
+        layout,
+    )
 }
 
 fn options(

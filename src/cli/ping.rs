@@ -8,6 +8,7 @@ use clap::{ArgGroup, Args};
 use zhit_core::protocol::{Timing, limits};
 
 use super::find::DEFAULT;
+use super::flags::JsonArgs;
 use super::hosts::{is_guest, is_outside, known_target, other_hosts};
 use super::settings::default_pool;
 use super::values::{self, choice};
@@ -66,11 +67,13 @@ pub(super) struct PingArgs {
     /// How to print the answers [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<PingFormat>())]
     format: PingFormat,
+    #[command(flatten)]
+    json: JsonArgs,
 }
 
 pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let is_single = args.count.is_none() && args.interval.is_none() && args.wait_ready.is_none();
-    let (format, task) = match args.format {
+    let (format, task) = match args.json.choose(PingFormat::Json, args.format) {
         PingFormat::Prometheus if args.target.is_some() || args.vote || args.hops || args.hits || !is_single => {
             let text = "--format prometheus describes this host once: the only other option for it is --wait";
             return Err(text.to_owned());

@@ -72,6 +72,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::Hops(_) => ("ping", Hangup::End),
         Command::Check(_) => ("check", Hangup::End),
         Command::Keygen(_) => ("keygen", Hangup::End),
+        Command::Completions(_) => ("completions", Hangup::End),
     };
     if matches!(&command, Command::Client(options) if options.local.is_none()) {
         // This saves time in clients that run for about a millisecond. It must happen before the first thread starts.
@@ -90,6 +91,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Hops(options) => hops(&options, &stop),
             Command::Keygen(options) => keygen(&options),
             Command::Check(options) => check(&options),
+            Command::Completions(script) => term::print(&mut Output::Stdout, script).map(|()| Exit::Success),
         };
         result.unwrap_or_else(|failure| report(role, &failure))
     })

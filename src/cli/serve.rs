@@ -159,7 +159,7 @@ fn server(
 ) -> Result<Server, String> {
     let pool = pool.unwrap_or_default();
     let mut handler = match named {
-        Some(handler) => handler.framed(framing.map(AnyFraming::Socket), None, None)?,
+        Some(handler) => handler.framed(framing.map(AnyFraming::Socket), None, None, None)?,
         None if layout.pools.is_empty() => {
             return Err(format!(
                 "cannot choose a server for pool {pool}: no layout has pools; name the server with -- CMD, or the layout with --layout"

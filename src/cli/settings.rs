@@ -26,6 +26,7 @@ pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing
         | CommandArgs::Drain(_)
         | CommandArgs::Resume(_)
         | CommandArgs::Check(_)
+        | CommandArgs::Completions(_)
         | CommandArgs::Keygen(_) => return Ok(configured_timing(layout)),
     };
     let timing = resolve(flags, layout);

@@ -47,20 +47,21 @@ fn every_flag_has_help_and_every_value_a_name() {
     // A doc comment on a struct of shared flags would replace the help of a command.
     let abouts = [
         "Reserve",
-        "Run your",
+        "Route",
+        "Serve requests",
         "Send requests",
         "Send a request",
         "Show the",
+        "Run your",
+        "Create a socket",
         "Show pools",
         "Serve metrics",
         "Make hosts",
         "Give a host",
         "Give a drained",
-        "Serve requests",
-        "Create a socket",
-        "Route",
         "Check",
         "Create a key",
+        "Print the completion",
         "Print",
     ];
     assert_eq!(commands.len(), abouts.len());
@@ -120,7 +121,7 @@ fn the_help_lists_all_commands_in_groups() {
         .lines()
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     assert_eq!(listed.collect::<Vec<_>>(), names);
-    assert_eq!(names[0], "serve");
+    assert_eq!(names[..5], ["broker", "worker", "client", "broadcast", "ping"]);
 }
 
 #[test]
@@ -147,8 +148,11 @@ fn every_command_shows_valid_examples() {
         let name = part.get_name().to_owned();
         assert!(part.render_help().to_string().contains("Examples:"), "{name}");
         for (_, line) in examples(&name) {
-            let words = line
-                .split(['&', '|'])
+            // A quoted text is one word.
+            let parts: Vec<&str> = line.split('\'').step_by(2).collect();
+            let unquoted = parts.join("TEXT");
+            let words = unquoted
+                .split(['&', '|', '(', ')'])
                 .find(|l| l.trim().starts_with("zhit"))
                 .expect(line);
             let words = words

@@ -8,16 +8,15 @@ use zhit_core::Exit;
 pub type Entry = (&'static str, &'static str);
 
 /// The headings in `zhit --help`, each with its commands.
-const GROUPS: [(&str, &[&str]); 6] = [
-    ("Serve a library", &["serve"]),
-    ("Send requests", &["client", "broadcast"]),
-    ("See what runs", &["ping", "top", "metrics"]),
-    ("Maintain hosts", &["reload", "drain", "resume"]),
+const GROUPS: [(&str, &[&str]); 5] = [
     (
-        "Run the parts of zhit serve on their own",
-        &["worker", "listen", "broker"],
+        "Serve and send requests",
+        &["broker", "worker", "client", "broadcast", "ping"],
     ),
-    ("Set up a cluster", &["check", "keygen"]),
+    ("Serve a library to web applications", &["serve", "listen"]),
+    ("Monitor", &["top", "metrics"]),
+    ("Maintain hosts", &["reload", "drain", "resume"]),
+    ("Set up", &["check", "keygen", "completions"]),
 ];
 
 /// Number of examples in `-h`, which must fit on one screen.
@@ -101,6 +100,8 @@ Serve four Hits at a time; each request starts sort
 zhit worker --slots 4 -- sort
 Use a pipe
 zhit worker --pool count -- sh -c 'tr a-z A-Z | wc -c'
+Keep a session of sqlite3 for each Hit
+zhit worker --request-end $';\\n.print {mark}' -- sqlite3 shop.db
 Start a program for each Hit; each line is a request
 zhit worker --framing lines --warm 1 -- python3 -u shell.py
 Try zhit without a program: each reply is World
@@ -153,6 +154,10 @@ Show what a slot does, and for which client
 zhit ping alpha/w1/1
 Find out where the time of a request goes
 zhit ping --hops --pool web --count 1000
+
+completions
+Enable completion in bash; add this line to ~/.bashrc
+source <(zhit completions bash)
 
 keygen
 Create a key for this host; it prints the public key for the layout
@@ -213,7 +218,7 @@ pub(super) fn with_groups(zhit: clap::Command) -> clap::Command {
         let _ = writeln!(text, "\n{header}{heading}:{header:#}");
         for command in names.iter().filter_map(|name| zhit.find_subcommand(name)) {
             let (name, about) = (command.get_name(), command.get_about().cloned().unwrap_or_default());
-            let _ = write!(text, "  {literal}{name:<10}{literal:#} {about}");
+            let _ = write!(text, "  {literal}{name:<12}{literal:#} {about}");
             for alias in command.get_visible_aliases() {
                 let _ = write!(text, " (also: zhit {alias})");
             }

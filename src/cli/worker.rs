@@ -2,11 +2,11 @@
 
 use std::ffi::OsString;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use zhit_core::protocol::{Timing, limits};
 use zhit_core::text::choice::nearest;
 
-use super::flags::{SlotArgs, TimingArgs};
+use super::flags::{MarkArgs, SlotArgs, TimingArgs};
 use super::texts;
 use super::values::choice;
 use crate::layout::{
@@ -31,6 +31,7 @@ pub(super) const OF_STARTED_SERVER: [&str; 11] = [
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("worker"), after_long_help = texts::after_long_help("worker"))]
+#[command(group = ArgGroup::new("ends").args(["framing", "request_end", "reply_end"]).multiple(true))]
 pub(super) struct WorkerArgs {
     /// Pool that this worker joins [default: default]
     #[arg(long, value_name = "NAME", default_value = "default", hide_default_value = true, value_parser = Name::read)]
@@ -52,9 +53,11 @@ pub(super) struct WorkerArgs {
     /// With --server and --connect: what their sockets carry, zhit or raw [default: zhit].
     #[arg(long, value_name = "HOW", value_parser = choice::<AnyFraming>(), conflicts_with = "builtin")]
     framing: Option<AnyFraming>,
-    /// With --framing: keep N processes ready for each slot, so that no Hit waits for a start
-    #[arg(hide_short_help = true, long, value_name = "N", value_parser = Count::<0, { limits::WARM_MAX }>::read, requires = "framing", conflicts_with = "builtin")]
+    /// With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start
+    #[arg(hide_short_help = true, long, value_name = "N", value_parser = Count::<0, { limits::WARM_MAX }>::read, requires = "ends", conflicts_with = "builtin")]
     warm: Option<u32>,
+    #[command(flatten)]
+    marks: MarkArgs,
     #[command(flatten)]
     slots: SlotArgs,
     #[command(flatten)]
@@ -80,6 +83,11 @@ pub(super) fn options(
     if args.framing.is_some() && args.cmd.is_empty() && args.connect.is_none() {
         return Err("--framing needs a CMD after --, or --connect".to_owned());
     }
+    let marks = args.marks.marks()?;
+    if marks.is_some() && (args.cmd.is_empty() || args.server) {
+        return Err("--request-end and --reply-end need a CMD after --, without --server".to_owned());
+    }
+    let lacks_handler = !args.has_handler() && layout.pools.is_empty();
     let from_flags = match (args.builtin, args.connect, program(args.cmd)?) {
         (Some(builtin), ..) => Some(Handler::Builtin(builtin)),
         (_, Some(address), _) => Some(Handler::connected(address)),
@@ -88,11 +96,14 @@ pub(super) fn options(
     };
     warn_if_unreachable(&place, layout);
     let handler = match from_flags {
-        Some(handler) => handler.framed(args.framing, args.warm, None)?,
-        None if layout.pools.is_empty() => Handler::default(),
+        Some(handler) => handler.framed(args.framing, marks, args.warm, None)?,
+        None if lacks_handler => Handler::default(),
         None => handler_of(&args.pool, layout)?,
     };
-    args.slots.options(place, args.pool, handler, timing, layout)
+    Ok(WorkerOptions {
+        lacks_handler,
+        ..args.slots.options(place, args.pool, handler, timing, layout)?
+    })
 }
 
 /// The program of the words after `--`; `None`: there are none.

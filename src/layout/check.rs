@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use zhit_core::key::PublicKey;
 
-use super::Layout;
 use super::kind::is_stored;
 use super::read::names;
+use super::{Layout, Mode};
 
 /// The public keys in zhit's documentation and examples.
 const SAMPLE_KEYS: [&str; 3] = [
@@ -128,6 +128,14 @@ pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = Misplaced> {
              and write its output here"
         );
         (path, cause)
+    })
+}
+
+/// Finds sockets whose mode is probably a mistake.
+pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = Misplaced> {
+    layout.pools.iter().filter_map(|(name, pool)| {
+        let doubt = Mode::doubt(pool.listen.as_ref()?.mode?)?;
+        Some((path(["pools", name, "listen", "mode"]), doubt))
     })
 }
 

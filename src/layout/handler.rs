@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -14,6 +15,7 @@ use zhit_core::text::human::count;
 
 use super::commands::{Program, check_shell_command, check_shell_text};
 use super::kind::{Kind, Parsed, is_stored, optional};
+use super::marks::Marks;
 use super::scalars::{AtLeastOne, Count, MemoryBytes, OneOf, Span, SpanOrZero};
 use crate::net::Address;
 
@@ -76,6 +78,26 @@ pub enum Framing {
     Netstring,
     /// Before each is its length, in four bytes, the highest first.
     U32,
+}
+
+/// How the requests and replies of a co-process end.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Ends {
+    /// The program speaks this framing.
+    Framed(Framing),
+    /// The program is interactive, and prints a marker after each reply.
+    Marked(Arc<Marks>),
+}
+
+/// The digest of a layout hashes this text, so it omits the variant's name.
+/// Needed by: hosts of 0.8.0 and earlier, which compare their digests with ours.
+impl fmt::Debug for Ends {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Framed(framing) => framing.fmt(f),
+            Self::Marked(marks) => marks.fmt(f),
+        }
+    }
 }
 
 /// A value of `framing`: how pipes or sockets separate requests and replies.
@@ -291,7 +313,7 @@ pub enum Handler {
         /// [`Command`](Self::Command) or [`Shell`](Self::Shell).
         program: Box<Self>,
         /// How its pipes separate requests and replies.
-        framing: Framing,
+        framing: Ends,
         /// Number of processes that each slot keeps ready.
         warm: u32,
         /// Longest request, in bytes (rule S4).
@@ -376,17 +398,31 @@ impl Handler {
         Self::Server(Server { source, framing })
     }
 
-    /// This handler with these options. A program with a framing for pipes becomes a co-process.
+    /// This handler with these options. A program with marks, or with a framing for pipes, becomes a co-process.
     ///
     /// # Errors
     /// If the options do not fit this handler.
     pub fn framed(
         self,
         framing: Option<AnyFraming>,
+        marks: Option<Marks>,
         warm: Option<u32>,
         frame_max: Option<usize>,
     ) -> Result<Self, String> {
         let refuse = |why: &str| Err(why.to_owned());
+        let coprocess = |program, framing| Self::Coprocess {
+            program: Box::new(program),
+            framing,
+            warm: warm.unwrap_or(0),
+            frame_max: frame_max.unwrap_or(limits::COPROCESS_REQUEST_BYTES_DEFAULT),
+        };
+        if let Some(marks) = marks {
+            return match self {
+                _ if framing.is_some() => refuse("\"request_end\" and \"reply_end\" replace \"framing\": remove it"),
+                Self::Command(_) | Self::Shell(_) => Ok(coprocess(self, Ends::Marked(Arc::new(marks)))),
+                _ => refuse("\"request_end\" and \"reply_end\" have no effect on a server or a builtin: remove them"),
+            };
+        }
         match (self, framing) {
             (Self::Server(_), _) if warm.is_some() || frame_max.is_some() => {
                 refuse("\"warm\" and \"frame_max\" have no effect on a server: remove them")
@@ -404,12 +440,7 @@ impl Handler {
             (Self::Builtin(builtin), Some(_)) => Err(format!(
                 "\"framing\" has no effect on the builtin {builtin}: remove it, or choose a program instead"
             )),
-            (program, Some(AnyFraming::Pipes(framing))) => Ok(Self::Coprocess {
-                program: Box::new(program),
-                framing,
-                warm: warm.unwrap_or(0),
-                frame_max: frame_max.unwrap_or(limits::COPROCESS_REQUEST_BYTES_DEFAULT),
-            }),
+            (program, Some(AnyFraming::Pipes(framing))) => Ok(coprocess(program, Ends::Framed(framing))),
             (_, Some(framing)) => Err(format!(
                 "framing {} works only with the sockets of servers: for this program, choose lines, netstring or u32",
                 framing.name()

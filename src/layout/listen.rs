@@ -191,6 +191,26 @@ impl Kind for ListenAddress {
 #[derive(Debug)]
 pub struct Mode;
 
+impl Mode {
+    /// The warning about a mode that locks out its owner. Such a mode is usually the decimal form of the intended one.
+    pub fn doubt(mode: u32) -> Option<String> {
+        let is_usual = |mode: &u32| (0o600..=0o777).contains(mode);
+        let digits = format!("{mode:03o}");
+        let meant = digits.parse().ok().filter(is_usual).unwrap_or(0o660);
+        let others = if mode & 0o002 == 0 {
+            ""
+        } else {
+            ", and lets every user connect"
+        };
+        (!is_usual(&mode)).then(|| {
+            format!(
+                "mode {digits} denies the socket's owner read or write access{others}; tools such as Ansible turn an unquoted 0{meant:o} \
+                 into {meant}, so write mode: \"0{meant:o}\""
+            )
+        })
+    }
+}
+
 impl Kind for Mode {
     type Value = u32;
     const EXPECTED: &'static str = "permissions as for chmod, such as 660";

@@ -13,12 +13,13 @@ use super::entries::{Bases, Entry, names, optional, read_keys};
 use super::kind::{Kind, Parsed, value};
 use super::scalars::{Count, FrameBytes, MemoryBytes, Name, OneOf, Span, SpanOrZero};
 use super::{
-    Allowed, AnyFraming, Handler, Journals, Listen, POOLS_MAX, Pool, RecordBytes, Recording, SLOTS_MAX, VariableName,
+    Allowed, AnyFraming, EndText, Handler, Journals, Listen, Marks, POOLS_MAX, Pool, RecordBytes, Recording, SLOTS_MAX,
+    VariableName,
 };
 
 read_keys!(PoolKeys of Pool: handler, slots, framing, warm, grace, tags, limits, listen, access_log, record, record_failed,
     record_raised, record_max, crashes, on_broadcast, broadcast_to_server, kill_memory, sandbox, allow_read, allow_write,
-    allow_home, allow_env, allow_network, ignore_chmod);
+    allow_home, allow_env, allow_network, ignore_chmod, request_end, reply_end, fail_on_stderr);
 
 /// The keys of a pool.
 #[derive(Deserialize)]
@@ -27,6 +28,9 @@ struct PoolKeys {
     handler: Option<Parsed<Handler>>,
     slots: Option<Parsed<Count<1, SLOTS_MAX>>>,
     framing: Option<Parsed<OneOf<AnyFraming>>>,
+    request_end: Option<Parsed<EndText>>,
+    reply_end: Option<Parsed<EndText>>,
+    fail_on_stderr: Option<Parsed<bool>>,
     warm: Option<Parsed<Count<0, WARM_MAX>>>,
     grace: Option<Parsed<SpanOrZero>>,
     kill_memory: Option<Parsed<MemoryBytes>>,
@@ -68,7 +72,14 @@ impl Kind for Pool {
         let pool = PoolKeys::of_keys(keys)?;
         let limits = pool.limits.unwrap_or_default();
         let handler = optional(pool.handler).ok_or_else(|| A::Error::missing_field("handler"))?;
-        let handler = handler.framed(optional(pool.framing), optional(pool.warm), optional(limits.frame_max));
+        let fails_on_stderr = optional(pool.fail_on_stderr).unwrap_or_default();
+        let marks = Marks::new(optional(pool.request_end), optional(pool.reply_end), fails_on_stderr);
+        let handler = handler.framed(
+            optional(pool.framing),
+            marks.map_err(A::Error::custom)?,
+            optional(pool.warm),
+            optional(limits.frame_max),
+        );
         let (mut handler, slots) = (handler.map_err(A::Error::custom)?, optional(pool.slots));
         handler.upkeep().slots(slots).map_err(A::Error::custom)?;
         let kill_memory = handler.upkeep().kill_memory.or(optional(pool.kill_memory));

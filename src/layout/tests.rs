@@ -322,3 +322,16 @@ fn a_server_can_be_stopped_before_the_next_one_starts() {
     };
     assert!(stops_first(", stop_first: true") && !stops_first(""));
 }
+
+/// The digest hashes this text, and hosts of different releases compare their digests.
+#[test]
+fn a_coprocess_keeps_its_digest() {
+    let layout = parse(
+        "layout",
+        "cluster: a\npools: {b: {handler: [bc], framing: lines}}",
+        None,
+    )
+    .expect("a layout");
+    let released = r#"Coprocess { program: Command(["bc"]), framing: Lines, warm: 0, frame_max: 1048576 }"#;
+    assert_eq!(format!("{:?}", layout.pools["b"].handler), released);
+}

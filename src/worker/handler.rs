@@ -14,6 +14,8 @@ mod notes;
 mod pipes;
 mod process;
 mod running;
+mod scanner;
+mod sent;
 mod start;
 #[cfg(test)]
 mod tests;

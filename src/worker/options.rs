@@ -59,6 +59,8 @@ pub struct WorkerOptions {
     pub has_no_deadlines: bool,
     /// The program, server or builtin that serves requests.
     pub handler: Handler,
+    /// Whether neither a flag nor the layout names a handler, so that the default builtin serves.
+    pub lacks_handler: bool,
     /// The rights of its programs' sandbox; `None`: they have none.
     pub sandbox: Option<Allowed>,
     /// Longest time for a request, even if its client allows more or sets no deadline.
@@ -145,7 +147,7 @@ mod tests {
         assert_eq!(slots_max(&command, 1024), 49);
         assert_eq!(slots_max(&command, 0), 1);
         assert_eq!(slots_max(&Handler::default(), 1024), 328);
-        let coprocess = command.framed(Some(AnyFraming::Pipes(Framing::Lines)), Some(4), None);
+        let coprocess = command.framed(Some(AnyFraming::Pipes(Framing::Lines)), None, Some(4), None);
         assert_eq!(slots_max(&coprocess.unwrap(), 1024), 24);
     }
 }

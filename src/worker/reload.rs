@@ -36,6 +36,15 @@ impl Reloads {
     /// Reads the options again, for the next Hits. Running Hits keep theirs.
     pub(super) fn reload(&mut self, read: impl FnOnce() -> Result<WorkerOptions, String>) {
         let is_layout_only = self.layout.take_layout_only();
+        let had_handler = !self.worker.latest_options().lacks_handler;
+        let read = || match read()? {
+            // A truncated file can be valid, and the default builtin would answer every request with "World".
+            options if had_handler && options.lacks_handler => Err(format!(
+                "it has no pools, so pool {} would lose its handler; check that the file is complete",
+                options.pool
+            )),
+            options => Ok(options),
+        };
         match self.layout.read(read) {
             // Otherwise the new handler would run in the old sandbox, or in none.
             Ok(options) if options.sandbox != self.worker.options.sandbox => {

@@ -94,7 +94,11 @@ fn two_hundred_hits_on_four_slots_each_have_their_own_process() {
 fn netstring_and_u32_carry_any_bytes_and_lines_refuse_a_newline() {
     let lines = host_with_framing(1, &[], "lines", COUNTER);
     let refused = lines.client(&[]).stdin("a\nb").run().code(1).wrote("");
-    refused.says("contains a newline").says("netstring").says("u32");
+    refused
+        .says("contains a newline")
+        .says("client --lines")
+        .says("netstring")
+        .says("u32");
     let ended = lines.client(&["one", "two\nthree", "four"]).run().code(1);
     assert!(ended.text().contains("four 2 "), "the Hit goes on: {}", ended.text());
     lines.stop();
@@ -291,5 +295,13 @@ fn all_processes_of_a_killed_worker_end() {
     let mut worker = host.take_worker();
     worker.signal(rustix::process::Signal::KILL);
     client.wait().code(6);
+    host.stop();
+}
+
+#[test]
+fn surplus_lines_after_the_last_reply_cause_a_warning() {
+    let host = host_with_framing(1, &[], "lines", "while read -r line; do seq 3; done");
+    let ended = host.patient_client(&["a"]).run().code(0).wrote("1\n");
+    ended.says("wrote \"2 3\" after its reply").says("--request-end");
     host.stop();
 }

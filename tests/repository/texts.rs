@@ -95,6 +95,9 @@ fn with_names(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => {
             let script = replace("complete -F _zhit ", "complete -F _zhit_names ");
+            // Without candidates, bash completes paths itself: it quotes spaces, and adds a slash to a directory.
+            let script = script.replace(r#"COMPREPLY=($(compgen -f "${cur}"))"#, "COMPREPLY=()");
+            assert!(!script.contains("compgen -f"), "the completions for bash have changed");
             include_str!("../../completions/source/names.bash").to_owned() + &script
         }
         Shell::Zsh => {

@@ -46,6 +46,7 @@ END
 pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["bash"], names_are_completed_in_bash),
+        test(&["bash", "script"], paths_are_completed_in_bash),
         test(&["fish"], names_are_completed_in_fish),
         test(&["zsh"], names_are_completed_in_zsh),
     ]
@@ -100,4 +101,13 @@ fn names_are_completed_in_zsh() {
         "worker --stop-first",
     ];
     assert_eq!(lines, wanted);
+}
+
+fn paths_are_completed_in_bash() {
+    let script = r#"
+        mkdir 'my configs'; touch 'my configs/a shop.yaml'
+        zhit completions bash >rc; echo 'HISTFILE=; zhit() { printf "<%s>" "$@"; }' >>rc
+        printf 'zhit ping --layout my\ta\t\nexit\n' | INPUTRC=/dev/null script -qec 'bash --rcfile rc' /dev/null"#;
+    let text = bash(&Host::new(), script).code(0).text();
+    assert!(text.contains("<--layout><my configs/a shop.yaml>"), "{text}");
 }

@@ -10,7 +10,7 @@ use crate::support::cluster::addresses;
 use crate::support::host::Host;
 use crate::{name_of, named, test};
 
-const COMMANDS: [&str; 15] = [
+const COMMANDS: [&str; 16] = [
     "zhit",
     "serve",
     "client",
@@ -26,6 +26,7 @@ const COMMANDS: [&str; 15] = [
     "broker",
     "check",
     "keygen",
+    "completions",
 ];
 
 /// An example, with scripts of bash that run before and after it.
@@ -89,6 +90,12 @@ const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp ex
 const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 page.py";
 const CALL_PDF: &str = "until [ -S pdf.sock ]; do :; done; python3 page.py pdf.sock";
 
+/// Two hosts, of which only alpha runs.
+const GAMMA_IS_DOWN: &str =
+    "echo '{cluster: default, insecure: true, hosts: {alpha: \"ADDRESS_1\", gamma: \"ADDRESS_2\"}}' > two.yaml
+    export ZHIT_LAYOUT=two.yaml ZHIT_HOST=alpha
+    zhit broker & until zhit ping alpha 2>/dev/null | grep -q 'pid '; do :; done";
+
 /// Two hosts with a worker each. Commands run on alpha. The test replaces the addresses.
 const TWO_HOSTS: &str = "echo '{cluster: default, insecure: true, hosts: {alpha: \"ADDRESS_1\", beta: \"ADDRESS_2\"},
         pools: {default: {handler: [cat]}, pdf: {handler: [cat]}}}' > two.yaml
@@ -103,6 +110,11 @@ const CASES: &[Case] = &[
         "zhit reload --all --pool pdf --wait 5m",
         TWO_HOSTS,
         "(pdf): done\nbeta/",
+    ),
+    ends(
+        "zhit reload --all --layout-only --except gamma",
+        GAMMA_IS_DOWN,
+        "alpha/broker: done",
     ),
     ends("zhit drain", TWO_HOSTS, "alpha is drained"),
     ends("zhit drain beta --wait 10m", TWO_HOSTS, "beta is drained"),
@@ -206,6 +218,16 @@ const CASES: &[Case] = &[
         WEB,
         "\nclient-slot     1000     0 ",
     ),
+    Case {
+        then: "complete -p zhit",
+        ..ends("source <(zhit completions bash)", "", "-F _zhit_names")
+    },
+    serves(
+        r"zhit worker --request-end $';\n.print {mark}' -- sqlite3 shop.db",
+        "",
+        "zhit client --wait 20s 'select 1 union select 2'",
+        "1\n2\n",
+    ),
     ends("zhit keygen", "", "zhit1"),
     ends("zhit keygen -y", "zhit keygen >/dev/null", "zhit1"),
     ends("zhit keygen --out /etc/zhit/key", "", "zhit1"),
@@ -242,10 +264,15 @@ const CASES: &[Case] = &[
 ];
 
 /// The pools of examples.yaml: what a client asks, as words of bash, and a part of the replies.
-const POOLS: [(&str, &str, &str); 9] = [
+const POOLS: [(&str, &str, &str); 10] = [
     ("desk/render", "$'10\\n9\\n'", "9\n10\n"),
     ("desk/count", "'one two one'", "2\n"),
     ("desk/sessions", "a b", "a 1\nb 2\n"),
+    (
+        "desk/sqlite",
+        "'create table t as select 1 union select 2' 'select * from t'",
+        "1\n2\n",
+    ),
     ("desk/pages", "20 22", "42, says thread "),
     ("desk/pdf", "20 22", "42, says thread "),
     ("desk/echo", "hello", "hello\n"),
@@ -271,6 +298,8 @@ pub(crate) fn trials() -> Vec<Test> {
         let name = format!("examples::layouts::{}", name_of(&pool));
         let needs: &[_] = if matches!(&*pool, "desk/pages" | "desk/pdf") {
             &["python3"]
+        } else if pool == "desk/sqlite" {
+            &["sqlite3"]
         } else {
             &[]
         };
@@ -286,7 +315,7 @@ pub(crate) fn trials() -> Vec<Test> {
 /// The programs in an example that may be missing.
 fn needs(line: &str) -> Vec<&'static str> {
     let has_page = line.starts_with("zhit serve") || line.starts_with("zhit listen");
-    ["python3", "jq"]
+    ["python3", "jq", "sqlite3"]
         .into_iter()
         .filter(|program| line.contains(program) || (has_page && *program == "python3"))
         .collect()

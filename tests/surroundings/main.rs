@@ -19,6 +19,7 @@ mod documents;
 mod end_to_end;
 mod environment;
 mod examples;
+mod interactive;
 mod joining;
 mod kernels;
 mod libraries;
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         debuggers::trials(),
         directory::trials(),
         documents::trials(),
+        interactive::trials(),
         joining::trials(),
         kernels::trials(),
         namespaces::trials(),

@@ -39,11 +39,11 @@ fn command(program: &Path) -> Command {
     command
 }
 
-struct Server(Child);
+pub(crate) struct Server(Child);
 
 impl Server {
     /// Starts a server with a new database, which listens in `room`.
-    fn start(room: &Path) -> Self {
+    pub(crate) fn start(room: &Path) -> Self {
         let programs = programs();
         let data = room.join("data");
         fs::create_dir(&data).expect("a directory");

@@ -104,6 +104,10 @@ impl ListenerArgs {
         if self.server_speaks_first && framing != SocketFraming::Raw {
             return Err("--server-speaks-first needs --framing raw".to_owned());
         }
+        let mode = self.mode.or(keys.mode).unwrap_or(MODE);
+        if let Some(doubt) = Mode::doubt(mode).filter(|_| !is_tcp) {
+            crate::term::note(&format_args!("warning: {doubt}"));
+        }
         let others = other_hosts(&place, layout);
         let mut hit = self.hit;
         (hit.wait, hit.timeout, hit.ttl) = (
@@ -131,7 +135,7 @@ impl ListenerArgs {
             }),
             insecure,
             command: Vec::new(),
-            mode: self.mode.or(keys.mode).unwrap_or(MODE),
+            mode,
             group: self.group.or(keys.group).filter(|_| !is_tcp),
             framing,
             pool,

@@ -66,11 +66,11 @@ struct UpkeepArgs {
     )]
     #[arg(long, value_name = "N", value_parser = Count::<1, SLOTS_MAX>::read, help_heading = SERVER)]
     processes: Option<u32>,
-    /// Keep only N processes, even 0, and start the others when Hits wait
+    /// Keep N processes, even 0; start the rest on demand
     ///
     /// The worker begins with N processes, and at least one. The time in which a process starts counts towards --wait, and never towards a
     /// deadline.
-    #[arg(hide_short_help = true, long, value_name = "N", value_parser = Count::<0, SLOTS_MAX>::read, help_heading = SERVER)]
+    #[arg(long, value_name = "N", value_parser = Count::<0, SLOTS_MAX>::read, help_heading = SERVER)]
     min_processes: Option<u32>,
     /// With --min-processes: end a process after this time without a Hit [default: 5m]
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Span::read, help_heading = SERVER)]
@@ -86,7 +86,7 @@ struct UpkeepArgs {
     /// with a name do not count, and memory that forks share counts once. A server that needs more for its start does not start.
     #[arg(long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = SERVER)]
     kill_memory: Option<u64>,
-    /// Replace a process after N Hits, for example because it leaks memory
+    /// Replace a process after N Hits, to contain leaks
     ///
     /// Running Hits finish on the old process. It gets more Hits until the new one works, except with one slot in each of --processes.
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, help_heading = SERVER)]
@@ -94,12 +94,13 @@ struct UpkeepArgs {
     /// With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read, help_heading = SERVER)]
     kill_after: Option<Duration>,
-    /// Load the code once, and fork each process of the server from this template
+    /// Load the code once, and fork each process from it
     ///
+    /// The process that loads the code is the template.
     /// A new process then costs milliseconds, and all processes share the loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or
     /// zhit.host. Its start fails if the template has left something that the processes cannot share, such as a connection. A reload
     /// starts a new template.
-    #[arg(hide_short_help = true, long, help_heading = SERVER)]
+    #[arg(long, help_heading = SERVER)]
     preload: bool,
     /// End the old server before a new one starts, because two cannot run at the same time
     ///
@@ -117,7 +118,7 @@ struct UpkeepArgs {
 
 #[derive(Debug, Args)]
 struct JournalArgs {
-    /// Write a line of JSON for each request to this file; - means stdout
+    /// Log each request as a line of JSON; - means stdout
     ///
     /// A line has the client, the sizes, the times and the status of the request, and the end of its stderr if it has failed. zhit opens
     /// the file again when logrotate has renamed it.
@@ -191,6 +192,7 @@ impl SlotArgs {
             has_no_deadlines: self.no_deadlines,
             sandbox: self.sandbox.or(pool.and_then(|pool| pool.sandbox.as_ref()), &handler)?,
             handler,
+            lacks_handler: false,
             timeout_max: pool.and_then(|pool| pool.timeout),
             client_wait: pool.and_then(|pool| pool.listen.as_ref()?.wait).or(layout.client.wait),
             kill_memory,

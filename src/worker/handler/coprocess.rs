@@ -1,9 +1,11 @@
-//! A co-process: one process that serves all requests of a Hit (`--framing`), one at a time, with one frame as each
-//! reply.
+//! A co-process: one process that serves all requests of a Hit, one at a time (`--framing`, `--request-end`).
 //!
 //! It gets only complete requests, so no part of one stays in the pipe (rule S4). Replies are passed on as they arrive.
 //! A request ends with the reply's frame, with `fail` on file descriptor 3, or with the process. If the co-process
 //! writes anything between two requests, it is killed: the next output could be mistaken for a reply.
+//!
+//! An interactive program first gets the end command alone, and whatever it prints before that mark is its banner. Its requests end only
+//! with their mark, even after `fail`.
 
 use std::time::Duration;
 
@@ -13,15 +15,17 @@ use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Next, Reply};
-use zhit_core::text::Choice as _;
 
-use super::framing::{self, Decoded, Decoder};
+use super::framing::Decoded;
 use super::leader::Exit;
 use super::notes::excerpt;
 use super::process::Process;
 use super::running::{RequestContext, RunningHandler, TurnResult};
-use crate::layout::{AnyFraming, Framing, Handler};
-use crate::os::start_ticks;
+use super::scanner::Scanner;
+use super::sent::{SentRequest, reply_for};
+use crate::layout::{Ends, Framing, Handler};
+use crate::net::Poll;
+use crate::os::{random_key, start_ticks};
 
 /// How long a co-process may run after its Hit and after the end of its input.
 const END_OF_INPUT_PATIENCE: Duration = Duration::from_secs(1);
@@ -33,15 +37,16 @@ const CLOSE_AFTER: Duration = Duration::from_millis(3);
 /// The exit code of a request whose co-process broke its framing (`EX_PROTOCOL` in sysexits.h).
 const BROKEN_FRAMING: u8 = 76;
 
-/// If a co-process has read a request and is silent for this long, it may be buffering its output.
-const HINT_AFTER: Duration = Duration::from_secs(2);
-
 /// A co-process.
 pub struct Coprocess {
     process: Process,
     /// Start time in clock ticks since boot; 0 if unknown.
     pub started_at: u64,
-    framing: Framing,
+    framing: Ends,
+    /// Finds the end of the banner; `None`: it has ended, or cannot be told from a reply.
+    banner: Option<Scanner>,
+    /// Whether the process has written to stderr since it got its last request.
+    has_stderr: bool,
     frame_max: usize,
     close_after: Duration,
     phase: Phase,
@@ -80,24 +85,12 @@ struct PendingRequest {
     timeout_at: Option<Moment>,
 }
 
-/// A request that was written to the co-process.
-struct SentRequest {
-    seq: u64,
-    /// Length of the request with its framing.
-    frame_bytes: u64,
-    decoder: Decoder,
-    /// Whether a part of the reply has arrived.
-    has_begun: bool,
-    /// When to check whether the process is buffering its output.
-    hint_at: Option<Moment>,
-}
-
 impl Coprocess {
     /// Starts a co-process, or returns the reason why that fails. Call this on the slot's thread, because the kernel
     /// kills the process when that thread ends.
     pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
         let Handler::Coprocess {
-            framing,
+            ref framing,
             warm,
             frame_max,
             ..
@@ -111,7 +104,15 @@ impl Coprocess {
             timeout: None,
             ..context.clone()
         };
-        let process = Process::start(handler, &context, now)?;
+        let mut process = Process::start(handler, &context, now)?;
+        let mut banner = None;
+        if let Ends::Marked(marks) = framing
+            && marks.has_mark()
+        {
+            let mut command = Vec::new();
+            banner = Some(Scanner::ask(marks, random_key()?.number(), &mut command));
+            process.stdin.send(command.into());
+        }
         // Only a warm co-process needs this: other ones write their start time themselves. Read it now, because a
         // client waits later.
         let is_ahead = context.hit.is_none();
@@ -119,7 +120,9 @@ impl Coprocess {
         Ok(Self {
             process,
             started_at: started_at.unwrap_or(0),
-            framing,
+            framing: framing.clone(),
+            banner,
+            has_stderr: false,
             frame_max,
             close_after: if warm > 0 { CLOSE_AFTER } else { Duration::ZERO },
             phase: Phase::Idle,
@@ -127,7 +130,7 @@ impl Coprocess {
         })
     }
 
-    /// Whether a warm co-process can serve a Hit: it runs, and has written nothing.
+    /// Whether a warm co-process can serve a Hit: it runs, and has written nothing but its banner.
     pub fn is_usable(&mut self, now: Moment) -> bool {
         self.turn(now, usize::MAX, &mut TurnResult::default());
         self.process.is_running() && matches!(self.phase, Phase::Idle)
@@ -155,7 +158,7 @@ impl Coprocess {
         self.phase = Phase::ReadingRest(reply, now + self.process.grace);
     }
 
-    /// Passes a complete request on, and does what is due at this time.
+    /// Frames a complete request, and does what is due at this time.
     fn turn_phase(&mut self, now: Moment) {
         match &mut self.phase {
             Phase::Receiving(request) if request.timeout_at.is_some_and(|at| at <= now) => {
@@ -165,23 +168,16 @@ impl Coprocess {
             }
             Phase::Receiving(request) if request.is_complete => {
                 let framed = match request.body.take() {
-                    Some(body) => framing::encode(self.framing, body).map_err(str::to_owned),
+                    Some(body) => SentRequest::new(now, &self.framing, request.seq, body),
                     None => Err(format!(
                         "the request is longer than {} bytes, the co-process limit; raise frame_max in the layout",
                         self.frame_max
                     )),
                 };
                 match framed {
-                    Ok(frame) => {
+                    Ok(sent) => {
                         self.process.timeout_at = request.timeout_at;
-                        self.phase = Phase::Replying(SentRequest {
-                            seq: request.seq,
-                            frame_bytes: frame.len() as u64,
-                            decoder: Decoder::new(self.framing),
-                            has_begun: false,
-                            hint_at: Some(now + HINT_AFTER),
-                        });
-                        self.process.stdin.feed(frame, false);
+                        self.phase = Phase::Replying(sent);
                     }
                     Err(why) => self.reply(now, (Status::Refused, why)),
                 }
@@ -198,58 +194,74 @@ impl Coprocess {
         }
     }
 
-    /// Handles output of the process. Output counts as a reply only if the process has read a part of the request.
-    fn on_output(&mut self, now: Moment, mut bytes: Bytes, done: &mut TurnResult) {
-        while let Phase::Replying(sent) = &mut self.phase {
-            let has_read = || {
-                self.process
-                    .stdin
-                    .unread()
-                    .is_none_or(|unread| unread < sent.frame_bytes)
-            };
-            if !sent.has_begun && !has_read() {
-                break;
-            }
-            match sent.decoder.next(&mut bytes) {
-                Ok(Some(Decoded::Body(body))) => {
-                    sent.has_begun = true;
-                    done.output.push((Channel::Body, body));
-                }
-                Ok(None) => return,
-                // The request was stopped, and ends with that reason.
-                _ if self.process.is_stopping() => return,
-                Ok(Some(Decoded::End)) => self.reply(now, (Status::Ok, String::new())),
-                Err(what) => {
-                    let (name, form) = (&self.process.name, AnyFraming::Pipes(self.framing).help());
-                    return self.kill(now, format!("{name} replied with {what}; replies must be {form}"));
-                }
-            }
+    /// Writes the request once the banner has ended on both stdout and stderr. Returns whether it did.
+    fn write_request(&mut self) -> bool {
+        let is_ready = self.banner.is_none() && !self.process.has_unread() && self.process.stdin.wants_more();
+        if let Phase::Replying(sent) = &mut self.phase
+            && let Some(frame) = sent.unwritten.take_if(|_| is_ready && !self.process.is_stopping())
+        {
+            self.process.stdin.send(frame);
+            self.has_stderr = false;
+            return true;
         }
-        if !bytes.is_empty() && !matches!(self.phase, Phase::Retiring { .. } | Phase::Dying(..)) {
-            let (name, output) = (&self.process.name, excerpt(&bytes));
-            self.kill(
-                now,
-                format!("{name} wrote {output} without a request, so its replies cannot be trusted"),
-            );
-        }
+        false
     }
 
-    /// Warns the client if the process may be buffering its output: it has read the whole request and waits for more
-    /// input.
-    fn warn_if_buffering(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
-        let Phase::Replying(sent) = &mut self.phase else {
-            return;
-        };
-        if sent.hint_at.take_if(|at| now >= *at).is_none() || sent.has_begun || !self.process.waits_for_input() {
-            return;
+    /// Handles the process's stdout. Returns a warning for the client if output follows a complete reply.
+    fn on_output(&mut self, now: Moment, mut bytes: Bytes, done: &mut TurnResult) -> Option<String> {
+        while let Some(banner) = &mut self.banner {
+            if let Decoded::End(_) = banner.next(&mut bytes)? {
+                self.banner = None;
+                self.process.count_unread();
+            }
         }
-        let (name, seq) = (&self.process.name, sent.seq);
-        let hint = format!(
-            "zhit: {name} has read request {seq}, has not replied, and waits for more input: each request needs a \
-             reply; if {name} buffers its output, start it with stdbuf -oL\n"
+        while let Phase::Replying(sent) = &mut self.phase
+            && sent.was_read_by(&self.process)
+        {
+            match sent.decode(&mut bytes).transpose()? {
+                Ok(Decoded::Body(body)) => done.output.push((Channel::Body, body)),
+                // The request was stopped, and ends with that reason.
+                _ if self.process.is_stopping() => return None,
+                Ok(Decoded::End(status)) => {
+                    self.process.count_unread();
+                    let failure = self.take_failure().filter(|_| matches!(self.framing, Ends::Marked(_)));
+                    self.reply(now, failure.unwrap_or_else(|| reply_for(&self.process.name, status)));
+                }
+                Err(what) => self.kill(now, format!("{} replied with {what}", self.process.name)),
+            }
+        }
+        if bytes.is_empty() || matches!(self.phase, Phase::Retiring { .. } | Phase::Dying(..)) {
+            return None;
+        }
+        let advice = match self.framing {
+            Ends::Framed(Framing::Lines) => {
+                "; for replies of several lines, use --request-end instead of --framing lines"
+            }
+            Ends::Framed(_) => "",
+            Ends::Marked(_) => "; if this is a prompt, turn it off",
+        };
+        let (name, output) = (&self.process.name, excerpt(&bytes));
+        // The request keeps its result. If it is the Hit's last, the client would never learn why the process was killed.
+        let warning = matches!(self.phase, Phase::ReadingRest(..))
+            .then(|| format!("warning: {name} wrote {output} after its reply, and zhit dropped it{advice}"));
+        self.kill(
+            now,
+            format!("{name} wrote {output} without a request, so its replies cannot be trusted{advice}"),
         );
-        if hint.len() <= room {
-            done.output.push((Channel::Stderr, hint.into()));
+        warning
+    }
+
+    /// The failure that the process has reported on file descriptor 3.
+    fn take_failure(&mut self) -> Option<Reply> {
+        let (code, message) = self.process.reported.failure.take()?;
+        Some((Status::Exit(code), message))
+    }
+
+    /// Output that was read and not passed on yet. Room must stay reserved for it.
+    fn held(&self) -> &[u8] {
+        match &self.phase {
+            Phase::Replying(sent) => sent.held(),
+            _ => &[],
         }
     }
 
@@ -261,7 +273,7 @@ impl Coprocess {
     /// The end of the request, of the process, or of both.
     fn end(&mut self) -> Option<End> {
         let exit = self.process.exit();
-        if exit.is_none() && !self.has_read_rest() {
+        if exit.is_none() && (!self.has_read_rest() || self.process.has_unread()) {
             return None;
         }
         let phase = std::mem::replace(&mut self.phase, Phase::Idle);
@@ -273,6 +285,12 @@ impl Coprocess {
             (Phase::Receiving(_) | Phase::Replying(_), Some(exit)) => (Some(self.reply_after_exit(exit)), why),
             _ => (None, why),
         };
+        let reply = reply.map(|reply| match &self.framing {
+            Ends::Marked(marks) if marks.fails_on_stderr && self.has_stderr && reply.0.is_ok() => {
+                (Status::Exit(1), format!("{} wrote to stderr", self.process.name))
+            }
+            _ => reply,
+        });
         let next = why.map_or(Next::Same, Next::Nothing);
         Some(End { reply, next })
     }
@@ -324,22 +342,31 @@ impl RunningHandler for Coprocess {
     fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
         done.taken += std::mem::take(&mut self.taken);
         self.turn_phase(now);
-        let mut pumped = TurnResult::default();
-        let read = self.process.pump(now, room, &mut pumped);
+        if self.write_request() && room == 0 {
+            return;
+        }
+        let free = room.checked_sub(self.held().len());
+        let (mut pumped, mut remark) = (TurnResult::default(), None);
+        let read = self.process.pump(now, free.unwrap_or(0), &mut pumped);
         for (channel, bytes) in pumped.output {
-            match channel {
-                Channel::Body => self.on_output(now, bytes, done),
-                _ => done.output.push((channel, bytes)),
+            if channel == Channel::Body {
+                remark = self.on_output(now, bytes, done).or(remark);
+            } else {
+                self.has_stderr = true;
+                done.output.push((channel, bytes));
             }
         }
+        self.write_request();
         let has_request = matches!(self.phase, Phase::Receiving(_) | Phase::Replying(_)) && !self.process.is_stopping();
-        let failure = self.process.reported.failure.take_if(|_| has_request);
-        let has_failed = failure.is_some();
-        if let Some((code, message)) = failure {
-            self.reply(now, (Status::Exit(code), message));
+        if has_request
+            && matches!(self.framing, Ends::Framed(_))
+            && let Some(failure) = self.take_failure()
+        {
+            self.process.drop_reply();
+            self.process.count_unread();
+            self.reply(now, failure);
         }
         if let Phase::ReadingRest(_, until) = &mut self.phase {
-            self.process.read_rest(room - read, has_failed, done);
             if pumped.taken > 0 {
                 *until = now + self.process.grace;
             } else if *until <= now && !self.has_read_rest() {
@@ -350,8 +377,28 @@ impl RunningHandler for Coprocess {
                 );
             }
         }
-        self.warn_if_buffering(now, room - read, done);
+        if let Phase::Replying(sent) = &mut self.phase {
+            remark = sent.hint(now, &self.process);
+            if self.process.exit().is_some() && free.is_some() && !sent.held().is_empty() {
+                done.output.push((Channel::Body, Bytes::copy_from_slice(sent.held())));
+            }
+        }
+        let remark = remark.map(|text| format!("zhit: {text}\n"));
+        if let Some(remark) = remark.filter(|text| Some(read + text.len()) <= free) {
+            // After the reply, it would appear in the middle of a line.
+            done.output.insert(0, (Channel::Stderr, remark.into()));
+        }
         done.end = self.end();
+    }
+
+    fn linger(&mut self, longest: Duration) {
+        if let Phase::Replying(_) = self.phase {
+            self.process.linger = longest;
+        }
+    }
+
+    fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
+        self.process.wait_for(room.saturating_sub(self.held().len()), poll);
     }
 
     fn retire(&mut self, now: Moment) {
@@ -384,7 +431,7 @@ impl RunningHandler for Coprocess {
 
     fn next_deadline(&self) -> Option<Moment> {
         let due = match &self.phase {
-            Phase::ReadingRest(..) if self.has_read_rest() => return Some(Moment::ZERO),
+            Phase::ReadingRest(..) if self.has_read_rest() => (!self.process.has_unread()).then_some(Moment::ZERO),
             Phase::ReadingRest(_, until) => Some(*until),
             Phase::Receiving(request) => request.timeout_at,
             Phase::Replying(sent) => sent.hint_at,

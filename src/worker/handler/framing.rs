@@ -15,8 +15,10 @@ pub(super) fn encode(framing: Framing, mut request: Vec<u8>) -> Result<Bytes, &'
                 request.pop();
             }
             if request.contains(&b'\n') {
-                return Err("the request contains a newline, which --framing lines cannot carry; \
-                            use --framing netstring or u32");
+                return Err(
+                    "the request contains a newline, which --framing lines cannot carry; to send each line as a request, use \
+                            zhit client --lines; for longer requests, start the worker with --request-end, or --framing netstring or u32",
+                );
             }
             request.push(b'\n');
             Ok(request.into())
@@ -38,14 +40,14 @@ pub(super) fn encode(framing: Framing, mut request: Vec<u8>) -> Result<Bytes, &'
 pub(super) enum Decoded {
     /// Some bytes of the reply.
     Body(Bytes),
-    /// The end of the reply.
-    End,
+    /// The end of the reply, with its `{status}` or 0.
+    End(i64),
 }
 
 /// Separates replies, whose bytes may arrive in any pieces.
 #[derive(Debug)]
 pub(super) struct Decoder {
-    framing: Framing,
+    pub(super) framing: Framing,
     /// The part of the length that has arrived.
     head: Vec<u8>,
     /// How many bytes of the body are missing; `None` while its length is unknown.
@@ -75,7 +77,7 @@ impl Decoder {
                 // The body ends without a final byte.
                 Some(0) if self.framing == Framing::U32 => {
                     self.left = None;
-                    return Ok(Some(Decoded::End));
+                    return Ok(Some(Decoded::End(0)));
                 }
                 _ if input.is_empty() => return Ok(None),
                 None => {
@@ -94,7 +96,7 @@ impl Decoder {
                         ));
                     }
                     self.left = None;
-                    return Ok(Some(Decoded::End));
+                    return Ok(Some(Decoded::End(0)));
                 }
                 Some(left) => {
                     let count = usize::try_from(*left).unwrap_or(usize::MAX).min(input.len());
@@ -144,7 +146,7 @@ mod tests {
             while let Some(decoded) = decoder.next(&mut piece)? {
                 match decoded {
                     Decoded::Body(bytes) => body.extend_from_slice(&bytes),
-                    Decoded::End => replies.push(std::mem::take(&mut body)),
+                    Decoded::End(_) => replies.push(std::mem::take(&mut body)),
                 }
             }
             assert!(piece.is_empty(), "the decoder takes all bytes");

@@ -74,6 +74,28 @@ impl Inlet {
         self.is_last |= end;
     }
 
+    /// Takes a piece that is not the last, and writes as much of it as fits.
+    pub(super) fn send(&mut self, bytes: Bytes) {
+        self.feed(bytes, false);
+        self.write(true);
+    }
+
+    /// Whether this process is blocked in a read from the pipe.
+    pub(super) fn blocks(&self, pid: u32) -> bool {
+        let fact = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+        // The kernel function in which it sleeps is pipe_read or anon_pipe_read.
+        let Some(ours) = self.fd.as_ref().filter(|_| fact("wchan").contains("pipe_read")) else {
+            return false;
+        };
+        // The call's first argument is the descriptor. If the kernel hides it, assume stdin.
+        let number = fact("syscall")
+            .split(" 0x")
+            .nth(1)
+            .and_then(|hex| u32::from_str_radix(hex, 16).ok());
+        let theirs = rustix::fs::stat(format!("/proc/{pid}/fd/{}", number.unwrap_or(0)));
+        matches!((theirs, rustix::fs::fstat(ours)), (Ok(theirs), Ok(ours)) if theirs.st_ino == ours.st_ino)
+    }
+
     /// Adds to `poll` that the pipe has room, if a piece waits for that.
     pub(super) fn add_to<'a>(&'a self, poll: &mut Poll<'a>) -> Option<Key> {
         let fd = self.fd.as_ref()?;
@@ -119,8 +141,8 @@ impl Inlet {
 pub struct Outlet {
     fd: Option<OwnedFd>,
     pub(super) channel: Channel,
-    /// Bytes that were in the pipe when the handler exited, and are not read yet. All of them are the handler's.
-    unread_at_exit: u64,
+    /// Bytes that were in the pipe when the handler exited or ended a reply, and are not read yet.
+    unread: u64,
     is_wide: bool,
     buffer: ReadBuffer,
 }
@@ -132,7 +154,7 @@ impl Outlet {
         let outlet = Self {
             fd: Some(nonblocking(ours)?),
             channel,
-            unread_at_exit: 0,
+            unread: 0,
             is_wide: false,
             buffer: ReadBuffer::default(),
         };
@@ -148,9 +170,9 @@ impl Outlet {
         self.fd.as_ref().map(|fd| fd.as_fd())
     }
 
-    /// Whether output from before the exit is still unread.
+    /// Whether output that was [counted](Self::count_unread) is still unread.
     pub const fn has_unread(&self) -> bool {
-        self.unread_at_exit > 0
+        self.unread > 0
     }
 
     /// Adds to `poll` that the pipe has output or is closed, if `is_wanted`.
@@ -159,10 +181,10 @@ impl Outlet {
         Some(poll.fd(fd, Interest::READ.when(is_wanted)))
     }
 
-    /// Call this when the handler has exited: all its unread output is in the pipe now.
+    /// Call this when the handler has exited or ended a reply: all its unread output is in the pipe now.
     pub fn count_unread(&mut self) {
         let unread = self.fd.as_ref().map(rustix::io::ioctl_fionread);
-        self.unread_at_exit = unread.and_then(Result::ok).unwrap_or(0);
+        self.unread = unread.and_then(Result::ok).unwrap_or(0);
     }
 
     /// Reads at most `room` bytes of output into `out`. If `all`, it reads until the pipe is empty, otherwise until a
@@ -187,7 +209,7 @@ impl Outlet {
         let fd = self.fd.as_ref()?;
         match rustix::io::retry_on_intr(|| self.buffer.read(&Pipe(fd), room)) {
             Ok((chunk, full)) if !chunk.is_empty() => {
-                self.unread_at_exit = self.unread_at_exit.saturating_sub(chunk.len() as u64);
+                self.unread = self.unread.saturating_sub(chunk.len() as u64);
                 if full && chunk.len() >= NARROW_PIPE_BYTES / 4 {
                     widen(fd, &mut self.is_wide);
                 }
@@ -195,12 +217,12 @@ impl Outlet {
             }
             Err(Errno::AGAIN) => {
                 // The pipe is empty. If bytes are missing, another process has read them.
-                self.unread_at_exit = 0;
+                self.unread = 0;
                 None
             }
             Ok(_) | Err(_) => {
                 self.fd = None;
-                self.unread_at_exit = 0;
+                self.unread = 0;
                 None
             }
         }

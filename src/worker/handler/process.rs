@@ -29,7 +29,7 @@ use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult}
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::Outfit;
-use crate::os::start_dir;
+use crate::os::{family, start_dir};
 use crate::sandbox::{Cell, Sandbox, explain};
 use crate::worker::WorkerOptions;
 use crate::worker::scratch::Scratch;
@@ -62,6 +62,8 @@ pub struct Process {
     pub(super) timeout: Option<Duration>,
     /// When to end it with SIGTERM.
     pub(super) timeout_at: Option<Moment>,
+    /// How long the next [`pump`](Self::pump) may wait for an event.
+    pub(super) linger: Duration,
     #[expect(dead_code, reason = "the directory is removed when its last owner is dropped")]
     scratch: Arc<Scratch>,
     sandbox: Option<Arc<Sandbox>>,
@@ -142,6 +144,7 @@ impl Process {
             grace: context.grace,
             timeout: context.timeout,
             timeout_at: context.timeout.map(|timeout| now + timeout),
+            linger: Duration::ZERO,
             scratch: Arc::clone(context.scratch),
             sandbox: context.sandbox.cloned(),
         })
@@ -229,15 +232,28 @@ impl Process {
         read
     }
 
-    /// Reads what a co-process wrote before the end of its request. Passes on its standard error, at most `room` bytes.
-    /// If the request `has_failed`, drops the rest of its reply.
-    pub(super) fn read_rest(&mut self, room: usize, has_failed: bool, done: &mut TurnResult) {
-        for outlet in &mut self.outlets {
-            if outlet.channel == Channel::Stderr {
-                outlet.pass_on(room.min(TURN_BYTES_MAX), true, &mut done.output);
-            } else if has_failed {
-                outlet.pass_on(TURN_BYTES_MAX, true, &mut Vec::new());
+    /// Call this when a co-process has ended a reply. Reads its control lines, and counts the output that still belongs to that request.
+    pub(super) fn count_unread(&mut self) {
+        let [_, first, second, control, _] = self.poll_ready(usize::MAX);
+        for (outlet, ready) in self.outlets.iter_mut().zip([first, second]) {
+            if ready {
+                outlet.count_unread();
             }
+        }
+        if control {
+            self.control.read(|line| self.reported.on_line(line));
+        }
+    }
+
+    /// Whether some of the counted output is still in the pipes.
+    pub(super) fn has_unread(&self) -> bool {
+        self.outlets.iter().any(Outlet::has_unread)
+    }
+
+    /// Drops the rest of a co-process's failed reply.
+    pub(super) fn drop_reply(&mut self) {
+        for outlet in self.outlets.iter_mut().filter(|outlet| outlet.channel == Channel::Body) {
+            outlet.pass_on(TURN_BYTES_MAX, true, &mut Vec::new());
         }
     }
 
@@ -269,10 +285,11 @@ impl Process {
     }
 
     /// Which of these are ready. One poll saves the system calls for the others.
-    fn poll_ready(&self, room: usize) -> [bool; 5] {
+    fn poll_ready(&mut self, room: usize) -> [bool; 5] {
+        let longest = std::mem::take(&mut self.linger);
         let mut poll = Poll::new();
         let keys = self.add_to(&mut poll, room);
-        let Ok(ready) = poll.wait(Some(Duration::ZERO)) else {
+        let Ok(ready) = poll.wait(Some(longest)) else {
             // Try all of them, since none blocks.
             return [true; 5];
         };
@@ -281,7 +298,7 @@ impl Process {
 
     /// When all output is read, kills the rest of the process group and reaps the leader.
     fn end_if_drained(&mut self, now: Moment, room: usize, read: usize) {
-        let has_unread = self.outlets.iter().any(Outlet::has_unread);
+        let has_unread = self.has_unread();
         let is_closed = !self.outlets.iter().any(Outlet::is_open);
         let is_killed = self.is_killed();
         let Phase::Draining(exit, drain) = &mut self.phase else {
@@ -296,13 +313,10 @@ impl Process {
         }
     }
 
-    /// Whether the process has read all its input and sleeps until more arrives.
+    /// Whether the process has read all its input, and it or one of its children sleeps until more arrives.
     pub(super) fn waits_for_input(&self) -> bool {
-        // The kernel function in which it sleeps is pipe_read or anon_pipe_read.
-        let sleeps = || {
-            std::fs::read_to_string(format!("/proc/{}/wchan", self.leader.pid()))
-                .is_ok_and(|place| place.contains("pipe_read"))
-        };
+        let (leader, blocks) = (self.leader.pid(), |pid| self.stdin.blocks(pid));
+        let sleeps = || blocks(leader) || family::started_by(leader).into_iter().any(blocks);
         self.is_running() && self.stdin.unread() == Some(0) && sleeps()
     }
 }

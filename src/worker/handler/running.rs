@@ -89,6 +89,9 @@ pub trait RunningHandler: Send {
     /// request, only the handler's own end can follow until the next request begins.
     fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult);
 
+    /// Lets the next turn wait this long for output.
+    fn linger(&mut self, _longest: Duration) {}
+
     /// The Hit is over and no request runs: gives the handler time to exit.
     fn retire(&mut self, _now: Moment) {}
 

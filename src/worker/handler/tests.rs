@@ -6,6 +6,7 @@ mod connections;
 mod coprocesses;
 mod endings;
 mod processes;
+mod scanner;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -31,6 +31,10 @@ use crate::worker::shared::{Order, Worker};
 /// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
 const LAST_GRACE: Duration = Duration::from_millis(500);
 
+/// While further requests are queued for a co-process, the slot collects replies for this long and sends them together. A message for each
+/// would wake three more threads, which costs more than a small query.
+const BATCH_SPAN: Duration = Duration::from_millis(1);
+
 /// The handler of a Hit.
 #[derive(Default)]
 enum HitHandler {
@@ -81,6 +85,8 @@ pub(super) struct Runner {
     handler: HitHandler,
     /// Results of the handler that the Hit has not got yet.
     result: TurnResult,
+    /// When to send the replies that are being collected.
+    batch_until: Option<Moment>,
     factory: HandlerFactory,
     remains: Remains,
     hang_check: HangCheck,
@@ -101,6 +107,7 @@ impl Runner {
             options: worker.latest_options(),
             handler: HitHandler::None,
             result: TurnResult::default(),
+            batch_until: None,
             factory: HandlerFactory::default(),
             remains: Remains::default(),
             hang_check: HangCheck::new(worker.options.timing),
@@ -294,6 +301,9 @@ impl Runner {
         self.journal.iter_mut().for_each(Journal::on_request);
         // Give the handler its request at once, so that it works while this thread does the rest.
         self.feed(hit, 0);
+        let has_queue =
+            matches!(self.options.handler, Handler::Coprocess { .. }) && hit.has_unread() && self.result.end.is_none();
+        self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
     }
 
     /// Ends the running request. If its client `stays`, the rest of the request will arrive, and a server keeps the Hit.
@@ -341,7 +351,7 @@ impl Runner {
     }
 
     /// Moves bytes between the Hit and its handler. Returns the size of the handler's output; `None` if nothing could
-    /// be moved.
+    /// be moved, or if a batch of replies is due.
     pub(super) fn turn(&mut self, hit: &mut Hit, out: &mut Vec<Action>) -> Option<usize> {
         self.remains
             .turn(clock::now(), self.worker.has_order(Order::Abandon), hit);
@@ -349,7 +359,16 @@ impl Runner {
             // The rest of the cancelled request will not arrive any more.
             self.stop(false);
         }
+        if let (Some(until), Some(handler)) = (self.batch_until, self.handler.get_mut()) {
+            let left = until.since(clock::now());
+            if left.is_zero() {
+                self.batch_until = None;
+                return None;
+            }
+            handler.linger(left);
+        }
         if !self.feed(hit, hit.output_room()) {
+            self.batch_until = None;
             return None;
         }
         let mut size = 0;

@@ -1,7 +1,7 @@
 //! Co-processes: requests that end early, and what follows them.
 
 use super::*;
-use crate::layout::Framing;
+use crate::layout::{Ends, Framing, Marks};
 use crate::worker::handler::Coprocess;
 
 /// More bytes than a pipe holds.
@@ -23,11 +23,15 @@ struct Asked {
 
 impl Served {
     fn of(script: &str, limits: Limits) -> Self {
+        Self::with_ends(script, Ends::Framed(Framing::U32), limits)
+    }
+
+    fn with_ends(script: &str, framing: Ends, limits: Limits) -> Self {
         let dir = TestDir::new();
         let scratch = Arc::new(Scratch::new(&dir.0, SLOT, "", &HIT));
         let handler = Handler::Coprocess {
             program: Box::new(shell_handler(script)),
-            framing: Framing::U32,
+            framing,
             warm: 0,
             frame_max: 2 * LONG,
         };
@@ -53,6 +57,7 @@ impl Served {
             let mut done = TurnResult::default();
             self.process.turn(now(), room, &mut done);
             taken += done.taken;
+            assert!(done.output.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() <= room);
             let given = done.output.iter().filter(|(channel, _)| *channel == Channel::Body);
             given.for_each(|(_, bytes)| body.extend_from_slice(bytes));
             if let Some(end) = done.end {
@@ -126,4 +131,22 @@ fn the_rest_of_a_failed_reply_is_dropped() {
         (&asked.body[..], asked.end),
         (&b"next"[..], end(Status::Ok, "", Next::Same))
     );
+}
+
+/// The mark arrives long before the slow client has taken all of stderr.
+#[test]
+fn stderr_stays_with_its_request_when_output_has_little_room() {
+    let marks = Marks::new(Some("echo {mark}".into()), None, true).unwrap().unwrap();
+    let mut hit = Served::with_ends(
+        "seq 999 >&2; echo banner; exec sh",
+        Ends::Marked(Arc::new(marks)),
+        NO_LIMITS,
+    );
+    for (request, status) in [("", Status::Ok), ("seq 999 >&2;", Status::Exit(1)), ("", Status::Ok)] {
+        let asked = hit.ask_with(format!("{request} seq 99").into_bytes(), 23);
+        assert_eq!(
+            (asked.body.len(), asked.end.reply.unwrap().0, asked.end.next),
+            (288, status, Next::Same)
+        );
+    }
 }

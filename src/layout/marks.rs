@@ -1,0 +1,89 @@
+//! The settings that end the requests and replies of an interactive program, such as sqlite3.
+
+use super::kind::Kind;
+
+/// Longest `request_end` or `reply_end`. This limits the output that a worker holds back while it looks for the end of a reply.
+const END_BYTES_MAX: usize = 1024;
+
+/// How the requests and replies of an interactive program end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Marks {
+    /// The command that follows each request; `None`: the program ends its replies by itself.
+    pub request_end: Option<String>,
+    /// What the program prints after each reply, without the newline.
+    pub reply_end: String,
+    /// Whether a request fails if the program writes to stderr.
+    pub fails_on_stderr: bool,
+}
+
+impl Marks {
+    /// Stands for a random number, which is new for each request.
+    pub const MARK: &str = "{mark}";
+    /// Stands for the request's exit code.
+    pub const STATUS: &str = "{status}";
+
+    /// Combines the flags or keys; `None`: none is set.
+    ///
+    /// # Errors
+    /// If the end of a reply could never be found, or would be ambiguous.
+    pub fn new(
+        request_end: Option<String>,
+        reply_end: Option<String>,
+        fails_on_stderr: bool,
+    ) -> Result<Option<Self>, String> {
+        if request_end.is_none() && reply_end.is_none() {
+            let text = "cannot use --fail-on-stderr alone: it is for interactive programs; add --request-end (request_end in the layout)";
+            return if fails_on_stderr {
+                Err(text.to_owned())
+            } else {
+                Ok(None)
+            };
+        }
+        let reply_end = reply_end.unwrap_or_else(|| Self::MARK.to_owned());
+        let (command, has_mark) = (
+            request_end.as_deref().unwrap_or_default(),
+            reply_end.contains(Self::MARK),
+        );
+        let cause = if has_mark && !command.contains(Self::MARK) {
+            "the program never receives the {mark}; set --request-end (request_end in the layout) to a command that prints it, such as \
+             'echo {mark}', or set --reply-end to a fixed line"
+        } else if command.contains(Self::STATUS) {
+            "only the program knows the {status}; in --request-end (request_end in the layout), use its own syntax, such as $?"
+        } else if reply_end.contains('\n') {
+            "--reply-end (reply_end in the layout) contains a newline; write only the last line, without its newline"
+        } else if reply_end.matches(Self::STATUS).count() > 1 {
+            "--reply-end (reply_end in the layout) contains {status} more than once; keep one"
+        } else if has_mark && reply_end.starts_with(Self::STATUS) {
+            "a leading {status} would absorb the reply's last digits; print the mark first, as in '{mark} {status}'"
+        } else {
+            return Ok(Some(Self {
+                request_end,
+                reply_end,
+                fails_on_stderr,
+            }));
+        };
+        Err(format!("cannot find the end of a reply: {cause}"))
+    }
+
+    /// Whether replies end with a random number, rather than with a fixed line.
+    pub fn has_mark(&self) -> bool {
+        self.reply_end.contains(Self::MARK)
+    }
+}
+
+/// A `request_end` or `reply_end`. Its quotes and white space belong to the program's language, so they are kept.
+#[derive(Debug)]
+pub struct EndText;
+
+impl Kind for EndText {
+    type Value = String;
+    const EXPECTED: &'static str = "a text in quotes, such as \"echo {mark}\"";
+    const IS_LITERAL: bool = true;
+
+    fn read(text: &str) -> Result<String, String> {
+        if text.len() > END_BYTES_MAX {
+            return Err(format!("the text is longer than {END_BYTES_MAX} bytes: shorten it"));
+        }
+        Ok(text.to_owned())
+    }
+}

@@ -1,0 +1,122 @@
+//! A complete request to a co-process: its bytes for the pipe, the decoder of its reply, and its result.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::Reply;
+use zhit_core::text::Choice as _;
+
+use super::framing::{self, Decoded, Decoder};
+use super::process::Process;
+use super::scanner::Scanner;
+use crate::layout::{AnyFraming, Ends};
+use crate::os::random_key;
+
+/// How often to check whether a co-process waits for input instead of replying.
+const HINT_AFTER: Duration = Duration::from_secs(2);
+
+enum Reader {
+    Framed(Decoder),
+    Marked(Scanner),
+}
+
+/// A request whose reply is due.
+pub(super) struct SentRequest {
+    seq: u64,
+    /// The request with its framing, until the program is ready for it.
+    pub(super) unwritten: Option<Bytes>,
+    frame_bytes: u64,
+    reader: Reader,
+    /// Whether a part of the reply has arrived.
+    has_begun: bool,
+    /// When to check whether the process waits for input.
+    pub(super) hint_at: Option<Moment>,
+}
+
+impl SentRequest {
+    /// Frames a request, or returns the reason why that fails.
+    pub(super) fn new(now: Moment, ends: &Ends, seq: u64, mut body: Vec<u8>) -> Result<Self, String> {
+        let (reader, frame) = match ends {
+            Ends::Framed(framing) => (Reader::Framed(Decoder::new(*framing)), framing::encode(*framing, body)?),
+            Ends::Marked(marks) => {
+                if !body.ends_with(b"\n") {
+                    body.push(b'\n');
+                }
+                let scanner = Scanner::ask(marks, random_key()?.number(), &mut body);
+                (Reader::Marked(scanner), body.into())
+            }
+        };
+        Ok(Self {
+            seq,
+            frame_bytes: frame.len() as u64,
+            unwritten: Some(frame),
+            reader,
+            has_begun: false,
+            hint_at: Some(now + HINT_AFTER),
+        })
+    }
+
+    /// Whether output can be the reply, because the process has read a part of the request.
+    pub(super) fn was_read_by(&self, process: &Process) -> bool {
+        let has_read = || process.stdin.unread().is_none_or(|unread| unread < self.frame_bytes);
+        self.has_begun || (self.unwritten.is_none() && has_read())
+    }
+
+    /// The next part of the reply; `None`: more output is needed. An error describes invalid output.
+    pub(super) fn decode(&mut self, output: &mut Bytes) -> Result<Option<Decoded>, String> {
+        let part = match &mut self.reader {
+            Reader::Marked(scanner) => scanner.next(output),
+            Reader::Framed(decoder) => decoder
+                .next(output)
+                .map_err(|what| format!("{what}; replies must be {}", AnyFraming::Pipes(decoder.framing).help()))?,
+        };
+        self.has_begun |= part.is_some();
+        Ok(part)
+    }
+
+    /// Output that was read, but may turn out to be the end of the reply.
+    pub(super) fn held(&self) -> &[u8] {
+        match &self.reader {
+            Reader::Marked(scanner) => &scanner.held,
+            Reader::Framed(_) => &[],
+        }
+    }
+
+    /// Explains, at most once, why the process may be waiting for more input instead of replying.
+    pub(super) fn hint(&mut self, now: Moment, process: &Process) -> Option<String> {
+        self.hint_at.take_if(|at| *at <= now)?;
+        if !process.waits_for_input() {
+            self.hint_at = Some(now + HINT_AFTER);
+            return None;
+        }
+        let (name, seq) = (&process.name, self.seq);
+        let what = match self.reader {
+            Reader::Framed(_) if self.has_begun => return None,
+            Reader::Framed(_) => format!(
+                "has read request {seq}, has not replied, and waits for more input: each request needs a reply, unless the worker uses \
+                 --request-end"
+            ),
+            Reader::Marked(_) if self.unwritten.is_some() => {
+                "has not answered the end command at start-up, and waits for more input: --request-end must make it print --reply-end and \
+                 a newline to stdout"
+                    .to_owned()
+            }
+            Reader::Marked(_) => format!(
+                "has read request {seq}, has not ended its reply, and waits for more input: an open quote or a command that reads stdin, \
+                 such as cat, may have swallowed the end command (--request-end)"
+            ),
+        };
+        Some(format!(
+            "{name} {what}; if {name} buffers its output, start it with stdbuf -oL"
+        ))
+    }
+}
+
+/// The result of a request whose reply ended with this `{status}`.
+pub(super) fn reply_for(name: &str, status: i64) -> Reply {
+    match u8::try_from(status).unwrap_or(u8::MAX) {
+        0 => (Status::Ok, String::new()),
+        code => (Status::Exit(code), format!("{name}: exit {status}")),
+    }
+}
