@@ -1116,9 +1116,12 @@ class _ForkHooks:
 
     def fork(self, first: Callable[[], None]) -> int:
         """Like `os.fork`, but the child calls `first` ahead of its hooks."""
+        fork = os.fork
+        if (gevent := sys.modules.get("gevent.os")) and fork is gevent.fork:
+            fork = gevent.fork_gevent  # This starts no event loop, which could miss the child's exit and would delay `os.close`.
         self._pending[threading.get_ident()] = first
         try:
-            child = os.fork()
+            child = fork()
         finally:
             self._pending.clear()
         if not child and not self._has_run:  # Python ignores an exception in a hook, such as one from a signal handler.
@@ -1289,11 +1292,9 @@ def _reschedule_rotations() -> None:
     timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
     for handler in _log_handlers():
         if isinstance(handler, timed):
-            try:
-                written_at = os.stat(handler.baseFilename).st_mtime
-            except OSError:
-                written_at = time.time()
-            handler.rolloverAt = handler.computeRollover(int(written_at))
+            with contextlib.suppress(Exception):  # A subclass may skip the base's constructor and keep its own schedule.
+                written_at = os.stat(handler.baseFilename).st_mtime if os.path.exists(handler.baseFilename) else time.time()
+                handler.rolloverAt = handler.computeRollover(int(written_at))
 
 
 class _Copy:

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 import zhit
 from pools import IN_PROCESS, User, host, pool_of, status, wait_for_end
+from preloaded import Served
 from support import PATIENCE, equal, eventually, raises
 
 LIB = """
@@ -390,6 +391,32 @@ def test_only_one_copy_performs_an_overdue_rotation(here):
     code = "import logging.handlers; logging.root.addHandler(logging.handlers.TimedRotatingFileHandler('lines', 'D'))"
     in_copies(code, *(f"logging.warning({number})" for number in range(3)), processes=1)
     equal([path.read_text() for path in sorted(Path().glob("lines*"))], ["0\n1\n2\n", "old\n"])
+
+
+OWN_SCHEDULE = """
+import logging.handlers
+
+class Handler(logging.handlers.TimedRotatingFileHandler):
+    def __init__(self):
+        logging.handlers.BaseRotatingHandler.__init__(self, "lines", "a")
+    def shouldRollover(self, record):
+        return False
+
+logging.root.addHandler(Handler())
+"""
+
+
+def test_a_timed_handler_may_keep_its_own_schedule(here):
+    in_copies(OWN_SCHEDULE, "logging.warning(0)", "logging.warning(1)", processes=1)
+    equal(Path("lines").read_text(), "0\n1\n")
+
+
+def test_a_template_under_gevent_notices_a_child_that_exits_at_once(site):
+    code = "import gevent.monkey; gevent.monkey.patch_all(socket=False, thread=False, select=False)\n"
+    code += "os.register_at_fork(after_in_parent=lambda: os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT))"
+    served = Served(site, code, "--processes", "1", "--max-hits", "1")
+    templates, pids = zip(*(served(IDS) for _ in range(3)))
+    equal((len({*templates}), len({*pids})), (1, 3))
 
 
 def test_plain_forks_share_those_things(site):
