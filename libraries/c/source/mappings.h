@@ -5,17 +5,19 @@
 #define ZHIT_OMP_PAUSE_SOFT_ 1
 
 /* These references are weak, so a program needs neither -ldl nor -fopenmp. */
-static void *zhit_dlopen_(const char *, int) __attribute__((weakref("dlopen")));
 static void *zhit_dlsym_(void *, const char *) __attribute__((weakref("dlsym")));
 static int zhit_omp_pause_(int) __attribute__((weakref("omp_pause_resource_all")));
 
 /** Returns 0 if this runtime is too old. */
 static inline int zhit_pause_libgomp_(const char *path) {
-    if (!zhit_dlopen_ || !zhit_dlsym_) {
+    void *symbol = zhit_dlsym_ ? zhit_dlsym_(NULL, "dlopen") : NULL; /* a direct reference makes -static warn */
+    if (!symbol) {
         return zhit_omp_pause_ != NULL;
     }
-    void *library = zhit_dlopen_(path, ZHIT_RTLD_LOADED_);
-    void *symbol = library ? zhit_dlsym_(library, "omp_pause_resource_all") : NULL;
+    void *(*open_library)(const char *, int);
+    memcpy((void *)&open_library, (const void *)&symbol, sizeof open_library);
+    void *library = open_library(path, ZHIT_RTLD_LOADED_);
+    symbol = library ? zhit_dlsym_(library, "omp_pause_resource_all") : NULL;
     int (*pause_all)(int);
     memcpy((void *)&pause_all, (const void *)&symbol, sizeof pause_all);
     return symbol && !pause_all(ZHIT_OMP_PAUSE_SOFT_);

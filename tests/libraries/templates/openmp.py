@@ -6,7 +6,7 @@ from pathlib import Path
 
 import fixtures
 from preloaded import Served
-from support import Site, equal, eventually
+from support import LIBRARIES, Site, equal, eventually
 
 MODEL = """
 #include <omp.h>
@@ -47,6 +47,14 @@ static void *idle(void *unused) { for (;;) pause(); }
 int warm_up(void) { pthread_t thread; return pthread_create(&thread, 0, idle, 0); }
 int work(void) { return 3; }
 """
+LINKED = """
+#include "zhit.h"
+static void call(void *state, zhit_hit *hit) {}
+int main(void) {
+    zhit_server server = {.size = sizeof server, .call = call};
+    return zhit_serve(&server, NULL);
+}
+"""
 
 
 def check(pool, model):
@@ -69,3 +77,7 @@ with Site() as site:
     old = shutil.copy(fixtures.c(OLD_RUNTIME, "-shared", "-fPIC", name="old.c"), site.folder / "libgomp-old.so")
     for log in check("old", old):
         eventually("the log has the remedy", lambda log=log: "OpenMP" in site.log(log) and "OMP_NUM_THREADS=1" in site.log(log))
+
+    # The search for runtimes adds no warning to a static link.
+    site.run("gcc", "-static", "-pthread", f"-I{LIBRARIES}/c", site.write("linked.c", LINKED))
+    assert "dlopen" not in site.log("run")
