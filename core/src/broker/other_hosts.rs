@@ -60,11 +60,10 @@ impl OtherHosts {
         self.serving(pool).any(|(.., slots)| fits(slots.server))
     }
 
-    /// Number of idle slots on the hosts that have a healthy worker of this pool; `None`: no host has one.
-    pub(super) fn healthy_idle(&self, pool: &str) -> Option<u32> {
-        let all = self.serving(pool).map(|(.., slots)| slots);
-        let healthy = all.filter(|slots| slots.server == ServerState::Working && !slots.is_failing);
-        healthy.map(|slots| slots.idle).reduce(u32::saturating_add)
+    /// Whether another host has a healthy worker of this pool.
+    pub(super) fn have_healthy(&self, pool: &str) -> bool {
+        let mut all = self.serving(pool).map(|(.., slots)| slots);
+        all.any(|slots| slots.server == ServerState::Working && !slots.is_failing)
     }
 
     /// Number of idle slots of a pool on all other hosts.

@@ -2,6 +2,8 @@
 //!
 //! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a client in the
 //! queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
+//!
+//! A hold lasts an interval even if NEWS reports no idle slot, because with `--max-hits` a free slot is often between two servers.
 
 use std::time::Duration;
 
@@ -9,9 +11,6 @@ use super::Shared;
 use super::registry::{Among, SlotKey};
 use crate::protocol::message::Open;
 use crate::protocol::mutation::{Rule, is_off};
-
-/// A hold lasts this fraction of an interval, which is enough for WANT and ROOM to reach a distant host and return.
-const HOLDS_PER_INTERVAL: u32 = 4;
 
 /// How often in an interval the broker looks for holds that have ended.
 pub(super) const HOLD_CHECKS_PER_INTERVAL: u32 = 16;
@@ -22,6 +21,8 @@ pub(super) enum Hold {
     Nobody,
     /// Clients that can move to another host, until they have waited this long.
     Movers(Duration),
+    /// All but `--on`, until they have waited this long, because a healthy server of this host is starting.
+    ForStart(Duration),
     /// All but `--on`, because a healthy server of this host can wake.
     Everybody,
 }
@@ -31,14 +32,14 @@ impl Hold {
     pub(super) fn outlasts(self, waited: Duration) -> bool {
         match self {
             Self::Nobody => false,
-            Self::Movers(limit) => waited < limit || is_off(Rule::EndlessHold),
+            Self::Movers(limit) | Self::ForStart(limit) => waited < limit || is_off(Rule::EndlessHold),
             Self::Everybody => true,
         }
     }
 
     pub(super) fn applies_to(self, open: &Open, waited: Duration) -> bool {
         let waited = if open.was_queued { waited } else { Duration::ZERO };
-        !open.is_pinned && (open.moves || matches!(self, Self::Everybody)) && self.outlasts(waited)
+        !open.is_pinned && (open.moves || !matches!(self, Self::Movers(_))) && self.outlasts(waited)
     }
 }
 
@@ -53,10 +54,12 @@ impl Shared {
         {
             return Hold::Everybody;
         }
-        match self.other_hosts.healthy_idle(pool) {
-            None if !self.is_new() => Hold::Nobody,
-            None | Some(0) => Hold::Movers(self.config.interval / HOLDS_PER_INTERVAL),
-            Some(_) => Hold::Movers(self.config.interval),
+        if self.registry.has_healthy_starter(pool) {
+            Hold::ForStart(self.config.interval)
+        } else if self.is_new() || self.other_hosts.have_healthy(pool) {
+            Hold::Movers(self.config.interval)
+        } else {
+            Hold::Nobody
         }
     }
 

@@ -1,7 +1,7 @@
 use super::super::testing::{INTERVAL, config, peer, receive, register};
 use super::*;
 use crate::broker::Machine;
-use crate::protocol::mesh::Want;
+use crate::protocol::mesh::{News, PoolNews, Want};
 use crate::protocol::message::{Demand, Disconnect, Open, Ping, RefusalReason, Register, ServerState};
 use crate::protocol::{Attach, Attempt, HitKey};
 
@@ -275,6 +275,41 @@ fn only_a_pinned_client_gets_a_failing_worker_while_a_healthy_server_sleeps() {
     let mut ask = |number, is_pinned| result(broker.receive("a", open(number, "default", is_pinned)));
     assert_eq!(ask(1, false), Err(Some(RefusalReason::Busy)));
     assert_eq!(ask(2, true), Ok((peer("w1.2"), true)));
+}
+
+/// Checks that a client gets the failing worker only after it has waited for an interval.
+fn assert_is_held(broker: &mut Broker, moves: bool) {
+    let (held, served) = (Err(Some(RefusalReason::Busy)), Ok((peer("w1.2"), true)));
+    for (number, waited_ms, expected) in [(1, 999, held), (2, 1000, served)] {
+        let mut message = open(number, "default", false);
+        if let Message::Open(open) = &mut message {
+            (open.moves, open.was_queued, open.waited_ms) = (moves, true, waited_ms);
+        }
+        assert_eq!(result(broker.receive("a", message)), expected);
+    }
+}
+
+#[test]
+fn a_client_waits_for_a_healthy_worker_that_is_between_two_servers() {
+    let mut broker = with_failing_worker();
+    broker.add_worker(2, |worker| worker.server = ServerState::Starting);
+    assert_is_held(&mut broker, false);
+}
+
+#[test]
+fn a_client_waits_for_a_healthy_host_that_is_between_two_servers() {
+    let mut broker = with_failing_worker();
+    let pool = PoolNews {
+        pool: "default".to_owned(),
+        slots: 2,
+        ..PoolNews::default()
+    };
+    let news = News {
+        pools: vec![pool],
+        ..News::default()
+    };
+    broker.machine.shared.other_hosts.set_news("beta", news);
+    assert_is_held(&mut broker, true);
 }
 
 #[test]

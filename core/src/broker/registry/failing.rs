@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{Pool, Registry, Worker};
 use crate::protocol::Moment;
+use crate::protocol::message::ServerState;
 use crate::protocol::mutation::{Rule, is_off};
 
 /// The workers whose slots a client may get.
@@ -55,5 +56,14 @@ impl Registry {
     /// Whether only such workers can serve it.
     pub(in crate::broker) fn is_failing(&self, pool: &str) -> bool {
         self.pools.get(pool).is_some_and(Pool::is_failing)
+    }
+
+    /// Whether a healthy worker of this pool is waiting for its next server to start.
+    pub(in crate::broker) fn has_healthy_starter(&self, pool: &str) -> bool {
+        let mut starting = self
+            .workers
+            .values()
+            .filter(|worker| worker.server.0 == ServerState::Starting);
+        !self.is_failing(pool) && starting.any(|worker| worker.pool == pool && worker.stays() && !worker.is_failing())
     }
 }
