@@ -39,6 +39,7 @@ impl Fleet {
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
         let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
         self.fallback = self.next_fallback(policy).filter(|_| has_predecessor);
+        self.complete_fallback(now, out);
         let old = self.fallback.map_or(Old::Servers, |_| Old::Template);
         self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
         self.begin_version(now, policy, Attempts::Unlimited, out);
@@ -91,6 +92,19 @@ impl Fleet {
             .usable(version.number)
             .filter(|_| !policy.stops_first)
             .and(Some(version))
+    }
+
+    /// If the latest version becomes the fallback, renews the positions that still await their turn. Otherwise they would run an even
+    /// older version until another one passes its trial.
+    fn complete_fallback(&mut self, now: Moment, out: &mut Vec<Action>) {
+        let Some(fallback) = self.fallback.filter(|fallback| fallback.number == self.latest.number) else {
+            return;
+        };
+        for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
+            if first.is_none() {
+                position.renew(now, fallback, out);
+            }
+        }
     }
 
     /// A request has succeeded on the latest version.

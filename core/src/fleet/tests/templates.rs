@@ -104,6 +104,28 @@ fn the_old_template_outlasts_several_bad_releases() {
 }
 
 #[test]
+fn an_accepted_release_reaches_all_positions_even_if_a_bad_one_follows_at_once() {
+    let (mut world, policy) = (
+        World::new(0, 4),
+        Policy {
+            max_hits: None,
+            ..FRESH
+        },
+    );
+    for _ in 0..2 {
+        world.reload(Release::Good, policy);
+        world.run(5000);
+    }
+    world.request(1);
+    world.run(40);
+    assert_eq!(std::mem::take(&mut world.seen.answers), [1]);
+    world.reload(Release::CannotStart, policy);
+    world.run(5000);
+    assert_eq!(answers(&mut world, 4), [1; 4]);
+    assert!(world.templates.values().eq(&[1]));
+}
+
+#[test]
 fn a_broken_edit_has_no_fallback() {
     let mut world = reloaded(Release::CannotStart, FRESH);
     world
