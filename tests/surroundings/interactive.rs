@@ -82,6 +82,8 @@ pub(crate) fn trials() -> Vec<Test> {
     let others = [
         test(&["gnuplot"], a_png_arrives_unchanged),
         test(&["sqlite3"], an_echo_does_not_end_the_reply),
+        test(&["bash"], a_backslash_or_a_trace_does_not_capture_the_mark),
+        test(&["bc"], a_long_line_does_not_split_the_mark),
     ];
     programs.into_iter().chain(others).collect()
 }
@@ -142,6 +144,22 @@ fn a_png_arrives_unchanged() {
     let host = serving("gnuplot", "");
     let script = "echo 'set term png; plot sin(x)' >plot; gnuplot plot >wanted; zhit client <plot | cmp - wanted && head -c 4 wanted";
     assert_eq!(bash(&host, script).code(0).stdout, b"\x89PNG");
+    host.stop();
+}
+
+fn a_backslash_or_a_trace_does_not_capture_the_mark() {
+    let host = serving("bash", "");
+    host.patient_client(&["echo a \\"]).run().code(0).wrote("a\n");
+    let requests = ["exec 2>&1; set -x", "set +x", "echo b"];
+    let text = host.patient_client(&requests).run().code(0).text();
+    assert!(text.ends_with("\n+ set +x\nb\n"), "{text}");
+    host.stop();
+}
+
+fn a_long_line_does_not_split_the_mark() {
+    let host = serving("bc", "");
+    let wanted = format!("1{}\n", "0".repeat(60));
+    host.patient_client(&["print 10^60"]).run().code(0).wrote(&wanted);
     host.stop();
 }
 
