@@ -84,6 +84,7 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&["sqlite3"], an_echo_does_not_end_the_reply),
         test(&["bash"], a_backslash_or_a_trace_does_not_capture_the_mark),
         test(&["bc"], a_long_line_does_not_split_the_mark),
+        test(&["gdb"], an_empty_line_does_not_repeat_the_end_command),
     ];
     programs.into_iter().chain(others).collect()
 }
@@ -171,5 +172,12 @@ fn an_echo_does_not_end_the_reply() {
         .code(0)
         .text();
     assert!(text.contains("\n42\n") && text.ends_with("\n1\n"), "{text}");
+    host.stop();
+}
+
+fn an_empty_line_does_not_repeat_the_end_command() {
+    let host = serving("gdb", "DEBUGINFOD_URLS=");
+    let text = host.patient_client(&["p 1", ""]).run().code(0).text();
+    assert_eq!(text, "$1 = 1\n$2 = 1\n");
     host.stop();
 }
