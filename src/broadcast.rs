@@ -2,12 +2,15 @@
 //!
 //! `run` has the loop and the I/O. The pure modules are [`coordinator`](zhit_core::broadcast::coordinator), which decides whom to ask and when the
 //! broadcast is over, [`member`](zhit_core::broadcast::member) with the result of one worker, `report` with the output, and `omitted` with the
-//! notes about what was not asked.
+//! notes about what was not asked. `unfinished` has the notes about commands that wait or still run, and `backlog` the streamed
+//! lines that wait for their reader.
 
+mod backlog;
 mod omitted;
 mod options;
 mod report;
 mod run;
+mod unfinished;
 
 pub use options::{BroadcastOptions, ReportFormat};
 pub use run::run;

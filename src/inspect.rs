@@ -31,6 +31,7 @@ use crate::os::signals::Stop;
 use crate::runtime::RuntimePath;
 use crate::term::exit::Failure;
 
+mod broadcasts;
 mod close;
 mod cluster;
 mod drain;

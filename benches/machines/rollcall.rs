@@ -25,9 +25,7 @@ fn config() -> Config {
         body: Bytes::from_static(b"hello"),
         patience: Duration::from_secs(5),
         interval: Duration::from_secs(1),
-        timeout: None,
-        batch: None,
-        stop_after: None,
+        ..Config::default()
     }
 }
 
@@ -38,11 +36,13 @@ fn messages() -> Vec<Message> {
         pool: "default".to_owned(),
         draining: false,
         is_private: false,
+        can_cancel: true,
     };
     let roster = Message::Roster(Roster {
         id: ID,
         total: MEMBERS,
         members: (1..=MEMBERS).map(enrolled).collect(),
+        unfinished: Vec::new(),
     });
     let receipts = (1..=MEMBERS).map(|number| {
         Message::Answer(Answer {

@@ -3,11 +3,24 @@
 pub mod answers;
 pub mod coordinator;
 pub mod member;
+pub mod stream;
 pub mod target;
 #[doc(hidden)]
 pub mod testing;
 
 pub use target::Targets;
+
+/// What the issuer wants from the workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Mode {
+    /// Run the request, and reply at its end.
+    #[default]
+    Reply,
+    /// Run the request, and send the output as it is written (`--stream`).
+    Stream,
+    /// Cancel another issuer's broadcast (`--cancel`).
+    Cancel,
+}
 
 /// How many workers to ask at a time (`--batch`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,6 +17,7 @@
 //! | `guests` | checks the permissions of guests |
 
 mod backlogs;
+mod broadcasts;
 mod end_orders;
 mod ended_hits;
 mod guests;
@@ -64,7 +65,7 @@ use crate::protocol::limits::{
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
     BacklogReport, Direction, Disconnect, Drain, HostState, LayoutState, Manage, Message, Open, Order, Ping, Placement,
-    Pong, PoolQueue, Probe, Recall, RefusalReason, Usage, Withdraw,
+    Pong, PoolQueue, Probe, Recall, RefusalReason, Roll, Usage, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
@@ -298,9 +299,13 @@ impl Machine {
             Message::Probe(probe) => shared.forward_probe(from, &probe),
             Message::EndHit(end) => self.leasing.on_end_hit(shared, from, &end),
             Message::Ask(ask) => shared.forward_ask(from, &ask),
-            Message::State(_) | Message::Answer(_) => shared.forward_reply(from, message),
+            Message::Answer(ref answer) => {
+                self.members.broadcasts.on_answer(shared, from, answer);
+                shared.forward_reply(from, message);
+            }
+            Message::State(_) => shared.forward_reply(from, message),
             // Rule B1: while unknown workers may still register, do not answer. The issuer repeats ROLL.
-            Message::Roll(roll) if !self.leasing.may_miss_workers(shared.now) => {
+            Message::Roll(roll) if roll == Roll::UNFINISHED || !self.leasing.may_miss_workers(shared.now) => {
                 self.members.on_roll(shared, from, &roll);
             }
             Message::Roll(_) => {}
@@ -364,6 +369,7 @@ impl Machine {
             nonce,
             host: config.host.clone(),
             pid: config.pid,
+            has_broadcasts: self.members.broadcasts.list(&self.shared, from).next().is_some(),
             term: config.term,
             uptime_ms: self.shared.now.since(self.shared.started_at).as_millis() as u64,
             version: env!("CARGO_PKG_VERSION").to_owned(),

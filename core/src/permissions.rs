@@ -56,11 +56,15 @@ pub const TABLE: [(Command, AccessRole, &str); 17] = [
         AccessRole::Client,
         "end one of its own Hits, and as an operator any Hit",
     ),
-    (Command::Roll, AccessRole::Operator, "broadcast: list the workers"),
+    (
+        Command::Roll,
+        AccessRole::Operator,
+        "broadcast: list the workers, or the broadcasts that run or wait",
+    ),
     (
         Command::Ask,
         AccessRole::Operator,
-        "broadcast: run a request, or acknowledge the answer",
+        "broadcast: run or cancel a request, pull its output, or acknowledge the answer",
     ),
     (
         Command::Check,

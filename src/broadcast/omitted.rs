@@ -30,9 +30,11 @@ pub(super) fn notes(all: &Coordinator) -> Vec<String> {
     let missing = missing(all, &empty, &late);
     if !missing.is_empty() {
         let tagged = if targets.tagged.is_some() { " with this tag" } else { "" };
+        let has_except = !targets.except.is_empty() || !targets.except_tagged.pools.is_empty();
+        let except = if has_except { " outside --except" } else { "" };
         let names = fold(&missing);
         notes.push(format!(
-            "not asked: {}, which --to names, because there is no such worker{of_pool}{tagged}",
+            "not asked: {}, which --to names, because there is no such worker{of_pool}{tagged}{except}",
             one_line(&names)
         ));
     }
@@ -70,6 +72,7 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
     let is_explained = |glob: &Glob| {
         let is_of_hosts = !glob.text().contains('/');
         has_match(glob)
+            || all.config().targets.excludes(glob.text())
             || silent.iter().any(|host| glob.matches_host(host))
             || (is_of_hosts && empty.iter().any(|host| glob.matches_host(host)))
     };

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::{Books, Member, Verdict};
-use zhit_core::protocol::message::{FailedServer, WorkState};
+use zhit_core::protocol::message::{Channel, FailedServer, WorkState};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, one_line};
 
 use super::ReportFormat;
-use crate::term::{Paint, Screen, fold, json};
+use crate::term::{Output, Paint, Screen, fold, json};
 
 /// Text that is ready to be printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Report {
         match self.format {
             ReportFormat::Jsonl => text.out.extend(json::line(&object(now, member)).into_bytes()),
             ReportFormat::Text if !self.folded => {
-                self.reply(&format!("{}: ", member.name()), &member.reply, &mut text.out);
+                add_lines(self.out, &format!("{}: ", member.name()), &member.reply, &mut text.out);
                 text.err += &warning(&member.name(), &member.warning);
                 text.err += &self.verdict(member);
             }
@@ -87,17 +87,22 @@ impl Report {
         let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
     }
 
-    /// Adds the lines of a reply, each after `before`. On a terminal, control characters are escaped.
-    fn reply(&self, before: &str, reply: &[u8], out: &mut Vec<u8>) {
-        for line in reply.split_inclusive(|byte| *byte == b'\n') {
-            let mut escaper = Escaper::new(self.out.is_terminal());
-            out.extend_from_slice(before.as_bytes());
-            out.extend_from_slice(&escaper.feed(line));
-            out.extend(escaper.finish());
+    /// The text for streamed lines, and where it goes.
+    pub(super) fn lines(&self, member: &Member, channel: Channel, lines: &[u8]) -> (Output, Vec<u8>) {
+        let (output, screen, stream) = match channel {
+            Channel::Body => (Output::Stdout, self.out, "stdout"),
+            Channel::Stderr | Channel::Note => (Output::Stderr, self.err, "stderr"),
+        };
+        let (name, mut out) = (member.name(), Vec::new());
+        if self.format == ReportFormat::Text {
+            add_lines(screen, &format!("{name}: "), lines, &mut out);
+            return (output, out);
         }
-        if reply.last().is_some_and(|last| *last != b'\n') {
-            out.push(b'\n');
+        for text in String::from_utf8_lossy(lines).split_terminator('\n') {
+            let object = json!({ "kind": "line", "member": name, "stream": stream, "text": text });
+            out.extend(json::line(&object).into_bytes());
         }
+        (Output::Stdout, out)
     }
 
     /// The line on stderr for a worker that did not succeed; otherwise nothing.
@@ -130,7 +135,7 @@ impl Report {
             let head = format!("{} ({}){status}", fold(&names), names.len());
             out.extend_from_slice(self.out.paint(Paint::Strong, &head).as_bytes());
             out.push(b'\n');
-            self.reply("  ", reply, out);
+            add_lines(self.out, "  ", reply, out);
         }
     }
 
@@ -152,6 +157,19 @@ impl Report {
             line += &self.err.paint(Paint::Bad, &format!("{count} {word}"));
         }
         line
+    }
+}
+
+/// Adds the lines of a reply, each after `before`. On a terminal, control characters are escaped.
+fn add_lines(screen: Screen, before: &str, reply: &[u8], out: &mut Vec<u8>) {
+    for line in reply.split_inclusive(|byte| *byte == b'\n') {
+        let mut escaper = Escaper::new(screen.is_terminal());
+        out.extend_from_slice(before.as_bytes());
+        out.extend_from_slice(&escaper.feed(line));
+        out.extend(escaper.finish());
+    }
+    if reply.last().is_some_and(|last| *last != b'\n') {
+        out.push(b'\n');
     }
 }
 
@@ -243,7 +261,7 @@ pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) 
             began as f64 + start,
             member.took(now).as_secs_f64(),
             all.config().body.len(),
-            member.reply.len(),
+            member.reply_bytes(),
             one_line(request)
         );
     }
@@ -266,7 +284,7 @@ fn object(now: Moment, member: &Member) -> Value {
         "elapsed_ms": json::millis(member.took(now)),
         // JSON needs text, so invalid UTF-8 is replaced.
         "reply": String::from_utf8_lossy(&member.reply),
-        "bytes": member.reply.len(),
+        "bytes": member.reply_bytes(),
         "warning": Some(&member.warning).filter(|warning| !warning.is_empty()),
         "failed_servers": member.failed_servers.as_ref().map(|all| all.iter().map(server_object).collect::<Value>()),
     });

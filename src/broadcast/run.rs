@@ -7,14 +7,18 @@ use std::io::{Read as _, Write as _};
 
 use bytes::Bytes;
 use zhit_core::Exit;
+use zhit_core::broadcast::Mode;
 use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
 use zhit_core::broadcast::member::Member;
 use zhit_core::protocol::limits::{
     BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CHUNK_BYTES_MAX, CONNECT_TIMEOUT, MESSAGES_PER_TURN_MAX,
 };
 use zhit_core::protocol::{Message, Moment};
+use zhit_core::text::human::count;
 
+use super::backlog::Backlog;
 use super::report::{self, Report, ReportText};
+use super::unfinished::{Blockers, still_running};
 use super::{BroadcastOptions, omitted};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
@@ -22,7 +26,7 @@ use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
 use crate::runtime::{RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Output, Screen, Stdin, error, fold, note, print, shell};
+use crate::term::{Bar, Output, Screen, Stdin, error, fold, note, shell};
 
 /// Most outstanding workers that the progress bar names. Its line is too short for more.
 const NAMES_FOLDED_MAX: usize = 256;
@@ -100,6 +104,8 @@ struct Runner<'a> {
     places: HashMap<&'a str, usize>,
     /// Text to print at the end of this turn.
     pending: ReportText,
+    backlog: Backlog,
+    blockers: Blockers,
     /// Why stdout cannot be written any more. With a job log, the broadcast continues.
     stdout_failure: Option<Failure>,
     coordinator: Coordinator,
@@ -125,8 +131,10 @@ impl<'a> Runner<'a> {
         let waker = Waker::new()?;
         stop.register(&waker);
         let mut config = options.config.clone();
-        config.body = request(options, stop, &waker)?;
-        getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;
+        if config.mode != Mode::Cancel {
+            config.body = request(options, stop, &waker)?;
+            getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;
+        }
         let (dealer, here) = (Dealer::new(context)?, &options.place.host);
         let silence_max = options.timing.silence_max();
         let brokers = BrokerClient::new(dealer, home, here, &options.others, silence_max)?;
@@ -135,6 +143,8 @@ impl<'a> Runner<'a> {
             options,
             places: options.config.hosts.iter().map(String::as_str).zip(0..).collect(),
             pending: ReportText::default(),
+            backlog: Backlog::default(),
+            blockers: Blockers::default(),
             stdout_failure: None,
             report: Report {
                 format: options.format,
@@ -155,7 +165,13 @@ impl<'a> Runner<'a> {
 
     /// Runs until all results are known, or a signal ends the command.
     fn run(&mut self) -> Result<(), Failure> {
-        while self.coordinator.phase() != Phase::Closed && self.stop.stage() == 0 && !self.is_pointless() {
+        // The first signal cancels a stream, and the second one ends it.
+        let signals_max = u8::from(self.options.config.mode == Mode::Stream);
+        while self.coordinator.phase() != Phase::Closed && self.stop.stage() <= signals_max && !self.is_pointless() {
+            if signals_max > 0 && self.stop.stage() > 0 && !self.coordinator.is_cancelling() {
+                self.pending.err += "cancelling; press Ctrl-C again to exit without waiting\n";
+                self.coordinator.cancel(clock::now(), &mut self.actions);
+            }
             self.receive()?;
             self.try_other_broker()?;
             if !self.coordinator.has_reached_broker() {
@@ -164,12 +180,17 @@ impl<'a> Runner<'a> {
             self.coordinator.on_tick(clock::now(), &mut self.actions);
             self.perform()?;
             self.print_pending();
+            let is_behind = self.backlog.blocked().is_some();
+            self.coordinator
+                .pause_output(clock::now(), is_behind, &mut self.actions);
+            self.perform()?;
             self.draw();
             if self.coordinator.phase() != Phase::Closed && !self.is_pointless() {
                 self.wait()?;
             }
         }
         self.coordinator.end();
+        self.coordinator.flush_output(&mut self.actions);
         self.coordinator.confirm_answers(&mut self.actions);
         self.perform()?;
         self.print_pending();
@@ -263,6 +284,10 @@ impl<'a> Runner<'a> {
                     // again.
                     let (Sent::Done | Sent::NoRoute) = self.brokers.send(host, &message)?;
                 }
+                Action::Lines(place, channel, lines) => {
+                    let (output, text) = self.report.lines(&self.coordinator.members()[place], channel, &lines);
+                    self.queue(output, text);
+                }
                 Action::Settled(place) => {
                     let member = &self.coordinator.members()[place];
                     self.report.settled(clock::now(), member, &mut self.pending);
@@ -272,17 +297,25 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Prints the pending text.
-    fn print_pending(&mut self) {
-        let ReportText { out: replies, err } = std::mem::take(&mut self.pending);
-        if !replies.is_empty() && self.stdout_failure.is_none() {
-            let write = || print(&mut Output::Stdout, &replies);
-            self.stdout_failure = self.bar.with_hidden(Output::Stdout, &replies, write).err();
+    fn queue(&mut self, output: Output, text: Vec<u8>) {
+        if output == Output::Stderr || self.stdout_failure.is_none() {
+            self.backlog.push(output, text);
         }
-        if !err.is_empty() && !self.is_pointless() {
-            // An error of stderr cannot be reported anywhere.
-            let write = || Output::Stderr.write_all(err.as_bytes());
-            let _ = self.bar.with_hidden(Output::Stderr, err.as_bytes(), write);
+    }
+
+    /// Prints the pending text. Only a running stream leaves some of it for later.
+    fn print_pending(&mut self) {
+        let ReportText { out, mut err } = std::mem::take(&mut self.pending);
+        self.blockers.report(clock::now(), &self.coordinator, &mut err);
+        self.queue(Output::Stdout, out);
+        self.queue(Output::Stderr, err.into_bytes());
+        let may_block = self.options.config.mode != Mode::Stream || self.coordinator.phase() == Phase::Closed;
+        while !self.is_pointless()
+            && let Err(failure) = self.backlog.write(&mut self.bar, may_block)
+        {
+            if self.stdout_failure.replace(failure).is_some() {
+                break;
+            }
         }
     }
 
@@ -313,6 +346,9 @@ impl<'a> Runner<'a> {
         let mut poll = Poll::new();
         let broker = self.brokers.watch(&mut poll);
         poll.fd(&self.waker, Interest::READ);
+        if let Some(output) = self.backlog.blocked() {
+            poll.fd(output, Interest::WRITE);
+        }
         let ready = poll.wait(Some(timeout))?;
         self.waker.drain();
         if self.brokers.has_connected(&ready, broker) {
@@ -328,6 +364,9 @@ impl<'a> Runner<'a> {
             let notes = omitted::notes(&self.coordinator).into_iter();
             let notes = notes.chain(self.unknown_hosts());
             notes.for_each(|text| note(&format_args!("broadcast: {text}")));
+        }
+        if self.coordinator.timed_out() || self.stop.stage() > 0 {
+            self.pending.err.extend(still_running(&self.coordinator));
         }
         self.report.closed(clock::now(), &self.coordinator, &mut self.pending);
         self.print_pending();
@@ -363,6 +402,13 @@ impl<'a> Runner<'a> {
         } else if let (0, Some(why)) = (all.books().expected, &self.options.unlisted_pool) {
             error(&format_args!("broadcast: {why}"));
             return Exit::Usage;
+        } else if let (Some(found), Some(wanted)) = (all.too_few(), all.config().expect) {
+            error(&format_args!(
+                "broadcast: nobody was asked: --expect is {wanted}, but zhit found {}; to see all workers, run {} ping",
+                count(found as u64, "matching worker"),
+                shell::zhit()
+            ));
+            return Exit::Incomplete;
         } else if all.books().expected == 0 && !self.options.allow_none {
             let pool = self.options.config.targets.pool.as_ref();
             let pool = pool.map_or_else(String::new, |pool| {

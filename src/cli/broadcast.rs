@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use clap::Args;
 use zhit_core::broadcast::target::{Glob, Targets};
-use zhit_core::broadcast::{Batch, coordinator};
+use zhit_core::broadcast::{Batch, Mode, coordinator};
 use zhit_core::protocol::Timing;
+use zhit_core::protocol::ids::BroadcastId;
 
 use super::flags::{JsonArgs, TimingArgs};
 use super::hosts::{is_guest, is_outside, other_hosts, unknown_host};
@@ -38,6 +39,22 @@ pub(super) struct BroadcastArgs {
     /// add up, and so do several tags. If you give names and tags, a worker must match both a name and a tag.
     #[arg(long, value_name = "WORKERS")]
     to: Vec<String>,
+    /// Leave out these workers; takes the same patterns and tags as --to
+    ///
+    /// A worker is left out if it matches any name or tag. A host that is left out as a whole is not asked, so it may be down.
+    #[arg(long, value_name = "WORKERS")]
+    except: Vec<String>,
+    /// Ask nobody, and exit with 3, if fewer than N workers match
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with = "allow_none")]
+    expect: Option<u32>,
+    /// Print each line as it is written; Ctrl-C then cancels the broadcast
+    #[arg(long)]
+    stream: bool,
+    /// Cancel the broadcast with this id, which zhit ping shows
+    ///
+    /// Workers drop the broadcast if it waits, and end its command if it runs. Without --pool, the workers of all pools are told.
+    #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "stop_after", "expect"])]
+    cancel: Option<BroadcastId>,
     /// Ask this many workers at a time, such as 4 or 25%
     #[arg(long, value_name = "BATCH", value_parser = batch)]
     batch: Option<Batch>,
@@ -71,6 +88,25 @@ pub(super) struct BroadcastArgs {
     pub(super) timing: TimingArgs,
 }
 
+fn id(text: &str) -> Result<BroadcastId, String> {
+    let id = u128::from_str_radix(text, 16)
+        .ok()
+        .map(|number| BroadcastId(number.to_be_bytes()));
+    id.filter(|id| id.to_string().eq_ignore_ascii_case(text))
+        .ok_or_else(|| "the id of a broadcast has 32 hexadecimal digits; copy it from zhit ping".to_owned())
+}
+
+fn mode(args: &BroadcastArgs) -> Result<Mode, String> {
+    if !args.stream {
+        return Ok(args.cancel.map_or(Mode::Reply, |_| Mode::Cancel));
+    }
+    if args.fold || args.format == ReportFormat::Json {
+        let text = "cannot use --stream with --fold or --format json: they print only at the end; omit them, or use --format jsonl";
+        return Err(text.to_owned());
+    }
+    Ok(Mode::Stream)
+}
+
 pub(super) fn options(
     place: Place,
     args: BroadcastArgs,
@@ -84,7 +120,8 @@ pub(super) fn options(
             id.to_string_lossy()
         ));
     }
-    if args.request.is_none() && stdin_is_terminal {
+    let mode = mode(&args)?;
+    if args.request.is_none() && mode != Mode::Cancel && stdin_is_terminal {
         let text =
             "there is no REQUEST, and stdin is a terminal: add a REQUEST, or redirect stdin from a file or a pipe";
         return Err(text.to_owned());
@@ -93,13 +130,19 @@ pub(super) fn options(
         let text = "--fold works only with --format text, because json and jsonl list every worker: omit one of them";
         return Err(text.to_owned());
     }
+    let all = args.all || (mode == Mode::Cancel && args.pool.is_none());
     let pool = args.pool.unwrap_or_else(|| default_pool(layout));
-    let is_listed = args.all || layout.pools.is_empty() || layout.pools.contains_key(&pool);
+    let is_listed = all || layout.pools.is_empty() || layout.pools.contains_key(&pool);
     let unlisted_pool = (!is_listed).then(|| {
         let listed = names(&layout.pools);
         format!("the layout has no pool {pool}, and no worker of this pool matches; there are: {listed}")
     });
-    let targets = targets((!args.all).then_some(pool), &args.to, &place.host, layout)?;
+    let except = targets(None, &args.except, &place.host, layout)?;
+    let targets = Targets {
+        except: except.globs,
+        except_tagged: except.tagged.unwrap_or_default(),
+        ..targets((!all).then_some(pool), &args.to, &place.host, layout)?
+    };
     let others = layout.hosts.keys().filter(|host| **host != place.host);
     // A guest's machine has no workers of the cluster.
     let hosts = Some(&place.host)
@@ -118,6 +161,9 @@ pub(super) fn options(
             timeout: args.timeout,
             batch: args.batch,
             stop_after: args.stop_after,
+            expect: args.expect,
+            mode,
+            id: args.cancel.unwrap_or_default(),
             ..coordinator::Config::default()
         },
         request: args.request.map(OsString::into_vec),

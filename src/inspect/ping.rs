@@ -1,5 +1,7 @@
 //! The pings of one command: to this host and the others, or to one host, worker or slot.
 
+use std::collections::BTreeSet;
+
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
 use zhit_core::text::one_line;
@@ -8,7 +10,7 @@ use super::inquiry::{Answer, Inquiry};
 use super::prober::{Obstacle, Prober};
 use super::report::Report;
 use super::rollout::Rollout;
-use super::{PingOptions, hosts, ready, slots};
+use super::{PingOptions, broadcasts, hosts, ready, slots};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
 use crate::runtime::RuntimeDir;
@@ -23,6 +25,8 @@ struct Series<'a> {
     screen: Screen,
     report: Report,
     rollout: Rollout,
+    /// The hosts where broadcasts run or wait.
+    broadcasting: BTreeSet<String>,
     /// Whether this machine is a guest's, and has no broker. Then only the hosts of the cluster are asked.
     is_without_broker: bool,
     /// Whether the broker of the target's host has answered a ping, or need not, because it was drained.
@@ -50,6 +54,7 @@ pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit,
         is_without_broker: prober.needs_no_broker(options)?,
         report: Report::new(options.format, screen, host, fits.then_some(&options.worker_command)),
         rollout: Rollout::default(),
+        broadcasting: BTreeSet::new(),
         options,
         prober,
         screen,
@@ -87,6 +92,13 @@ impl Series<'_> {
                 let answer = answer.unwrap_or_else(|| Answer::Silent(clock::now().since(ping_sent_at)));
                 self.report_answer(seq, &answer)?;
             }
+            let hosts = std::mem::take(&mut self.broadcasting);
+            if seq == 1 && !hosts.is_empty() {
+                print(
+                    &mut Output::Stdout,
+                    broadcasts::ask(self.options, &mut self.prober, hosts)?,
+                )?;
+            }
             if seq < self.options.count {
                 signal = self.prober.pause_until(ping_sent_at + self.options.interval)?;
             }
@@ -108,6 +120,11 @@ impl Series<'_> {
         })
     }
 
+    fn record(&mut self, pong: &Pong) {
+        self.rollout.add(pong);
+        self.broadcasting.extend(pong.has_broadcasts.then(|| pong.host.clone()));
+    }
+
     /// Whether a broker has answered that had to.
     const fn has_answer(&self) -> bool {
         self.is_answered || (self.is_without_broker && self.has_answer_from_others)
@@ -125,7 +142,7 @@ impl Series<'_> {
         let is_answered = matches!(answer, Answer::Pong(..));
         self.is_answered |= is_answered || matches!(answer, Answer::Off);
         if let Answer::Pong(pong, _) = answer {
-            self.rollout.add(pong);
+            self.record(pong);
             self.ask_slots(pong)?;
         } else if let Answer::Unreachable(reason) = answer {
             self.unreachable_reason = Some(reason.clone());
@@ -181,7 +198,7 @@ impl Series<'_> {
             .prober
             .ask_hosts(&Inquiry::of_hosts(&names, &[]), self.options.wait, uses_own_broker)?;
         self.is_incomplete |= answers.is_incomplete();
-        answers.pongs().for_each(|pong| self.rollout.add(pong));
+        answers.pongs().for_each(|pong| self.record(pong));
         self.has_answer_from_others |= answers.has_answer();
         if answers.has_answer() {
             self.announce_other_host();

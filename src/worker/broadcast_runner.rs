@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use zhit_core::broadcast::answers::expired;
 use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
 use zhit_core::protocol::message::{Answer, Ask, Channel, WorkState};
@@ -38,7 +39,11 @@ pub(super) struct BroadcastRunner {
     worker: Arc<Worker>,
     started_at: Moment,
     running: Option<Running>,
+    /// Output to stream. The caller takes it after each turn, before it passes on the answer.
+    pub(super) output: Output,
 }
+
+type Output = Vec<(BroadcastId, Channel, Bytes)>;
 
 /// The broadcast that runs.
 struct Running {
@@ -46,6 +51,7 @@ struct Running {
     handler: Box<dyn RunningHandler>,
     reply: Vec<u8>,
     reply_max: usize,
+    is_streamed: bool,
     /// The end of the handler's standard error.
     stderr: BytesMut,
     stall: Stall,
@@ -60,6 +66,7 @@ impl BroadcastRunner {
             worker,
             started_at: clock::now(),
             running: None,
+            output: Vec::new(),
         }
     }
 
@@ -92,6 +99,11 @@ impl BroadcastRunner {
             group_record: Some(file.broadcast_group()),
             ..worker.request_context(slot, &scratch, worker.options.grace)
         };
+        // Rule B6: this thread may have been delayed since the decision to run.
+        if let Some(answer) = expired(clock::now(), &ask) {
+            file.end_broadcast();
+            return Some(answer);
+        }
         let mut handler: Box<dyn RunningHandler> = match &worker.options.on_broadcast {
             OnBroadcast::Command(program) => handler::start(&Handler::Shell(program.clone()), &context, now),
             _ => Box::new(ServerBroadcast::new(Arc::clone(&worker.servers), id, &context, now)),
@@ -101,6 +113,7 @@ impl BroadcastRunner {
             id,
             handler,
             reply: Vec::new(),
+            is_streamed: ask.pull.is_some() && matches!(worker.options.on_broadcast, OnBroadcast::Command(_)),
             reply_max: (ask.reply_max as usize).min(BROADCAST_BYTES_MAX),
             stderr: BytesMut::new(),
             stall: Stall::new(now, worker.options.timing.patience),
@@ -112,7 +125,10 @@ impl BroadcastRunner {
 
     /// Does what is possible now. Returns the answer when the broadcast has ended.
     pub(super) fn turn(&mut self, now: Moment) -> Option<Answer> {
-        let ended = self.running.as_mut()?.turn(now, self.worker.options.grace)?;
+        let ended = self
+            .running
+            .as_mut()?
+            .turn(now, self.worker.options.grace, &mut self.output)?;
         let running = self.running.take()?;
         let is_cut = running.stderr.len() >= STDERR_SHOWN_BYTES;
         let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
@@ -143,6 +159,13 @@ impl BroadcastRunner {
         })
     }
 
+    /// Ends the command of this broadcast: with SIGTERM, and with SIGKILL after the grace period.
+    pub(super) fn stop(&mut self, now: Moment, id: BroadcastId) {
+        if let Some(running) = self.running.as_mut().filter(|running| running.id == id) {
+            running.handler.stop(now, Status::Cancelled, self.worker.options.grace);
+        }
+    }
+
     /// The running broadcast, and the state of its handler.
     pub(super) fn state(&self) -> Option<(BroadcastId, WorkState)> {
         self.running.as_ref().map(|running| (running.id, running.state))
@@ -163,15 +186,18 @@ impl BroadcastRunner {
 
 impl Running {
     /// Does what is possible now. Returns the end of the reply when the handler has ended.
-    fn turn(&mut self, now: Moment, grace: Duration) -> Option<Reply> {
+    fn turn(&mut self, now: Moment, grace: Duration, streamed: &mut Output) -> Option<Reply> {
         let mut done = TurnResult::default();
         self.handler.turn(now, usize::MAX, &mut done);
         for (channel, bytes) in done.output {
+            if self.is_streamed && channel != Channel::Note {
+                streamed.push((self.id, channel, bytes.clone()));
+            }
             match channel {
                 Channel::Body if self.reply.len() <= self.reply_max => self.reply.extend_from_slice(&bytes),
-                Channel::Stderr => keep_tail(&mut self.stderr, &bytes, STDERR_SHOWN_BYTES),
+                Channel::Stderr if !self.is_streamed => keep_tail(&mut self.stderr, &bytes, STDERR_SHOWN_BYTES),
                 // A reply beyond its limit is refused, so the rest is not needed.
-                Channel::Body | Channel::Note => {}
+                Channel::Body | Channel::Stderr | Channel::Note => {}
             }
         }
         if let Some(end) = done.end {
@@ -197,7 +223,7 @@ fn conclude((status, note): Reply, (reply, reply_max): (Vec<u8>, usize), stderr:
     }
     let note = match status {
         // `exit 3` is in the status already.
-        Status::Ok | Status::Exit(_) | Status::Signal(_) => stderr.to_owned(),
+        Status::Ok | Status::Exit(_) | Status::Signal(_) | Status::Cancelled => stderr.to_owned(),
         _ if stderr.is_empty() => note,
         _ if note.is_empty() => stderr.to_owned(),
         _ => format!("{note}; {stderr}"),

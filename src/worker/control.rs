@@ -10,7 +10,9 @@ use tracing::{info, warn};
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
-use zhit_core::protocol::message::{Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState};
+use zhit_core::protocol::message::{
+    Answer, Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState,
+};
 use zhit_core::protocol::{Message, Moment, Term, Timing};
 use zhit_core::text::human::count;
 
@@ -130,7 +132,9 @@ impl Control {
         let Timing { interval, liveness, .. } = worker.options.timing;
         Ok(Self {
             link: Link::to(&worker.context, &worker.broker_socket)?,
-            broadcasts: Broadcasts::new(worker.presence.member(), interval, is_prompt).private(worker.is_private()),
+            broadcasts: Broadcasts::new(worker.presence.member(), interval, is_prompt)
+                .private(worker.is_private())
+                .asking_servers(!is_prompt && !matches!(worker.options.on_broadcast, OnBroadcast::Command(_))),
             runner: BroadcastRunner::new(Arc::clone(&worker)),
             servers: Supervisor::new(&worker.servers, worker.presence.file().clone()),
             heartbeats: Heartbeats {
@@ -205,9 +209,8 @@ impl Control {
     /// Collects the answer of the broadcast that runs, starts the next one, and sends all answers that are due.
     fn turn_broadcasts(&mut self) -> Result<(), NetError> {
         let now = clock::now();
-        if let Some(done) = self.runner.turn(now) {
-            self.broadcasts.on_done(now, done, &mut self.actions);
-        }
+        let done = self.runner.turn(now);
+        self.on_broadcast_turn(now, done);
         self.broadcasts.on_tick(now, self.runner.state(), &mut self.actions);
         while !self.actions.is_empty() {
             for action in std::mem::take(&mut self.actions) {
@@ -216,14 +219,24 @@ impl Control {
                         self.send(&Message::Answer(answer))?;
                     }
                     answers::Action::Run(ask) => {
-                        if let Some(done) = self.runner.run(now, ask) {
-                            self.broadcasts.on_done(now, done, &mut self.actions);
-                        }
+                        let done = self.runner.run(now, ask);
+                        self.on_broadcast_turn(now, done);
                     }
+                    answers::Action::Stop(id) => self.runner.stop(now, id),
                 }
             }
         }
         Ok(())
+    }
+
+    /// Passes on what the running broadcast has written, and then its answer.
+    fn on_broadcast_turn(&mut self, now: Moment, done: Option<Answer>) {
+        for (id, channel, bytes) in self.runner.output.drain(..) {
+            self.broadcasts.on_output(id, channel, &bytes, &mut self.actions);
+        }
+        if let Some(done) = done {
+            self.broadcasts.on_done(now, done, &mut self.actions);
+        }
     }
 
     /// Whether `zhit reload` has asked for a new reload. The caller must do it before the next turn.
@@ -352,6 +365,7 @@ impl Control {
             trouble,
             layout: Some(Box::new(self.report.layout.clone())),
             is_quiet: self.report.is_quiet,
+            can_cancel: true,
             processes: self.servers.describe(),
             work: Some(Box::new(self.worker.total_work())),
             logs: self.worker.journals.access_log.is_some(),

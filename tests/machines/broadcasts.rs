@@ -10,6 +10,7 @@ mod in_flight;
 mod issuer;
 mod network;
 mod outage;
+mod user;
 mod views;
 mod worker;
 mod world;
@@ -34,7 +35,17 @@ fn every_seed_keeps_the_promises() {
 #[test]
 fn a_missing_rule_is_noticed() {
     use zhit_core::protocol::mutation::Rule;
-    for rule in [Rule::B1, Rule::B2, Rule::B4, Rule::CountedTwice, Rule::A3] {
+    for rule in [
+        Rule::B1,
+        Rule::B2,
+        Rule::B4,
+        Rule::CountedTwice,
+        Rule::A3,
+        Rule::B6,
+        Rule::B7,
+        Rule::B8,
+        Rule::EarlyAnswer,
+    ] {
         SIMULATOR.check_that_seeds_notice(rule);
     }
 }

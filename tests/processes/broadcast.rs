@@ -1,5 +1,7 @@
 //! Broadcasts on one host. If a worker does not answer, the command names it with the reason.
 
+mod long_commands;
+
 use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};

@@ -135,10 +135,24 @@ fn add_keys_of_incident(keys: &mut Keys) {
     host.stop();
 }
 
+fn add_keys_of_running_broadcast(keys: &mut Keys) {
+    let host = Host::serving(
+        1,
+        &["--on-broadcast", "echo x; until [ -e $ROOM/go ]; do sleep 0.01; done"],
+    );
+    let stream = host.zhit(&["broadcast", "--stream", "--format", "jsonl", "x"]).start();
+    host.wait_for("the broadcast", |pong| pong.has_broadcasts);
+    keys.add("ping", &host.zhit(&["ping", "--format", "json"]).run().code(0));
+    host.make_file("go");
+    keys.add("broadcast", &stream.wait().code(0));
+    host.stop();
+}
+
 #[test]
 fn man_pages_document_all_keys_of_json_output() {
     let mut keys = Keys::documented();
     add_keys_of_incident(&mut keys);
+    add_keys_of_running_broadcast(&mut keys);
 
     let mut host = Host::new();
     host.start_worker(&["--", "sh", "-c", SCRIPT]);

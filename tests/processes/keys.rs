@@ -205,6 +205,42 @@ fn no_message_shows_a_secret_key() {
     }
 }
 
+#[test]
+fn only_those_who_may_broadcast_see_and_cancel_broadcasts() {
+    let mut site = Site::new();
+    let ((web, web_key), (ann, ann_key)) = (site.guest("web"), site.guest("ann"));
+    site.change(|layout| {
+        format!(
+            "{layout}access:\n  web: {{key: {web_key}, pools: [render]}}\n  ann: {{key: {ann_key}, operator: true}}\n"
+        )
+    });
+    site.serve();
+    site.cluster.hosts[1].start_worker(&[
+        "--pool",
+        "slow",
+        "--on-broadcast",
+        "echo $ZHIT_BROADCAST >$ROOM/id; exec sleep 1000",
+    ]);
+    let beta = &site.cluster.hosts[1];
+    beta.wait_for("the worker", |pong| {
+        pong.workers.iter().any(|worker| worker.pool == "slow")
+    });
+    let running = beta.zhit(&["broadcast", "--pool", "slow", "x"]).start();
+    let id = beta.wait_for_file("id");
+    beta.wait_for("the broadcast", |pong| pong.has_broadcasts);
+    web.zhit(&["broadcast", "--cancel", &id])
+        .run()
+        .code(7)
+        .says("does not allow your key to do that");
+    for ping in [&["ping"][..], &["ping", "beta"]] {
+        assert!(!web.zhit(ping).run().code(0).text().contains(&id));
+        assert!(ann.zhit(ping).run().code(0).text().contains(&id));
+    }
+    ann.zhit(&["broadcast", "--cancel", &id]).run().code(0);
+    running.wait().code(1).says("failed: cancelled");
+    site.cluster.stop();
+}
+
 /// Encryption makes a message longer. The longest answer must still be within the limit of the other host.
 #[test]
 fn the_longest_answer_to_a_broadcast_passes_between_hosts() {

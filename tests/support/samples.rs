@@ -128,6 +128,7 @@ fn registry() -> Vec<Sample> {
         is_private: true,
         layout: None,
         is_quiet: false,
+        can_cancel: true,
     };
     let leaving = Register {
         leaves: true,
@@ -688,6 +689,7 @@ fn pong() -> Pong {
             knows_layout_only: true,
             has_refused: true,
         })),
+        has_broadcasts: true,
     }
 }
 

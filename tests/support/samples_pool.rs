@@ -6,7 +6,7 @@ use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay, Room, Want};
 use zhit_core::protocol::message::*;
-use zhit_core::protocol::message::{Message, Ping, Progress, WorkState};
+use zhit_core::protocol::message::{Message, Part, Ping, Progress, Pull, Standing, Unfinished, WorkState};
 use zhit_core::protocol::{HitId, Incarnation, Status, Term, TraceId, WorkerId};
 
 use super::{HIT, SLOT, Sample, TERM, sample};
@@ -131,6 +131,7 @@ fn enrolled(worker: u32, pool: &str) -> ListedWorker {
         pool: pool.to_owned(),
         draining: worker == 2,
         is_private: worker == 2,
+        can_cancel: true,
     }
 }
 
@@ -143,6 +144,14 @@ fn ask(body: Bytes) -> Ask {
         members: vec![MEMBER],
         body,
         is_confirmation: false,
+        start_within_ms: Some(4000),
+        start_before: Some(9_000_000),
+        pull: Some(Pull {
+            number: 2,
+            received: [10, 3],
+            room: 512,
+        }),
+        cancels: false,
     }
 }
 
@@ -157,6 +166,7 @@ fn answer(status: Status, note: &str, body: Bytes) -> Message {
         failed_servers: None,
         asleep: None,
         body,
+        ..Answer::default()
     })
 }
 
@@ -165,6 +175,12 @@ fn roster(members: Vec<ListedWorker>) -> Message {
         id: ID,
         total: members.len() as u32,
         members,
+        unfinished: vec![Unfinished {
+            id: ID,
+            worker: MEMBER.worker,
+            age_ms: 7,
+            waits: true,
+        }],
     })
 }
 
@@ -191,6 +207,16 @@ fn broadcasts() -> Vec<Sample> {
                 member,
                 path: path(),
                 state: WorkState::Running,
+                standing: Some(Standing {
+                    age_ms: 7,
+                    behind: Some(id),
+                    has_ended: true,
+                }),
+                part: Some(Part {
+                    number: 2,
+                    stdout_bytes: 0,
+                }),
+                is_about_cancel: true,
                 ..Answer::default()
             }),
         ),
@@ -222,6 +248,7 @@ fn broadcasts() -> Vec<Sample> {
                 id,
                 members: vec![member],
                 is_confirmation: true,
+                cancels: true,
                 ..Ask::default()
             }),
         ),

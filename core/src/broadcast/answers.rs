@@ -1,15 +1,18 @@
 //! The broadcasts that a worker has received. Each runs once, and its answer is stored until the issuer has confirmed
 //! it (rule B2). Pure.
 
+mod entry;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
+use entry::{Entry, State};
 
 use crate::protocol::ids::{BroadcastId, Member, Peer, Side};
-use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
-use crate::protocol::message::{Answer, Ask, WorkState};
+use crate::protocol::limits::{BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
+use crate::protocol::message::{Answer, Ask, Channel, Standing, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
 use crate::protocol::{Moment, Status};
 
 /// The answer to broadcasts that an exiting worker has not started.
@@ -19,6 +22,9 @@ const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
 /// Needed by: workers below a broker of 0.2.0.
 const PRIVATE: &str = "this pool serves only its own host";
 
+/// The note of a broadcast that was too late to start.
+pub(super) const EXPIRED: &str = "the timeout passed before the command could start";
+
 /// An action for the control thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -26,58 +32,13 @@ pub enum Action {
     Send(Answer),
     /// Run this broadcast. No other runs.
     Run(Ask),
-}
-
-#[derive(Debug)]
-enum State {
-    /// Waits for earlier broadcasts.
-    Waiting(Ask),
-    Running,
-    /// Has run. The answer is stored until the issuer confirms it, or [`ANSWER_KEPT_FOR`] is over.
-    Answered,
-    /// Has run, and the answer is dropped. The entry stays, because an issuer that was stopped may ask again at any
-    /// time.
-    AnswerDropped,
-}
-
-#[derive(Debug)]
-struct Entry {
-    state: State,
-    /// The answer, or the part of it that is known before the broadcast has run.
-    answer: Answer,
-    /// When to report that the broadcast is still at work; after the answer, when to drop that.
-    due_at: Moment,
-}
-
-impl Entry {
-    const fn has_run(&self) -> bool {
-        matches!(self.state, State::Answered | State::AnswerDropped)
-    }
-
-    /// Stores and sends the answer.
-    fn end(&mut self, now: Moment, answer: Answer, out: &mut Vec<Action>) {
-        let Answer { id, member, path, .. } = std::mem::take(&mut self.answer);
-        self.answer = Answer {
-            id,
-            member,
-            path,
-            ..answer
-        };
-        (self.state, self.due_at) = (State::Answered, now + ANSWER_KEPT_FOR);
-        out.push(Action::Send(self.answer.clone()));
-    }
-
-    /// Drops the answer, because the issuer has confirmed it or has not asked for it in time.
-    fn drop_answer(&mut self) {
-        if let State::Answered = self.state {
-            self.state = State::AnswerDropped;
-            self.answer.body = Bytes::new();
-        }
-    }
+    /// End the command of this broadcast, as at its deadline.
+    Stop(BroadcastId),
 }
 
 /// The state machine.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Broadcasts {
     me: Member,
     interval: Duration,
@@ -87,6 +48,7 @@ pub struct Broadcasts {
     entries: VecDeque<Entry>,
     is_leaving: bool,
     is_private: bool,
+    asks_servers: bool,
 }
 
 impl Broadcasts {
@@ -99,6 +61,7 @@ impl Broadcasts {
             entries: VecDeque::new(),
             is_leaving: false,
             is_private: false,
+            asks_servers: false,
         }
     }
 
@@ -109,12 +72,19 @@ impl Broadcasts {
         self
     }
 
-    /// Whether no broadcast runs or waits.
-    pub fn is_idle(&self) -> bool {
-        self.entries.iter().all(Entry::has_run)
+    /// Sets whether servers answer the broadcasts. They also serve Hits, so they are not stopped to cancel one.
+    #[must_use]
+    pub const fn asking_servers(mut self, asks_servers: bool) -> Self {
+        self.asks_servers = asks_servers;
+        self
     }
 
-    /// Handles ASK: a new broadcast, a repeated one, or the confirmation of its answer. If the answer is not ready, the
+    /// Whether no broadcast runs, waits, or has output left to stream.
+    pub fn is_idle(&self) -> bool {
+        self.entries.iter().all(|entry| entry.has_run() && entry.is_delivered())
+    }
+
+    /// Handles ASK: a new broadcast, a repeated one, its cancellation, or the confirmation of its answer. If the answer is not ready, the
     /// next tick reports that the broadcast is at work.
     pub fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         if !ask.members.contains(&self.me) {
@@ -131,31 +101,20 @@ impl Broadcasts {
             };
             return out.extend((!ask.is_confirmation).then_some(Action::Send(answer)));
         }
+        if ask.cancels {
+            return self.cancel(now, ask, out);
+        }
         let entry = self.find(ask.id);
         if ask.is_confirmation {
             return entry.into_iter().for_each(Entry::drop_answer);
         }
         if let Some(entry) = entry.filter(|_| !is_off(Rule::B2)) {
-            entry.answer.path = ask.path;
-            match entry.state {
-                State::Waiting(_) | State::Running => entry.due_at = now,
-                State::Answered => out.push(Action::Send(entry.answer.clone())),
-                State::AnswerDropped => {
-                    entry.end(now, refusal("it has run, but its answer is not stored any more"), out);
-                }
-            }
-            return;
+            return entry.on_ask(now, ask, out);
         }
-        let mut new = Entry {
-            answer: Answer {
-                id: ask.id,
-                member: self.me,
-                path: ask.path.clone(),
-                ..Answer::default()
-            },
-            state: State::Waiting(ask),
-            due_at: if self.is_prompt { now + self.interval } else { now },
-        };
+        let mut new = Entry::new(now, self.me, ask);
+        if self.is_prompt {
+            new.due_at += self.interval;
+        }
         if self.is_leaving && !self.is_prompt {
             return new.end(now, refusal(NOT_RUN), out);
         }
@@ -165,7 +124,66 @@ impl Broadcasts {
         }
         self.make_room();
         self.entries.push_back(new);
-        self.run_next(out);
+        self.run_next(now, out);
+    }
+
+    /// Cancels a broadcast, even an unknown one (rule B7), and reports the outcome. The sender asks again until the command has ended.
+    fn cancel(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
+        let (id, member, path, asks_servers) = (ask.id, self.me, ask.path.clone(), self.asks_servers);
+        let dropped = || Answer {
+            status: Some(Status::Cancelled),
+            ..refusal("the command did not start")
+        };
+        if self.find(id).is_none() && !is_off(Rule::B7) {
+            let mut new = Entry::new(now, member, ask);
+            new.end(now, dropped(), &mut Vec::new());
+            self.make_room();
+            self.entries.push_back(new);
+        }
+        let Some(entry) = self.find(id) else { return };
+        // A worker that was delayed reads the request and its cancellation in one turn.
+        let starts = out.extract_if(.., |action| matches!(action, Action::Run(ask) if ask.id == id));
+        entry.has_started &= starts.count() == 0;
+        if !entry.has_started && !entry.has_run() {
+            entry.end(now, dropped(), out);
+        }
+        let done = |text: &'static str| Answer {
+            status: Some(Status::Ok),
+            body: text.into(),
+            ..Answer::default()
+        };
+        let outcome = match entry.state {
+            State::Running if asks_servers => {
+                refusal("still running in the worker's server, which is not killed for this")
+            }
+            State::Running => {
+                out.push(Action::Stop(id));
+                Answer::default()
+            }
+            _ if entry.received_at.is_none() => done("not received, and will not start"),
+            _ if !entry.has_started => done("dropped before it started"),
+            _ if entry.answer.status == Some(Status::Cancelled) => done("stopped"),
+            _ => done("already finished"),
+        };
+        out.push(Action::Send(Answer {
+            id,
+            member,
+            path,
+            is_about_cancel: true,
+            ..outcome
+        }));
+        self.run_next(now, out);
+    }
+
+    /// The command of a streamed broadcast has written this.
+    pub fn on_output(&mut self, id: BroadcastId, channel: Channel, bytes: &[u8], out: &mut Vec<Action>) {
+        if let Some(entry) = self.find(id)
+            && let Some(stream) = &mut entry.stream
+        {
+            stream.write(channel, bytes);
+            let part = stream.next_part();
+            entry.send_part(part, out);
+        }
     }
 
     fn find(&mut self, id: BroadcastId) -> Option<&mut Entry> {
@@ -173,10 +191,26 @@ impl Broadcasts {
         self.entries.iter_mut().rev().find(|entry| entry.answer.id == id)
     }
 
-    fn run_next(&mut self, out: &mut Vec<Action>) {
+    /// Ends the waiting broadcasts that may no longer start.
+    fn expire(&mut self, now: Moment, out: &mut Vec<Action>) {
+        for entry in &mut self.entries {
+            if let State::Waiting(ask) = &entry.state
+                && let Some(answer) = expired(now, ask)
+            {
+                entry.end(now, answer, out);
+            }
+        }
+    }
+
+    fn run_next(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.expire(now, out);
         if let Some(next) = self.entries.iter_mut().find(|entry| !entry.has_run())
             && let State::Waiting(ask) = std::mem::replace(&mut next.state, State::Running)
         {
+            next.has_started = true;
+            if !self.is_prompt {
+                next.due_at = now;
+            }
             out.push(Action::Run(ask));
         }
     }
@@ -196,11 +230,15 @@ impl Broadcasts {
         if let Some(entry) = self.find(answer.id) {
             entry.end(now, answer, out);
         }
-        self.run_next(out);
+        self.run_next(now, out);
     }
 
     /// Does what is due at this time. `state`: the running broadcast, and what its handler does.
     pub fn on_tick(&mut self, now: Moment, state: Option<(BroadcastId, WorkState)>, out: &mut Vec<Action>) {
+        // Broadcasts wait only while another one runs.
+        if state.is_some() {
+            self.expire(now, out);
+        }
         for entry in self.entries.iter_mut().filter(|entry| entry.due_at <= now) {
             if entry.has_run() {
                 entry.drop_answer();
@@ -213,6 +251,11 @@ impl Broadcasts {
                     // Rule A2: if the running broadcast hangs, the waiting ones hang, too.
                     WorkState::Stopped | WorkState::Stalled => state,
                     _ => WorkState::Idle,
+                }),
+                standing: Some(Standing {
+                    age_ms: milliseconds(now.since(entry.received_at.unwrap_or(now))),
+                    behind: state.map(|(running, _)| running).filter(|_| !entry.has_started),
+                    has_ended: false,
                 }),
                 ..entry.answer.clone()
             }));
@@ -233,6 +276,16 @@ impl Broadcasts {
             self.entries.remove(at);
         }
     }
+}
+
+/// The answer to a request that may no longer start (rule B6).
+pub fn expired(now: Moment, ask: &Ask) -> Option<Answer> {
+    let is_late = ask.start_before.is_some_and(|end| now.as_micros() >= end) && !is_off(Rule::B6);
+    is_late.then(|| Answer {
+        id: ask.id,
+        status: Some(Status::Deadline),
+        ..refusal(EXPIRED)
+    })
 }
 
 fn refusal(why: impl Into<String>) -> Answer {

@@ -5,7 +5,9 @@
 //! workers through the next broker, and none of them runs the request twice (rule B2). If a host cannot list its
 //! workers, the host itself is on the list. The counts add up at every moment (rule B4).
 
+mod cancel;
 mod roster;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,11 +15,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use roster::Host;
 
+use super::answers::EXPIRED;
 use super::member::{Books, Member, Verdict};
-use super::{Batch, Targets};
+use super::{Batch, Mode, Targets};
 use crate::protocol::ids::{self, BroadcastId};
 use crate::protocol::limits::MEMBERS_LISTED_MAX;
-use crate::protocol::message::{Answer, Ask, Condition, Fate, Ran, WorkState};
+use crate::protocol::message::{Answer, Ask, Channel, Condition, Fate, Ran, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Message, Moment, Status};
 use crate::text::human::span;
@@ -46,6 +49,10 @@ pub struct Config {
     pub batch: Option<Batch>,
     /// After this many workers without success, ask no further ones.
     pub stop_after: Option<u32>,
+    /// Ask nobody if fewer workers match.
+    pub expect: Option<u32>,
+    /// What to ask of the workers.
+    pub mode: Mode,
 }
 
 /// Phase of a broadcast.
@@ -68,10 +75,13 @@ pub enum Action {
     Send(usize, Message),
     /// The result of this worker is known. The number is its index in [`Coordinator::members`].
     Settled(usize),
+    /// This worker has written these lines. Only its last line can lack the newline.
+    Lines(usize, Channel, Vec<u8>),
 }
 
 /// Coordinates one broadcast.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Coordinator {
     config: Config,
     phase: Phase,
@@ -105,6 +115,11 @@ pub struct Coordinator {
     /// How many workers did not fit into the lists of their hosts.
     unlisted: usize,
     is_pool_private: bool,
+    /// How many workers match, if they are fewer than expected.
+    too_few: Option<usize>,
+    is_cancelling: bool,
+    /// While the reader of the output is behind: the workers whose next pull is held back.
+    paused: Option<BTreeSet<usize>>,
 }
 
 impl Coordinator {
@@ -112,6 +127,7 @@ impl Coordinator {
     pub fn new(now: Moment, config: Config) -> Self {
         Self {
             hosts: vec![Host::new(now); config.hosts.len()],
+            is_cancelling: config.mode == Mode::Cancel,
             config,
             began_at: now,
             roll_at: now,
@@ -144,6 +160,16 @@ impl Coordinator {
     /// Whether the time limit has ended the broadcast.
     pub const fn timed_out(&self) -> bool {
         self.timed_out
+    }
+
+    /// How many workers match, if nobody was asked because more were expected.
+    pub const fn too_few(&self) -> Option<usize> {
+        self.too_few
+    }
+
+    /// The time until the limit, if there is one.
+    fn time_left(&self, now: Moment) -> Option<Duration> {
+        Some(self.config.timeout?.saturating_sub(now.since(self.began_at)))
     }
 
     /// Workers that joined too late to be asked, with their hosts.
@@ -198,15 +224,30 @@ impl Coordinator {
 
     fn on_answer(&mut self, now: Moment, host: usize, answer: Answer, out: &mut Vec<Action>) {
         let place = self.outstanding((host, answer.member));
+        // An issuer that cancels its own broadcast waits for the usual answer, unless the command cannot be stopped.
+        if answer.is_about_cancel && self.config.mode != Mode::Cancel && answer.status.is_none_or(Status::is_ok) {
+            return;
+        }
         let Some(status) = answer.status else {
             if let Some(place) = place {
                 self.members[place].on_running(now, answer.state);
+                self.members[place].behind = answer.standing.and_then(|standing| standing.behind);
+                self.receive_output(now, place, &answer, out);
             }
             return;
         };
-        // Confirm also a repeated answer, so that the worker stops repeating it.
-        self.unconfirmed.entry(host).or_default().push(answer.member);
+        if !answer.is_about_cancel {
+            // Confirm also a repeated answer, so that the worker stops repeating it.
+            self.unconfirmed.entry(host).or_default().push(answer.member);
+        }
         if let Some(place) = place {
+            // The exit code must not depend on whether the worker or the issuer notices the timeout first.
+            self.timed_out |= answer.note == EXPIRED && self.time_left(now) == Some(Duration::ZERO);
+            if status == Status::Cancelled && answer.failed_servers.as_ref().is_none_or(Vec::is_empty) {
+                // The cancellation may not have reached the next batch yet, and workers of 0.8.0 never get it.
+                self.skip_unasked(now, out);
+            }
+            self.members[place].behind.take_if(|_| answer.note != EXPIRED);
             self.members[place].reply = answer.body;
             self.members[place].failed_servers = answer.failed_servers;
             self.members[place].asleep = answer.asleep;
@@ -259,6 +300,7 @@ impl Coordinator {
     }
 
     fn settle(&mut self, now: Moment, place: usize, verdict: Verdict, out: &mut Vec<Action>) {
+        self.finish_output(place, out);
         self.books.settle(&verdict);
         let member = &mut self.members[place];
         self.under_way = self.under_way.saturating_sub(member.first_asked_at.is_some().into());
@@ -304,10 +346,9 @@ impl Coordinator {
     /// Time has passed.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.check_own_pause(now);
-        let is_over = |timeout: Duration| now.since(self.began_at) >= timeout;
         match self.phase {
             Phase::Closed => {}
-            _ if self.config.timeout.is_some_and(is_over) => {
+            _ if self.time_left(now) == Some(Duration::ZERO) => {
                 self.timed_out = true;
                 self.phase = Phase::Closed;
             }

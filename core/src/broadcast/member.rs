@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::coordinator::{CHECK_EVERY, Config};
+use super::stream::Receiver;
 use crate::protocol::message::{FailedServer, ListedWorker, WorkState};
 use crate::protocol::{Moment, Status, ids};
 use crate::text::human::span;
@@ -30,7 +31,7 @@ pub enum Verdict {
     Left(String),
     /// Its host cannot be reached, for this reason.
     Unreachable(String),
-    /// It was not asked, because too many others had failed (`--stop-after`).
+    /// It was not asked, because of `--stop-after`, `--expect`, or a cancellation.
     Skipped,
 }
 
@@ -59,6 +60,12 @@ pub struct Member {
     pub failed_servers: Option<Vec<FailedServer>>,
     /// How many of its servers slept; `None`: they never do.
     pub asleep: Option<u32>,
+    /// The broadcast behind which it waited at its last report.
+    pub behind: Option<ids::BroadcastId>,
+    /// Whether it and its broker are new enough to cancel.
+    pub(super) can_cancel: bool,
+    /// Its output, once it has shown that it has the request and can stream.
+    pub(super) stream: Option<Box<Receiver>>,
     /// When it was asked last.
     pub last_asked_at: Moment,
     /// When its last message arrived; `None`: it has not confirmed the request yet.
@@ -77,6 +84,7 @@ impl Member {
             host_index,
             id: listed.member,
             pool: listed.pool,
+            can_cancel: listed.can_cancel,
             ..Self::default()
         }
     }
@@ -142,6 +150,22 @@ impl Member {
             let why = format!("no answer for {}; perhaps it does not support broadcasts", span(waited));
             Verdict::Failed(Status::Refused, why)
         })
+    }
+
+    /// Length of its reply, streamed or not.
+    pub fn reply_bytes(&self) -> usize {
+        self.stream
+            .as_ref()
+            .map_or(self.reply.len(), |stream| stream.pull.received[0] as usize)
+    }
+
+    /// Whether it was asked, and nothing shows that its command has ended.
+    pub const fn may_still_run(&self) -> bool {
+        self.first_asked_at.is_some()
+            && matches!(
+                self.verdict,
+                None | Some(Verdict::Hung(_) | Verdict::Held(_) | Verdict::Unreachable(_))
+            )
     }
 
     /// The name, such as `alpha/w3`, or only the host if its workers are unknown.

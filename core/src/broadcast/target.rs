@@ -15,6 +15,10 @@ pub struct Targets {
     /// The pools and hosts with the requested tag. The worker's pool or host must be one of them; `None`: no tag was
     /// requested.
     pub tagged: Option<Tagged>,
+    /// Patterns for workers to leave out (`--except`).
+    pub except: Vec<Glob>,
+    /// Hosts and pools to leave out.
+    pub except_tagged: Tagged,
 }
 
 /// Hosts and pools that have a tag in the layout.
@@ -27,11 +31,21 @@ pub struct Tagged {
 }
 
 impl Targets {
+    /// Whether `--except` covers this name. A host's name is covered if all its possible workers are.
+    pub fn excludes(&self, name: &str) -> bool {
+        let host = name.split('/').next().unwrap_or(name);
+        let covers = |glob: &Glob| match glob.worker[..] {
+            [Part::AnyText] | [Part::Char('w'), Part::AnyText] => glob.matches_host(host),
+            _ => name != host && glob.matches(name),
+        };
+        self.except_tagged.hosts.contains(host) || self.except.iter().any(covers)
+    }
+
     /// Whether this host may have a matching worker.
     pub fn may_match_host(&self, host: &str) -> bool {
         let named = self.globs.is_empty() || self.globs.iter().any(|glob| glob.matches_host(host));
         let by_host = |tagged: &Tagged| tagged.hosts.contains(host) || !tagged.pools.is_empty();
-        named && self.tagged.as_ref().is_none_or(by_host)
+        named && !self.excludes(host) && self.tagged.as_ref().is_none_or(by_host)
     }
 
     /// Whether this worker matches.
@@ -42,7 +56,8 @@ impl Targets {
             .tagged
             .as_ref()
             .is_none_or(|tagged| tagged.hosts.contains(host) || tagged.pools.contains(pool));
-        named && tagged && self.pool.as_deref().is_none_or(|wanted| wanted == pool)
+        let is_excluded = self.excludes(&name) || self.except_tagged.pools.contains(pool);
+        named && tagged && !is_excluded && self.pool.as_deref().is_none_or(|wanted| wanted == pool)
     }
 }
 

@@ -37,10 +37,12 @@ pub fn roster(members: u32) -> Message {
         pool: "default".to_owned(),
         draining: false,
         is_private: false,
+        can_cancel: true,
     };
     Message::Roster(Roster {
         id: ID,
         total: members,
+        unfinished: Vec::new(),
         members: (1..=members).map(enrolled).collect(),
     })
 }

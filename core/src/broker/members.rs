@@ -1,11 +1,11 @@
 //! The workers of this host: which have registered, which may still register, and how the others ended.
 //!
-//! For broadcasts, this lists the workers to ask (ROLL), and reports on workers that have not answered (CHECK). It
-//! stores nothing about a broadcast.
+//! For broadcasts, this lists the workers to ask (ROLL), and reports on workers that have not answered (CHECK).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::broadcasts::Broadcasts;
 use super::leasing::Leasing;
 use super::registry::SlotKey;
 use super::{Action, Shared};
@@ -35,6 +35,9 @@ pub(super) struct Members {
     slots_max: usize,
     /// Slots for which there was no room.
     refused: BTreeSet<SlotKey>,
+    /// Workers that are too old to cancel a broadcast.
+    cannot_cancel: BTreeSet<Member>,
+    pub(super) broadcasts: Broadcasts,
 }
 
 /// A worker that has died or left.
@@ -187,6 +190,9 @@ impl Members {
             return;
         }
         self.refused.remove(&(id, number));
+        if number == 0 && !register.can_cancel {
+            self.cannot_cancel.insert(id);
+        }
         let was_responsive = shared.is_responsive(id);
         // An earlier worker with the same number stays registered, because it may still live.
         if shared.registry.register(shared.now, from, register) {
@@ -234,6 +240,8 @@ impl Members {
         state: Option<&WorkerState>,
     ) {
         self.expected.remove(&id);
+        self.cannot_cancel.remove(&id);
+        self.broadcasts.forget(id);
         self.refused.retain(|(worker, _)| *worker != id);
         let ended = self.ended.entry(id).or_insert_with(|| {
             self.ended_order.push_back(id);
@@ -289,6 +297,18 @@ impl Members {
     /// Answers ROLL with the list of workers. In the first interval, expected workers may still be registering. Then
     /// there is no answer, and the issuer repeats ROLL (rule B1).
     pub(super) fn on_roll(&self, shared: &mut Shared, from: Peer, roll: &Roll) {
+        if *roll == Roll::UNFINISHED {
+            let unfinished = self.broadcasts.list(shared, from).collect();
+            return shared.send(
+                from,
+                Message::Roster(Roster {
+                    id: roll.id,
+                    total: 0,
+                    members: Vec::new(),
+                    unfinished,
+                }),
+            );
+        }
         if !self.expected.is_empty() && shared.now.since(self.listening_since) < shared.config.interval {
             return;
         }
@@ -304,6 +324,7 @@ impl Members {
             pool: pool.clone(),
             draining,
             is_private: shared.registry.is_private(pool),
+            can_cancel: !self.cannot_cancel.contains(&member),
         };
         let mut members: Vec<ListedWorker> = all.map(listed).collect();
         members.sort_by_key(|one| one.member);
@@ -313,6 +334,7 @@ impl Members {
             id: roll.id,
             total,
             members,
+            unfinished: Vec::new(),
         };
         shared.send(from, Message::Roster(roster));
     }

@@ -241,6 +241,10 @@ impl Shared {
     /// Forwards the request of a broadcast to its workers. Missing workers are skipped: CHECK tells the issuer what
     /// happened to them.
     pub(super) fn forward_ask(&mut self, from: Peer, ask: &Ask) {
+        // Rule B6: the message may wait for a stopped worker, so the time must count from here.
+        let start_before = ask
+            .start_within_ms
+            .map(|ms| self.now.as_micros() + u64::from(ms) * 1000);
         for member in ask.members.iter().collect::<BTreeSet<_>>() {
             let worker = self.registry.worker(*member);
             let worker = worker.filter(|worker| !self.registry.hides(&worker.pool, from));
@@ -249,6 +253,7 @@ impl Shared {
                     path: from.to_path(),
                     members: vec![*member],
                     body: ask.body.clone(),
+                    start_before,
                     ..*ask
                 };
                 self.send(control, Message::Ask(ask));

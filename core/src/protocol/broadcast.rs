@@ -5,8 +5,8 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::hit::WorkState;
-use super::ids::{BroadcastId, Member, ReturnPath};
-use super::limits::{LISTED_PROCESSES_MAX, MEMBERS_LISTED_MAX};
+use super::ids::{BroadcastId, Member, ReturnPath, WorkerId};
+use super::limits::{BROADCASTS_LISTED_MAX, LISTED_PROCESSES_MAX, MEMBERS_LISTED_MAX};
 use super::status::Status;
 
 /// ROLL: asks a broker for the workers of a pool.
@@ -18,6 +18,14 @@ pub struct Roll {
     /// The pool; `None`: all pools.
     #[cbor(n(1), decode_with = "fields::optional_name")]
     pub pool: Option<String>,
+}
+
+impl Roll {
+    /// Asks for a ROSTER with the [unfinished broadcasts](Roster::unfinished) instead of the workers.
+    pub const UNFINISHED: Self = Self {
+        id: BroadcastId(*b"list unfinished "),
+        pool: None,
+    };
 }
 
 /// ROSTER: lists the workers of a host.
@@ -32,6 +40,30 @@ pub struct Roster {
     /// The workers, sorted by number.
     #[cbor(n(2), decode_with = "fields::list::<MEMBERS_LISTED_MAX, _, _>")]
     pub members: Vec<ListedWorker>,
+    /// Only in the answer to [`Roll::UNFINISHED`].
+    #[cbor(
+        n(3),
+        skip_if = "fields::is_default",
+        decode_with = "fields::list::<BROADCASTS_LISTED_MAX, _, _>"
+    )]
+    pub unfinished: Vec<Unfinished>,
+}
+
+/// A broadcast that runs or waits on one worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Unfinished {
+    /// Id of the broadcast.
+    #[n(0)]
+    pub id: BroadcastId,
+    /// The worker.
+    #[n(1)]
+    pub worker: WorkerId,
+    /// Milliseconds since the worker received it.
+    #[n(2)]
+    pub age_ms: u32,
+    /// Whether it waits behind another one.
+    #[n(3)]
+    pub waits: bool,
 }
 
 /// One worker in a ROSTER.
@@ -49,6 +81,9 @@ pub struct ListedWorker {
     /// Whether its pool exists only on this host. Issuers of other hosts do not get such workers.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub is_private: bool,
+    /// False if the worker or its broker has release 0.8.0 or older.
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub can_cancel: bool,
 }
 
 /// ASK: has each of these workers run a request once and answer.
@@ -72,9 +107,60 @@ pub struct Ask {
     /// Confirms that the answers of these workers have arrived. The workers run nothing, and forget their answers.
     #[n(5)]
     pub is_confirmation: bool,
+    /// From the issuer: milliseconds left for starting the request; `None`: no limit.
+    #[n(6)]
+    pub start_within_ms: Option<u32>,
+    /// From the broker: the end of that time on its host's clock, in microseconds (rule B6).
+    #[n(7)]
+    pub start_before: Option<u64>,
+    /// Asks for the output while the request runs.
+    #[n(8)]
+    pub pull: Option<Pull>,
+    /// Cancels the broadcast. `is_confirmation` is set too, so that nothing runs if an older release drops this field.
+    #[cbor(n(9), skip_if = "fields::is_default")]
+    pub cancels: bool,
     /// The request.
     #[cbor(skip)]
     pub body: Bytes,
+}
+
+/// Allows a worker to send one [`Part`], as soon as it has output (rule B8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Pull {
+    /// How many parts the issuer has accepted.
+    #[n(0)]
+    pub number: u32,
+    /// How many bytes of stdout and of stderr they contained.
+    #[n(1)]
+    pub received: [u32; 2],
+    /// Most bytes of each in the next part; 0: only keep the output.
+    #[n(2)]
+    pub room: u32,
+}
+
+/// Marks the body of an ANSWER as the output that a [`Pull`] asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Part {
+    /// The number of that pull.
+    #[n(0)]
+    pub number: u32,
+    /// The body begins with this many bytes of stdout. The rest is stderr.
+    #[n(1)]
+    pub stdout_bytes: u32,
+}
+
+/// How far a broadcast has come on a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Standing {
+    /// Milliseconds since the worker received it.
+    #[n(0)]
+    pub age_ms: u32,
+    /// The running broadcast, if this one waits.
+    #[n(1)]
+    pub behind: Option<BroadcastId>,
+    /// Whether it has ended, and only its output remains to be pulled.
+    #[cbor(n(2), skip_if = "fields::is_default")]
+    pub has_ended: bool,
 }
 
 /// ANSWER: the result of a request, or a report that it is not finished.
@@ -106,6 +192,15 @@ pub struct Answer {
     /// How many servers slept, and got nothing; `None`: the worker has no `--min-processes`.
     #[n(7)]
     pub asleep: Option<u32>,
+    /// In a report without a status; `None` up to release 0.8.0.
+    #[n(8)]
+    pub standing: Option<Standing>,
+    /// Set if the body is streamed output. There is no status then, so the body is ignored if an older broker drops this field.
+    #[n(9)]
+    pub part: Option<Part>,
+    /// Whether this is the outcome of [`Ask::cancels`], and not that of the request.
+    #[cbor(n(10), skip_if = "fields::is_default")]
+    pub is_about_cancel: bool,
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,

@@ -214,7 +214,7 @@ pub const ENDED_KEYS_MAX: usize = 65_536;
 /// Most bytes in a return path: two routing ids with their lengths, and some room.
 pub const RETURN_PATH_BYTES_MAX: usize = 64;
 
-/// Most workers listed in one message of a broadcast. Each takes 79 bytes, so they fit into the header frame.
+/// Most workers listed in one message of a broadcast. Each takes 81 bytes, so they fit into the header frame.
 pub const MEMBERS_LISTED_MAX: usize = 8192;
 
 /// Most connections from other hosts that a broker remembers. A further one replaces the connection that has been
@@ -229,6 +229,9 @@ pub const POOLS_LISTED_MAX: usize = 1000;
 
 /// Most unfinished broadcasts of one worker. It refuses further ones.
 pub const BROADCASTS_PENDING_MAX: usize = 256;
+
+/// Most unfinished broadcasts that a broker tracks for `zhit ping`, counted once per worker. They fit into the header frame.
+pub const BROADCASTS_LISTED_MAX: usize = 16_384;
 
 /// Most broadcasts that a worker remembers, so that it runs none twice. A further one replaces the
 /// oldest one with an answer.

@@ -82,6 +82,14 @@ pub enum Rule {
     B4,
     /// B4: the workers of an unreachable host count again when the host comes back.
     CountedTwice,
+    /// A broadcast starts after its deadline.
+    B6,
+    /// A worker ignores the cancellation of a broadcast that it has not received yet.
+    B7,
+    /// An issuer accepts a repeated part of the output.
+    B8,
+    /// B8: a worker answers before the issuer has all of its output.
+    EarlyAnswer,
     /// A vote stays after a sign of life.
     L12,
     /// Workers that have not voted do not count, even if their loops turn.

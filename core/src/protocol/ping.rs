@@ -95,6 +95,9 @@ pub struct Pong {
     /// Drains and layouts; `None` up to release 0.7.0, whose brokers know neither MANAGE nor LISTENS.
     #[n(13)]
     pub state: Option<Box<HostState>>,
+    /// Whether it is worth asking for the unfinished broadcasts. They are not listed here, because every guest may ping.
+    #[cbor(n(14), skip_if = "fields::is_default")]
+    pub has_broadcasts: bool,
 }
 
 /// Totals of a pool since the broker's start.

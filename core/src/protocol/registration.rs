@@ -72,6 +72,9 @@ pub struct Register {
     /// From a control thread: whether all slots know that the host is drained, and none has a Hit or has made an offer.
     #[cbor(n(18), skip_if = "fields::is_default")]
     pub is_quiet: bool,
+    /// From a control thread: whether the worker can cancel broadcasts; false up to release 0.8.0.
+    #[cbor(n(19), skip_if = "fields::is_default")]
+    pub can_cancel: bool,
 }
 
 /// The server processes of a worker.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::{Coordinator, Phase};
 use zhit_core::broadcast::member::{Member, Verdict};
-use zhit_core::protocol::{Moment, ids};
+use zhit_core::protocol::{Moment, Status, ids};
 
 use super::host::Host;
 use super::issuer::Issuer;
@@ -185,10 +185,10 @@ impl Checker {
 
     fn check_worker_verdict(&self, worker: &Worker, member: &Member, what: &str) {
         match member.verdict.as_ref().expect("the worker has no result") {
-            Verdict::Ok | Verdict::Failed(..) => {
-                assert_eq!(member.reply, worker.reply(), "{what}");
-                assert_eq!(worker.runs, 1, "{what}");
-            }
+            Verdict::Failed(Status::Cancelled, _) => assert!(worker.is_cancelled && !worker.is_running(), "{what}"),
+            Verdict::Failed(Status::Deadline, _) => assert_eq!(worker.runs, 0, "{what}"),
+            // `user.rs` checks the reply.
+            Verdict::Ok | Verdict::Failed(..) => assert_eq!(worker.runs, 1, "{what}"),
             Verdict::Dead(_) => assert!(!worker.alive && !worker.left, "{what}"),
             Verdict::Left(_) => assert!(worker.left, "{what}"),
             Verdict::Hung(_) => {
@@ -228,7 +228,7 @@ impl Checker {
 
     /// Checks that every worker on the list has exactly one result.
     pub(crate) fn check_end(&mut self, issuer: &Issuer) {
-        if issuer.gave_up {
+        if issuer.gave_up || issuer.coordinator.timed_out() {
             return;
         }
         self.check_books(&issuer.coordinator);

@@ -9,6 +9,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::checker::Checker;
 use super::network::{Arrived, ISSUER, Network};
+use super::user::User;
 use super::world::{Clock, INTERVAL, LIVENESS, NAMES, PATIENCE, index_of};
 
 /// How long the issuer waits for the first broker before it tries another one.
@@ -19,6 +20,7 @@ const CONNECTIONS: u64 = 1000;
 
 pub(crate) struct Issuer {
     seed: u64,
+    pub(crate) user: User,
     pub(crate) coordinator: Coordinator,
     hosts: usize,
     /// The host whose broker the issuer uses. `None`: its own host.
@@ -43,9 +45,10 @@ pub(crate) struct IssuerContext<'a> {
 }
 
 impl Issuer {
-    pub(crate) fn new(now: Moment, seed: u64, config: Config) -> Self {
+    pub(crate) fn new(now: Moment, seed: u64, mut config: Config) -> Self {
         Self {
             seed,
+            user: User::new(now, seed, &mut config),
             hosts: config.hosts.len(),
             coordinator: Coordinator::new(now, config),
             through: None,
@@ -108,6 +111,7 @@ impl Issuer {
                 .trace(|| "the issuer gives up: no broker has answered".to_owned());
             return context.checker.check_reason_to_give_up(now);
         }
+        self.user.turn(now, &mut self.coordinator, &mut out);
         self.coordinator.on_tick(now, &mut out);
         self.perform(&mut out, context);
         if self.no_route && self.is_connected(context) {
@@ -176,6 +180,7 @@ impl Issuer {
                         self.no_route = true;
                     }
                 }
+                Action::Lines(place, channel, lines) => self.user.read(place, channel, &lines),
                 Action::Settled(place) => {
                     let member = &self.coordinator.members()[place];
                     context

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::ids::{Member, SlotId};
-use zhit_core::protocol::message::{Answer, Ask, Register, WorkState};
+use zhit_core::protocol::message::{Answer, Ask, Channel, Register, WorkState};
 use zhit_core::protocol::{Message, Moment, Status, Term};
 use zhit_core::state::WorkerState;
 
@@ -33,6 +32,7 @@ pub(crate) struct Stop {
     long_until: Moment,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Worker {
     pub(crate) host: usize,
     pub(crate) member: Member,
@@ -52,6 +52,10 @@ pub(crate) struct Worker {
     jobs: Vec<(Ask, Moment)>,
     longest_job_ms: u64,
     pub(crate) runs: u32,
+    /// The stdout and stderr of its command.
+    pub(crate) written: [Vec<u8>; 2],
+    pub(crate) is_cancelled: bool,
+    is_terminated: bool,
     pub(crate) inbox: Vec<Message>,
 }
 
@@ -100,6 +104,9 @@ impl Worker {
             jobs: Vec::new(),
             longest_job_ms,
             runs: 0,
+            written: Default::default(),
+            is_cancelled: false,
+            is_terminated: false,
             inbox: Vec::new(),
         }
     }
@@ -108,9 +115,21 @@ impl Worker {
         format!("{}/{}", NAMES[self.host], self.member.worker)
     }
 
-    /// Returns the worker's reply.
-    pub(crate) fn reply(&self) -> Bytes {
-        Bytes::from(self.member.incarnation.0.to_string())
+    pub(crate) fn is_running(&self) -> bool {
+        self.alive && !self.jobs.is_empty()
+    }
+
+    /// The command sometimes writes, and stops in the middle of a line.
+    fn write(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
+        let mut rng = Rng::of([self.member.incarnation.0, now.as_micros(), 0]);
+        if let Some((job, _)) = self.jobs.first()
+            && rng.chance(3.0)
+        {
+            let channel = rng.pick(&[(2, Channel::Body), (1, Channel::Stderr)]);
+            let text = format!("{}{}", rng.next(), rng.pick(&[(1, ""), (1, "\n"), (1, "\nx")]));
+            self.written[usize::from(channel == Channel::Stderr)].extend(text.bytes());
+            self.machine.on_output(job.id, channel, text.as_bytes(), out);
+        }
     }
 
     /// Returns the contents of the worker's state file.
@@ -149,15 +168,31 @@ impl Worker {
                     is_new.then(|| self.send(net, SLOT, &self.register(1)));
                 }
                 Message::Disconnect(_) => self.known = None,
-                Message::Ask(ask) => self.machine.on_ask(now, ask, &mut out),
+                Message::Ask(ask) => {
+                    self.is_cancelled |= ask.cancels && ask.members.contains(&self.member);
+                    self.machine.on_ask(now, ask, &mut out);
+                }
                 _ => {}
             }
         }
+        self.write(now, &mut out);
         self.run_jobs(now, &mut out);
         for action in out {
             match action {
                 answers::Action::Send(answer) => self.send(net, 0, &Message::Answer(answer)),
+                answers::Action::Stop(_) => {
+                    self.is_terminated = true;
+                    for (_, until) in &mut self.jobs {
+                        *until = (*until).min(now + INTERVAL);
+                    }
+                }
                 answers::Action::Run(job) => {
+                    assert!(
+                        job.timeout_ms == 0 || Some(now.as_micros()) < job.start_before,
+                        "B6: a command starts after its deadline"
+                    );
+                    assert!(!self.is_cancelled, "B7: a cancelled command starts");
+                    assert!(!job.body.is_empty(), "a pull starts the command");
                     self.runs += 1;
                     let until = now + rng.millis(1..self.longest_job_ms);
                     self.jobs.push((job, until));
@@ -177,7 +212,9 @@ impl Worker {
     fn run_jobs(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let stopped = now < self.stopped.until;
         if let Some((job, _)) = self.jobs.first().filter(|(_, until)| *until <= now && !stopped) {
-            let status = if self.member.incarnation.0.is_multiple_of(5) {
+            let status = if self.is_terminated {
+                Status::Cancelled
+            } else if self.member.incarnation.0.is_multiple_of(5) {
                 Status::Exit(3)
             } else {
                 Status::Ok
@@ -185,7 +222,7 @@ impl Worker {
             let done = Answer {
                 id: job.id,
                 status: Some(status),
-                body: self.reply(),
+                body: self.written[0].clone().into(),
                 ..Answer::default()
             };
             self.jobs.remove(0);
@@ -216,6 +253,7 @@ impl Worker {
             start_ticks: 1,
             term: self.known.unwrap_or_default(),
             leaves: self.left,
+            can_cancel: true,
             ..Register::default()
         })
     }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::broadcast::{Batch, Targets};
-use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId};
+use zhit_core::protocol::message::Ask;
+use zhit_core::protocol::{Message, Moment};
 
 use super::checker::Checker;
 use super::faults::Faults;
@@ -76,9 +77,9 @@ fn config(rng: &mut Rng, hosts: usize) -> Config {
         body: Bytes::from_static(b"do it"),
         patience: PATIENCE,
         interval: INTERVAL,
-        timeout: None,
         batch: rng.chance(30.0).then(|| Batch::Members(rng.within(1..5) as u32)),
         stop_after: rng.chance(20.0).then_some(1),
+        ..Config::default()
     }
 }
 
@@ -151,6 +152,7 @@ impl World {
         for host in &mut self.hosts {
             host.turn(&mut self.rng, &mut context);
         }
+        self.maybe_cancel();
         self.turn_workers();
         let has_broker = self.hosts[0].machine.is_some();
         if !self.issuer.is_over() {
@@ -168,6 +170,21 @@ impl World {
         }
         self.steps += 1;
         self.clock.now += STEP;
+    }
+
+    /// Hands another user's `--cancel` to all workers.
+    fn maybe_cancel(&mut self) {
+        if self.issuer.user.cancel_at.take_if(|at| *at <= self.clock.now).is_some() {
+            for worker in self.hosts.iter_mut().flat_map(|host| host.workers.values_mut()) {
+                worker.inbox.push(Message::Ask(Ask {
+                    id: self.issuer.coordinator.config().id,
+                    members: vec![worker.member],
+                    is_confirmation: true,
+                    cancels: true,
+                    ..Ask::default()
+                }));
+            }
+        }
     }
 
     fn deliver(&mut self, arrived: Arrived) {
@@ -220,8 +237,11 @@ impl World {
             self.step();
         }
         self.checker.check_end(&self.issuer);
+        self.issuer.user.check(&self.issuer.coordinator, &self.hosts);
         self.clock.trace(|| "the broadcast has ended".to_owned());
         self.end_faults();
+        // Workers that were stopped now read their requests.
+        self.step();
         let mesh_settled_by = self.clock.now + Checker::mesh_time_max();
         while !self.checker.is_mesh_settled(&self.hosts) {
             let in_time = self.clock.now < mesh_settled_by;

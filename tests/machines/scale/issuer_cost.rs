@@ -56,9 +56,7 @@ fn coordinator(now: Moment, hosts: usize) -> Coordinator {
         body: Bytes::from_static(b"uptime"),
         patience: PATIENCE,
         interval: INTERVAL,
-        timeout: None,
-        batch: None,
-        stop_after: None,
+        ..Config::default()
     };
     Coordinator::new(now, config)
 }
@@ -69,11 +67,13 @@ fn roster(workers: u32) -> Message {
         pool: "default".to_owned(),
         draining: false,
         is_private: false,
+        can_cancel: true,
     });
     Message::Roster(Roster {
         id: BroadcastId([9; 16]),
         total: workers,
         members: members.collect(),
+        unfinished: Vec::new(),
     })
 }
 

@@ -132,6 +132,7 @@ pub(crate) fn worker_replies(worker: &mut Broadcasts, at: Moment, message: Messa
     for action in out {
         match action {
             answers::Action::Send(answer) => replies.push((now + SEND, Message::Answer(answer))),
+            answers::Action::Stop(_) => unreachable!("nobody cancels"),
             answers::Action::Run(job) => {
                 let (now, mut out) = (now + SEND + HANDLER, Vec::new());
                 let done = Answer {
@@ -143,7 +144,7 @@ pub(crate) fn worker_replies(worker: &mut Broadcasts, at: Moment, message: Messa
                 worker.on_done(now, done, &mut out);
                 replies.extend(out.into_iter().filter_map(|action| match action {
                     answers::Action::Send(answer) => Some((now + SEND, Message::Answer(answer))),
-                    answers::Action::Run(_) => None,
+                    answers::Action::Run(_) | answers::Action::Stop(_) => None,
                 }));
             }
         }

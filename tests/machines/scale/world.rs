@@ -101,9 +101,7 @@ impl World {
             body: Bytes::from_static(BODY),
             patience: PATIENCE,
             interval: INTERVAL,
-            timeout: None,
-            batch: None,
-            stop_after: None,
+            ..Config::default()
         };
         let mut world = Self {
             last_read_host: 0,

@@ -1,5 +1,9 @@
+use bytes::Bytes;
+
 use super::*;
 use crate::protocol::ids::ReturnPath;
+use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCAST_BYTES_MAX};
+use crate::protocol::message::Pull;
 use crate::protocol::{Incarnation, WorkerId};
 
 const ME: Member = Member {
@@ -24,7 +28,7 @@ fn ask(number: u8, path: u8) -> Ask {
         path: ReturnPath(vec![path]),
         members: vec![ME],
         body: Bytes::from_static(b"reload"),
-        is_confirmation: false,
+        ..Ask::default()
     }
 }
 
@@ -41,6 +45,9 @@ fn done(number: u8) -> Answer {
 fn actions(out: &mut Vec<Action>) -> Vec<String> {
     let describe = |action| match action {
         Action::Run(ask) => format!("run {}", ask.timeout_ms),
+        Action::Stop(_) => "stop".to_owned(),
+        Action::Send(m) if m.is_about_cancel => format!("outcome: {}{}", m.body.escape_ascii(), m.note),
+        Action::Send(m) if m.part.is_some() => format!("part {}", m.body.escape_ascii()),
         Action::Send(m) => match m.status {
             None => format!("running {} {:?}", m.path.0[0], m.state),
             Some(status) => format!("answer {} {status}", m.path.0[0]),
@@ -209,4 +216,113 @@ fn a_private_worker_runs_only_the_broadcasts_of_its_host() {
     }
     let refused = |side| format!("answer {side} {}", Status::Refused);
     assert_eq!(actions(&mut out), [refused(1), refused(2), "run 500".to_owned()]);
+}
+
+fn cancel(number: u8) -> Ask {
+    Ask {
+        cancels: true,
+        is_confirmation: true,
+        ..ask(number, 9)
+    }
+}
+
+fn pull(number: u32, received: [u32; 2], room: u32) -> Ask {
+    Ask {
+        pull: Some(Pull { number, received, room }),
+        ..ask(1, 1)
+    }
+}
+
+#[test]
+fn a_cancellation_has_its_own_answer_and_the_issuer_gets_the_usual_one() {
+    let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false), Vec::new());
+    for message in [ask(1, 1), ask(2, 2), cancel(1)] {
+        all.on_ask(at(0), message, &mut out);
+    }
+    assert_eq!(
+        actions(&mut out),
+        ["answer 1 cancelled", "outcome: dropped before it started", "run 500"]
+    );
+    all.on_ask(at(1), cancel(2), &mut out);
+    all.on_done(
+        at(2),
+        Answer {
+            status: Some(Status::Cancelled),
+            ..done(2)
+        },
+        &mut out,
+    );
+    all.on_ask(at(3), cancel(2), &mut out);
+    assert_eq!(
+        actions(&mut out),
+        ["stop", "outcome: ", "answer 2 cancelled", "outcome: stopped"]
+    );
+    all.on_ask(at(4), cancel(3), &mut out);
+    all.on_tick(at(4) + ANSWER_KEPT_FOR, None, &mut out);
+    all.on_ask(at(5) + ANSWER_KEPT_FOR, ask(3, 3), &mut out);
+    assert_eq!(
+        actions(&mut out),
+        ["outcome: not received, and will not start", "answer 3 cancelled"]
+    );
+}
+
+#[test]
+fn a_server_is_not_stopped_to_cancel_a_broadcast() {
+    let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false).asking_servers(true), Vec::new());
+    all.on_ask(at(0), ask(1, 1), &mut Vec::new());
+    all.on_ask(at(1), cancel(1), &mut out);
+    assert_eq!(
+        actions(&mut out),
+        ["outcome: still running in the worker's server, which is not killed for this"]
+    );
+}
+
+#[test]
+fn a_broadcast_that_expires_in_the_queue_never_runs() {
+    let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false), Vec::new());
+    all.on_ask(at(0), ask(1, 1), &mut Vec::new());
+    all.on_ask(
+        at(0),
+        Ask {
+            start_before: Some(at(9).as_micros()),
+            ..ask(2, 2)
+        },
+        &mut out,
+    );
+    all.on_done(at(9), done(1), &mut out);
+    all.on_ask(at(10), ask(2, 2), &mut out);
+    let expired = format!("answer 2 {}", Status::Deadline);
+    assert_eq!(actions(&mut out), ["answer 1 ok", &expired, &expired]);
+}
+
+#[test]
+fn output_leaves_once_per_pull_and_is_kept_for_a_slow_reader() {
+    let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false), Vec::new());
+    all.on_ask(at(0), pull(0, [0, 0], 2), &mut Vec::new());
+    all.on_output(id(1), Channel::Body, b"yes", &mut out);
+    all.on_ask(at(0), pull(0, [0, 0], 2), &mut out);
+    all.on_done(at(0), done(1), &mut out);
+    assert_eq!(actions(&mut out), ["part ye", "part ", "running 1 Idle"]);
+    for second in 1..100 {
+        all.on_tick(at(second * 1000), None, &mut out);
+        all.on_ask(at(second * 1000), pull(1, [2, 0], 0), &mut out);
+    }
+    assert!(out.is_empty() && !all.is_idle());
+    all.on_ask(at(100_000), pull(1, [2, 0], 2), &mut out);
+    all.on_ask(at(100_000), pull(2, [3, 0], 2), &mut out);
+    assert_eq!(actions(&mut out), ["part s", "answer 1 ok"]);
+}
+
+#[test]
+fn streamed_stderr_ends_with_a_note_at_its_limit() {
+    let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false), Vec::new());
+    all.on_ask(at(0), pull(0, [0, 0], 0), &mut Vec::new());
+    for _ in 0..3 {
+        all.on_output(id(1), Channel::Stderr, &vec![b'x'; BROADCAST_BYTES_MAX], &mut out);
+    }
+    all.on_ask(at(0), pull(1, [0, BROADCAST_BYTES_MAX as u32 - 1], 512), &mut out);
+    assert_eq!(
+        actions(&mut out),
+        [r"part x\nzhit: stderr is longer than 1048576 bytes; the rest is dropped\n"]
+    );
 }

@@ -6,8 +6,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{Action, CHECK_EVERY, Coordinator, Phase};
+use crate::broadcast::Mode;
 use crate::broadcast::member::{Books, Member, Verdict};
-use crate::protocol::ids::{self, ReturnPath};
+use crate::protocol::ids;
 use crate::protocol::limits::{BROADCAST_BYTES_MAX, CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX};
 use crate::protocol::message::{Ask, Check, ListedWorker, Roll, Roster};
 use crate::protocol::mutation::{Rule, is_off};
@@ -103,6 +104,11 @@ impl Coordinator {
             }
             self.is_pool_private = true;
         }
+        if self.is_cancelling {
+            // A host that does not answer must not keep the command running on the others.
+            let able = members.iter().filter(|listed| listed.can_cancel);
+            out.push(self.cancellation(host, able.map(|listed| listed.member).collect()));
+        }
         self.hosts[host].is_empty = roster.total == 0;
         self.hosts[host].list = Some(Ok(members));
         self.pin_if_complete(now, out);
@@ -143,6 +149,8 @@ impl Coordinator {
         };
         self.check_at = now + CHECK_EVERY;
         self.roll_at = now + self.roll_every();
+        let matching = self.members.len() - unreachable.len();
+        self.too_few = (matching < self.config.expect.unwrap_or(0) as usize).then_some(matching);
         // Settle these before asking anyone. Otherwise the coordinator would ask or skip them.
         for (host, evidence) in unreachable {
             self.settle_host(now, host, &evidence, out);
@@ -210,16 +218,12 @@ impl Coordinator {
 
     /// Asks the workers whose turn has come. After too many failures, it skips the rest instead.
     pub(super) fn ask_next(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if self.phase != Phase::Asking {
+        if self.phase != Phase::Asking || self.time_left(now) == Some(Duration::ZERO) {
             return;
         }
         let most = self.config.stop_after.map_or(usize::MAX, |most| most as usize);
-        if self.books.unsuccessful() >= most {
-            for place in std::mem::replace(&mut self.next, self.members.len())..self.members.len() {
-                if self.members[place].verdict.is_none() {
-                    self.settle(now, place, Verdict::Skipped, out);
-                }
-            }
+        if self.books.unsuccessful() >= most || self.too_few.is_some() {
+            self.skip_unasked(now, out);
         }
         let expected = self.books.expected;
         let window = self.config.batch.map_or(usize::MAX, |batch| batch.count(expected));
@@ -235,27 +239,52 @@ impl Coordinator {
             }
             self.next += 1;
         }
-        self.ask(&places, out);
+        self.ask(now, &places, out);
     }
 
-    /// Sends the request to these workers, through the brokers of their hosts.
-    fn ask(&self, places: &[usize], out: &mut Vec<Action>) {
+    pub(super) fn skip_unasked(&mut self, now: Moment, out: &mut Vec<Action>) {
+        for place in std::mem::replace(&mut self.next, self.members.len())..self.members.len() {
+            if self.members[place].verdict.is_none() {
+                self.settle(now, place, Verdict::Skipped, out);
+            }
+        }
+    }
+
+    /// Sends the request to these workers, through the brokers of their hosts. Those that stream get a pull instead.
+    fn ask(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
+        if self.is_cancelling {
+            self.cancel_on(now, places, out);
+        }
+        let left = self.time_left(now);
+        if places.is_empty() || self.config.mode == Mode::Cancel || left == Some(Duration::ZERO) {
+            return;
+        }
+        // Round up, so that no worker gives up before the issuer does.
+        let left_ms = left.map(|left| milliseconds(left).saturating_add(1));
+        let (streaming, others): (Vec<_>, Vec<_>) = places
+            .iter()
+            .copied()
+            .partition(|place| self.members[*place].stream.is_some());
+        for place in streaming {
+            self.pull(now, place, out);
+        }
         let timeout = self.config.timeout.unwrap_or_default();
-        for (host, members) in self.by_host(places) {
+        for (host, members) in self.by_host(&others) {
             let ask = Ask {
                 id: self.config.id,
                 timeout_ms: milliseconds(timeout),
                 reply_max: BROADCAST_BYTES_MAX as u32,
-                path: ReturnPath::default(),
                 members,
                 body: self.config.body.clone(),
-                is_confirmation: false,
+                start_within_ms: if self.is_cancelling { Some(0) } else { left_ms },
+                pull: self.first_pull(),
+                ..Ask::default()
             };
             out.push(Action::Send(host, Message::Ask(ask)));
         }
     }
 
-    fn by_host(&self, places: &[usize]) -> BTreeMap<usize, Vec<ids::Member>> {
+    pub(super) fn by_host(&self, places: &[usize]) -> BTreeMap<usize, Vec<ids::Member>> {
         let mut all: BTreeMap<usize, Vec<ids::Member>> = BTreeMap::new();
         for member in places.iter().map(|place| &self.members[*place]) {
             all.entry(member.host_index).or_default().push(member.id);
@@ -273,7 +302,7 @@ impl Coordinator {
                 places.push(place);
             }
         }
-        self.ask(&places, out);
+        self.ask(now, &places, out);
         self.on_tick(now, out);
     }
 
@@ -296,12 +325,14 @@ impl Coordinator {
             }
             all.push(place);
             // Either the request or the worker's answer was lost. The worker keeps its answer, and sends it again.
-            if !member.is_fresh(now, interval) && now.since(member.last_asked_at) >= interval {
+            // A pull is always repeated, because its loss does not silence the worker.
+            let may_be_lost = member.stream.is_some() || !member.is_fresh(now, interval);
+            if self.is_cancelling || (may_be_lost && now.since(member.last_asked_at) >= interval) {
                 member.last_asked_at = now;
                 again.push(place);
             }
         }
-        self.ask(&again, out);
+        self.ask(now, &again, out);
         let id = self.config.id;
         let checks = self.by_host(&all).into_iter();
         out.extend(checks.map(|(host, members)| Action::Send(host, Message::Check(Check { id, members }))));

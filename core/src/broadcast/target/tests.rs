@@ -62,6 +62,7 @@ fn a_worker_must_match_pool_name_and_tag() {
         pool: None,
         globs: Glob::parse_list("*/w1").unwrap(),
         tagged: Some(tagged),
+        ..Targets::default()
     };
     assert!(targets.matches("alpha", WorkerId(1), "web"));
     assert!(targets.matches("beta", WorkerId(1), "cad"));
@@ -72,4 +73,18 @@ fn a_worker_must_match_pool_name_and_tag() {
         ..Targets::default()
     };
     assert!(one_pool.matches("x", WorkerId(9), "cad") && !one_pool.matches("x", WorkerId(9), "web"));
+}
+
+#[test]
+fn only_a_host_that_is_excluded_as_a_whole_is_not_asked() {
+    let mut targets = Targets {
+        except: Glob::parse_list("a,b/*,c/w*,d/w[1-2]").unwrap(),
+        ..Targets::default()
+    };
+    targets.except_tagged.hosts.insert("e".to_owned());
+    targets.except_tagged.pools.insert("cad".to_owned());
+    let asked = ["a", "b", "c", "d", "e"].map(|host| targets.may_match_host(host));
+    assert_eq!(asked, [false, false, false, true, false]);
+    let asked = [(2, "web"), (3, "web"), (3, "cad")].map(|(number, pool)| targets.matches("d", WorkerId(number), pool));
+    assert_eq!(asked, [false, true, false]);
 }

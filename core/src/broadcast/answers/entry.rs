@@ -1,0 +1,145 @@
+//! One broadcast on a worker, and the messages to its issuer.
+
+use bytes::Bytes;
+
+use super::{Action, refusal};
+use crate::broadcast::stream::Sender;
+use crate::protocol::Moment;
+use crate::protocol::ids::Member;
+use crate::protocol::limits::ANSWER_KEPT_FOR;
+use crate::protocol::message::{Answer, Ask, Part, Standing};
+
+#[derive(Debug)]
+pub(super) enum State {
+    /// Waits for earlier broadcasts.
+    Waiting(Ask),
+    Running,
+    /// Has ended. The answer is stored until the issuer confirms it, or [`ANSWER_KEPT_FOR`] is over.
+    Answered,
+    /// Has ended, and the answer is dropped. The entry stays, because an issuer that was stopped may ask again at any
+    /// time.
+    AnswerDropped,
+}
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) state: State,
+    /// The answer, or the part of it that is known before the broadcast has run.
+    pub(super) answer: Answer,
+    /// When to report that the broadcast is still at work; after the answer, when to drop that.
+    pub(super) due_at: Moment,
+    /// `None`: it was cancelled before its request arrived.
+    pub(super) received_at: Option<Moment>,
+    pub(super) has_started: bool,
+    pub(super) stream: Option<Box<Sender>>,
+}
+
+impl Entry {
+    pub(super) fn new(now: Moment, member: Member, ask: Ask) -> Self {
+        Self {
+            answer: Answer {
+                id: ask.id,
+                member,
+                path: ask.path.clone(),
+                ..Answer::default()
+            },
+            due_at: now,
+            received_at: (!ask.cancels).then_some(now),
+            has_started: false,
+            stream: ask.pull.map(|pull| {
+                let mut stream = Box::<Sender>::default();
+                stream.on_pull(pull);
+                stream
+            }),
+            state: State::Waiting(ask),
+        }
+    }
+
+    pub(super) const fn has_run(&self) -> bool {
+        matches!(self.state, State::Answered | State::AnswerDropped)
+    }
+
+    pub(super) fn is_delivered(&self) -> bool {
+        self.stream.as_deref().is_none_or(Sender::is_delivered)
+    }
+
+    /// Adds the way back to the issuer.
+    fn address(&self, answer: Answer) -> Answer {
+        Answer {
+            id: self.answer.id,
+            member: self.answer.member,
+            path: self.answer.path.clone(),
+            ..answer
+        }
+    }
+
+    /// Handles a repeated ASK.
+    pub(super) fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
+        self.answer.path = ask.path;
+        if let (Some(stream), Some(pull)) = (&mut self.stream, ask.pull) {
+            let part = stream.on_pull(pull);
+            self.send_part(part, out);
+        } else {
+            // Needed by: streams on a host where a broker of 0.8.0 takes over. The issuer gets the whole reply at the end.
+            self.stream = None;
+        }
+        match self.state {
+            State::Waiting(_) | State::Running if self.stream.is_some() => {}
+            State::Waiting(_) | State::Running => self.due_at = now,
+            State::AnswerDropped if self.has_started => {
+                self.end(now, refusal("it has run, but its answer is not stored any more"), out);
+            }
+            State::Answered | State::AnswerDropped => self.send_answer(now, out),
+        }
+    }
+
+    pub(super) fn send_part(&self, part: Option<(Part, Bytes)>, out: &mut Vec<Action>) {
+        let answer = part.map(|(part, body)| Answer {
+            part: Some(part),
+            body,
+            ..Answer::default()
+        });
+        out.extend(answer.map(|answer| Action::Send(self.address(answer))));
+    }
+
+    /// Stores the answer, and sends it unless output must go first.
+    pub(super) fn end(&mut self, now: Moment, answer: Answer, out: &mut Vec<Action>) {
+        (self.state, self.answer) = (State::Answered, self.address(answer));
+        if let Some(stream) = &mut self.stream {
+            stream.finish(&self.answer.body);
+            let part = stream.next_part();
+            self.send_part(part, out);
+        }
+        if !self.is_delivered() {
+            // The issuer may be gone, and the broker must not list the broadcast any longer.
+            let standing = Some(Standing {
+                has_ended: true,
+                ..Standing::default()
+            });
+            out.push(Action::Send(self.address(Answer {
+                standing,
+                ..Answer::default()
+            })));
+        }
+        self.send_answer(now, out);
+    }
+
+    fn send_answer(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.due_at = now + ANSWER_KEPT_FOR;
+        if self.is_delivered() {
+            let mut answer = self.answer.clone();
+            if self.stream.is_some() {
+                answer.body.clear();
+            }
+            out.push(Action::Send(answer));
+        }
+    }
+
+    /// Drops the answer, because the issuer has confirmed it or has not asked for it in time.
+    pub(super) fn drop_answer(&mut self) {
+        if let State::Answered = self.state {
+            (self.state, self.stream) = (State::AnswerDropped, None);
+            self.answer.body = Bytes::new();
+        }
+    }
+}

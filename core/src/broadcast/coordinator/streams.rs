@@ -1,0 +1,79 @@
+//! How the coordinator pulls the output of its workers (rule B8).
+
+use super::{Action, Coordinator};
+use crate::broadcast::Mode;
+use crate::broadcast::stream::{Lines, share};
+use crate::protocol::message::{Answer, Ask, Pull};
+use crate::protocol::{Message, Moment};
+
+impl Coordinator {
+    /// Sets whether the reader is behind. Meanwhile each worker sends at most one more part, and keeps the rest.
+    pub fn pause_output(&mut self, now: Moment, is_paused: bool, out: &mut Vec<Action>) {
+        if is_paused {
+            self.paused.get_or_insert_default();
+        } else {
+            for place in self.paused.take().unwrap_or_default() {
+                self.pull(now, place, out);
+            }
+        }
+    }
+
+    /// Reports the unfinished lines of a broadcast that has ended early.
+    pub fn flush_output(&mut self, out: &mut Vec<Action>) {
+        (0..self.members.len()).for_each(|place| self.finish_output(place, out));
+    }
+
+    pub(super) fn finish_output(&mut self, place: usize, out: &mut Vec<Action>) {
+        if self.config.mode == Mode::Stream {
+            let member = &mut self.members[place];
+            let reply = std::mem::take(&mut member.reply);
+            report(place, member.stream.get_or_insert_default().finish(&reply), out);
+        }
+    }
+
+    /// Handles an answer without a status.
+    pub(super) fn receive_output(&mut self, now: Moment, place: usize, answer: &Answer, out: &mut Vec<Action>) {
+        if self.config.mode == Mode::Stream && (answer.standing.is_some() || answer.part.is_some()) {
+            let stream = self.members[place].stream.get_or_insert_default();
+            if let Some(lines) = answer.part.and_then(|part| stream.on_part(part, &answer.body)) {
+                report(place, lines, out);
+                self.pull(now, place, out);
+            }
+        }
+    }
+
+    pub(super) fn pull(&mut self, now: Moment, place: usize, out: &mut Vec<Action>) {
+        let member = &mut self.members[place];
+        let (Some(stream), None) = (&member.stream, &member.verdict) else {
+            return;
+        };
+        let mut pull = stream.pull;
+        match &mut self.paused {
+            Some(held) => _ = held.insert(place),
+            None => pull.room = share(self.under_way),
+        }
+        member.last_asked_at = now;
+        let ask = Ask {
+            id: self.config.id,
+            members: vec![member.id],
+            pull: Some(pull),
+            // This message lacks the request, so it must never start the command.
+            start_within_ms: Some(0),
+            ..Ask::default()
+        };
+        out.push(Action::Send(member.host_index, Message::Ask(ask)));
+    }
+
+    /// The pull that goes with the request.
+    pub(super) fn first_pull(&self) -> Option<Pull> {
+        (self.config.mode == Mode::Stream).then(|| Pull {
+            room: share(self.under_way),
+            ..Pull::default()
+        })
+    }
+}
+
+fn report(place: usize, lines: Lines, out: &mut Vec<Action>) {
+    let lines = lines.into_iter().filter(|(_, bytes)| !bytes.is_empty());
+    out.extend(lines.map(|(channel, bytes)| Action::Lines(place, channel, bytes)));
+}

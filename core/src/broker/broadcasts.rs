@@ -1,0 +1,71 @@
+//! The broadcasts that run or wait on this host, for `zhit ping`. The broker learns them from the answers that it forwards. Workers
+//! repeat those every interval, so a new broker needs no record.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Shared;
+use crate::protocol::Moment;
+use crate::protocol::ids::{BroadcastId, Member, Peer};
+use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_LISTED_MAX};
+use crate::protocol::message::{Answer, Unfinished};
+use crate::protocol::time::milliseconds;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Broadcasts(BTreeMap<(Member, BroadcastId), Seen>);
+
+#[derive(Clone, Debug)]
+struct Seen {
+    received_at: Moment,
+    reported_at: Moment,
+    /// `None`: the worker has release 0.8.0 or older.
+    waits: Option<bool>,
+}
+
+impl Broadcasts {
+    pub(super) fn on_answer(&mut self, shared: &Shared, from: Peer, answer: &Answer) {
+        let Some((member, _)) = shared
+            .registry
+            .key_of(from)
+            .filter(|_| answer.part.is_none() && !answer.is_about_cancel)
+        else {
+            return;
+        };
+        let (now, earlier) = (shared.now, self.0.remove(&(member, answer.id)));
+        let standing = answer.standing.unwrap_or_default();
+        if answer.status.is_none() && !standing.has_ended && self.0.len() < BROADCASTS_LISTED_MAX {
+            let received_at = now.before(Duration::from_millis(standing.age_ms.into()));
+            let seen = Seen {
+                received_at: earlier.map_or(received_at, |seen| seen.received_at),
+                reported_at: now,
+                waits: answer.standing.map(|standing| standing.behind.is_some()),
+            };
+            self.0.insert((member, answer.id), seen);
+        }
+    }
+
+    fn of(&self, member: Member) -> impl Iterator<Item = (&(Member, BroadcastId), &Seen)> {
+        self.0
+            .range((member, BroadcastId::default())..=(member, BroadcastId([u8::MAX; 16])))
+    }
+
+    pub(super) fn forget(&mut self, member: Member) {
+        self.0.retain(|(one, _), _| *one != member);
+    }
+
+    /// The broadcasts of the workers that `asker` may see.
+    pub(super) fn list(&self, shared: &Shared, asker: Peer) -> impl Iterator<Item = Unfinished> {
+        self.0.iter().filter_map(move |(&(member, id), seen)| {
+            let worker = shared.registry.worker(member)?;
+            // If heartbeats continue without reports, the last answer was lost.
+            let is_current = worker.last_message_at.since(seen.reported_at) < ANSWER_KEPT_FOR;
+            let has_earlier = || self.of(member).any(|(_, other)| other.received_at < seen.received_at);
+            (is_current && !shared.registry.hides(&worker.pool, asker)).then(|| Unfinished {
+                id,
+                worker: member.worker,
+                age_ms: milliseconds(shared.now.since(seen.received_at)),
+                waits: seen.waits.unwrap_or_else(has_earlier),
+            })
+        })
+    }
+}

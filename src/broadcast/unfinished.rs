@@ -1,0 +1,64 @@
+//! The notes about commands that wait behind another broadcast, or may outlive this one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use zhit_core::broadcast::coordinator::{Coordinator, Phase};
+use zhit_core::broadcast::member::Member;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::ids::BroadcastId;
+
+use crate::term::{fold, shell};
+
+/// How often to look for waiting workers. A shorter wait is not worth a note.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Names each broadcast that holds up this one, once.
+#[derive(Default)]
+pub(super) struct Blockers {
+    named: BTreeSet<BroadcastId>,
+    looked_at: Moment,
+}
+
+impl Blockers {
+    /// Adds the new lines for stderr.
+    pub(super) fn report(&mut self, now: Moment, all: &Coordinator, text: &mut String) {
+        if now < self.looked_at.max(all.began_at()) + LOOK_EVERY && all.phase() != Phase::Closed {
+            return;
+        }
+        self.looked_at = now;
+        let mut waiting: BTreeMap<BroadcastId, Vec<String>> = BTreeMap::new();
+        for member in all.members() {
+            if let Some(id) = member.behind.filter(|id| !self.named.contains(id)) {
+                waiting.entry(id).or_default().push(member.name());
+            }
+        }
+        for (id, names) in waiting {
+            self.named.insert(id);
+            text.extend([
+                "waiting behind another broadcast on ",
+                &fold(&names),
+                "; to cancel that one: ",
+                &cancel_line(id),
+                "\n",
+            ]);
+        }
+    }
+}
+
+/// The lines for stderr after a timeout or a signal.
+pub(super) fn still_running(all: &Coordinator) -> Option<String> {
+    let running = all.members().iter().filter(|member| member.may_still_run());
+    let names: Vec<String> = running.map(Member::name).collect();
+    let line = cancel_line(all.config().id);
+    (!names.is_empty()).then(|| {
+        format!(
+            "the command may still run on {}; to cancel it:\n  {line}\n",
+            fold(&names)
+        )
+    })
+}
+
+fn cancel_line(id: BroadcastId) -> String {
+    format!("{} broadcast --cancel {id}", shell::zhit())
+}

@@ -1,0 +1,92 @@
+//! The broadcasts that run or wait, as `zhit ping` shows them. Brokers list them only to those who may broadcast.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::json;
+use zhit_core::protocol::Message;
+use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::message::Roll;
+use zhit_core::text::human::span;
+
+use super::PingOptions;
+use super::prober::Prober;
+use crate::net::NetError;
+use crate::os::clock;
+use crate::term::{Format, fold, json};
+
+/// How often to check for a refusal or a signal while answers are missing.
+const CHECK_PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Default)]
+struct Broadcast {
+    age_ms: u32,
+    running: Vec<String>,
+    waiting: Vec<String>,
+}
+
+/// Asks these hosts, and returns a line for each broadcast, the oldest first.
+pub(super) fn ask(
+    options: &PingOptions,
+    prober: &mut Prober<'_>,
+    mut hosts: BTreeSet<String>,
+) -> Result<String, NetError> {
+    let (until, refusals) = (clock::now() + options.wait, prober.brokers.refusals().len());
+    for host in &hosts {
+        let _ = prober.brokers.send(host, &Message::Roll(Roll::UNFINISHED))?;
+    }
+    let worker = options.target.as_ref().and_then(|target| target.worker);
+    let mut all: BTreeMap<BroadcastId, Broadcast> = BTreeMap::new();
+    while !hosts.is_empty()
+        && clock::now() < until
+        && prober.signal().is_none()
+        && prober.brokers.refusals().len() == refusals
+    {
+        if let Some((host, Ok(Message::Roster(roster)))) = prober.brokers.hear_until(clock::now() + CHECK_PAUSE)?
+            && hosts.remove(&host)
+        {
+            for one in roster
+                .unfinished
+                .iter()
+                .filter(|one| worker.is_none_or(|id| id == one.worker))
+            {
+                let Broadcast {
+                    age_ms,
+                    running,
+                    waiting,
+                } = all.entry(one.id).or_default();
+                *age_ms = one.age_ms.max(*age_ms);
+                let names = if one.waits { waiting } else { running };
+                names.push(format!("{host}/{}", one.worker));
+            }
+        }
+    }
+    let mut all: Vec<_> = all.iter().collect();
+    all.sort_by_key(|(_, one)| std::cmp::Reverse(one.age_ms));
+    Ok(all
+        .iter()
+        .map(|(id, one)| one.line(&id.to_string(), options.format))
+        .collect())
+}
+
+impl Broadcast {
+    fn line(&self, id: &str, format: Format) -> String {
+        let Self {
+            age_ms,
+            running,
+            waiting,
+        } = self;
+        if format == Format::Json {
+            return json::line(
+                &json!({ "kind": "broadcast", "id": id, "age_ms": age_ms, "running": running, "waiting": waiting }),
+            );
+        }
+        let mut line = format!("broadcast {id}  age {}", span(Duration::from_millis((*age_ms).into())));
+        for (words, names) in [("  runs on ", running), ("  waits behind another on ", waiting)] {
+            if !names.is_empty() {
+                line.extend([words, &fold(names)]);
+            }
+        }
+        line + "\n"
+    }
+}

@@ -1,0 +1,125 @@
+//! Broadcasts that are streamed, cancelled, or too late to start.
+
+use rustix::process::Signal;
+
+use super::{end, patient_broadcast, workers};
+use crate::support::host::{Host, eventually, signal};
+
+/// Runs the request as a script.
+const SHELL: &str = r#"cd $ROOM; eval "$(cat)""#;
+
+const HANG: &str = "echo $ZHIT_BROADCAST >id; exec sleep 1000";
+
+#[test]
+fn a_hanging_broadcast_is_visible_and_can_be_cancelled() {
+    let host = Host::new();
+    let all = workers(&host, 1, SHELL);
+    let first = patient_broadcast(&host, &[HANG]).start();
+    let id = host.wait_for_file("id");
+    let mut second = patient_broadcast(&host, &["echo next"]).start();
+    second.wait_for_stderr("waiting behind another broadcast on alpha/w1");
+    first
+        .end_by(Signal::INT)
+        .says("may still run on alpha/w1")
+        .says(&format!("broadcast --cancel {id}\n"));
+    let ping = eventually("the broadcast in zhit ping", || {
+        Some(host.zhit(&["ping"]).run().text()).filter(|text| text.contains(&id))
+    });
+    assert!(
+        ping.contains("runs on alpha/w1") && ping.contains("waits behind another on alpha/w1"),
+        "{ping}"
+    );
+    patient_broadcast(&host, &["--cancel", &id])
+        .run()
+        .code(0)
+        .wrote("alpha/w1: stopped\n");
+    second.wait().code(0).wrote("alpha/w1: next\n");
+    host.wait_for("no broadcasts", |pong| !pong.has_broadcasts);
+    end(all);
+    host.stop();
+}
+
+#[test]
+fn a_later_batch_does_not_run_a_cancelled_broadcast() {
+    let host = Host::new();
+    let all = workers(&host, 2, SHELL);
+    let first = patient_broadcast(&host, &["--batch", "1", HANG]).start();
+    patient_broadcast(&host, &["--cancel", &host.wait_for_file("id")])
+        .run()
+        .code(0);
+    first.wait().code(1).says("expected 2 = 0 ok + 1 failed + 1 skipped");
+    end(all);
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn a_stopped_worker_does_not_start_a_command_after_its_deadline() {
+    let host = Host::new();
+    let mut all = workers(&host, 2, SHELL);
+    all[1].signal(Signal::STOP);
+    patient_broadcast(&host, &["--timeout", "1s", "touch $ZHIT_WORKER"])
+        .run()
+        .code(124)
+        .says("may still run on alpha/w2");
+    // The worker's deadline is later than the issuer's by the time that the request took to reach the broker.
+    patient_broadcast(&host, &["--timeout", "1s", "true"]).run().code(124);
+    all[1].signal(Signal::CONT);
+    patient_broadcast(&host, &["test -e w1 -a ! -e w2"]).run().code(0);
+    end(all);
+    host.stop();
+}
+
+#[test]
+fn a_stream_survives_its_broker_and_ctrl_c_cancels_it() {
+    let host = Host::new();
+    let all = workers(&host, 1, SHELL);
+    let script =
+        r"printf 'one\ntw'; until [ -e go ]; do sleep 0.01; done; printf 'o\nthr'; echo oops >&2; exec sleep 1000";
+    let mut stream = patient_broadcast(&host, &["--stream", script]).start();
+    stream.wait_for_stdout("alpha/w1: one\n".len());
+    signal(host.elected_broker().expect("a broker"), Signal::KILL);
+    host.make_file("go");
+    stream.wait_for_stderr("alpha/w1: oops\n");
+    let ended = stream
+        .end_by(Signal::INT)
+        .died_by(Signal::INT)
+        .says("alpha/w1 failed: cancelled");
+    assert_eq!(ended.stderr.matches("oops").count(), 1);
+    ended.wrote("alpha/w1: one\nalpha/w1: two\nalpha/w1: thr\n");
+    end(all);
+    host.stop();
+}
+
+#[test]
+fn ctrl_c_cancels_a_stream_that_nobody_reads() {
+    let host = Host::new();
+    let all = workers(&host, 1, SHELL);
+    let mut stream = patient_broadcast(&host, &["--stream", &format!("seq 100000; {HANG}")])
+        .leave_stdout_unread()
+        .start();
+    host.wait_for_file("id");
+    stream.signal(Signal::INT);
+    patient_broadcast(&host, &["true"]).run().code(0);
+    stream.end_by(Signal::TERM).died_by(Signal::INT);
+    end(all);
+    host.stop();
+}
+
+#[test]
+fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
+    let host = Host::new();
+    let all = workers(&host, 2, SHELL);
+    let run = |arguments: &[&str]| patient_broadcast(&host, arguments).run();
+    run(&["--expect", "2", "--except", "*/w1", "touch ran"])
+        .code(3)
+        .says("--expect is 2, but zhit found 1 matching worker;");
+    for flag in ["--fold", "--format=json"] {
+        run(&["--stream", flag, "touch ran"])
+            .code(2)
+            .says("cannot use --stream");
+    }
+    run(&["--cancel", "12ab"]).code(2).says("32 hexadecimal digits");
+    run(&["--expect", "2", "test ! -e ran"]).code(0);
+    end(all);
+    host.stop();
+}
