@@ -100,7 +100,7 @@ fn mode(args: &BroadcastArgs) -> Result<Mode, String> {
     if !args.stream {
         return Ok(args.cancel.map_or(Mode::Reply, |_| Mode::Cancel));
     }
-    if args.fold || args.format == ReportFormat::Json {
+    if args.fold || args.json.choose(ReportFormat::Json, args.format) == ReportFormat::Json {
         let text = "cannot use --stream with --fold or --format json: they print only at the end; omit them, or use --format jsonl";
         return Err(text.to_owned());
     }
@@ -126,7 +126,7 @@ pub(super) fn options(
             "there is no REQUEST, and stdin is a terminal: add a REQUEST, or redirect stdin from a file or a pipe";
         return Err(text.to_owned());
     }
-    if args.fold && args.format != ReportFormat::Text {
+    if args.fold && args.json.choose(ReportFormat::Json, args.format) != ReportFormat::Text {
         let text = "--fold works only with --format text, because json and jsonl list every worker: omit one of them";
         return Err(text.to_owned());
     }

@@ -113,7 +113,7 @@ fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
     run(&["--expect", "2", "--except", "*/w1", "touch ran"])
         .code(3)
         .says("--expect is 2, but zhit found 1 matching worker;");
-    for flag in ["--fold", "--format=json"] {
+    for flag in ["--fold", "--format=json", "--json"] {
         run(&["--stream", flag, "touch ran"])
             .code(2)
             .says("cannot use --stream");
