@@ -377,7 +377,8 @@ impl Loop {
                 return Ok(());
             }
         };
-        if matches!(message, Message::Ask(_) | Message::Check(_)) {
+        // A stream sends a pull for every part, far too many to check all workers for each.
+        if matches!(&message, Message::Ask(ask) if ask.pull.is_none()) || matches!(message, Message::Check(_)) {
             // The answer says whether workers hang, so it needs recent times.
             self.check_workers(WORKERS_CHECK_PAUSE);
         }

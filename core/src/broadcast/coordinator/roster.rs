@@ -316,7 +316,9 @@ impl Coordinator {
         let from = self.check_from.min(asked);
         for place in (from..asked).chain(0..from) {
             let member = &mut self.members[place];
-            if member.verdict.is_some() {
+            // A stream can last long, so a worker is checked only when its pull has been open for an interval.
+            let is_flowing = member.stream.is_some() && now.since(member.last_asked_at) < interval;
+            if member.verdict.is_some() || (is_flowing && !self.is_cancelling) {
                 continue;
             }
             if all.len() == CHECKED_AT_ONCE_MAX {
