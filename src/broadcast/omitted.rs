@@ -8,6 +8,7 @@ use zhit_core::broadcast::target::Glob;
 use zhit_core::protocol::limits::MEMBERS_LISTED_MAX;
 use zhit_core::text::one_line;
 
+use super::BroadcastOptions;
 use crate::term::fold;
 
 /// Most names that the numbers in one pattern stand for, if each is checked. A larger pattern must match only one worker.
@@ -47,6 +48,21 @@ pub(super) fn notes(all: &Coordinator) -> Vec<String> {
         ));
     }
     notes
+}
+
+/// A note for each pattern of `--except` that matches no host, which is probably a typing error.
+pub(super) fn idle_exceptions(options: &BroadcastOptions) -> impl Iterator<Item = String> {
+    let is_idle = |glob: &&Glob| {
+        let mut hosts = options.others.keys().chain([&options.place.host]);
+        !hosts.any(|host| glob.matches_host(host))
+    };
+    let idle = options.config.targets.except.iter().filter(is_idle);
+    idle.map(|glob| {
+        format!(
+            "--except {} matches no host, so it left nobody out",
+            one_line(glob.text())
+        )
+    })
 }
 
 /// The names and patterns of `--to` that match no worker. Other notes name the `empty` hosts and the `late` workers.

@@ -18,7 +18,7 @@ use zhit_core::text::human::count;
 
 use super::backlog::Backlog;
 use super::report::{self, Report, ReportText};
-use super::unfinished::{Blockers, still_running};
+use super::unfinished::{Blockers, still_running, unread_output};
 use super::{BroadcastOptions, omitted};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
@@ -168,7 +168,7 @@ impl<'a> Runner<'a> {
         // The first signal cancels a stream, and the second one ends it.
         let signals_max = u8::from(self.options.config.mode == Mode::Stream);
         while self.coordinator.phase() != Phase::Closed && self.stop.stage() <= signals_max && !self.is_pointless() {
-            if signals_max > 0 && self.stop.stage() > 0 && !self.coordinator.is_cancelling() {
+            if self.must_cancel() && !self.coordinator.is_cancelling() {
                 self.pending.err += "cancelling; press Ctrl-C again to exit without waiting\n";
                 self.coordinator.cancel(clock::now(), &mut self.actions);
             }
@@ -189,6 +189,10 @@ impl<'a> Runner<'a> {
                 self.wait()?;
             }
         }
+        if self.must_cancel() {
+            // Both signals may have arrived in one turn.
+            self.coordinator.cancel(clock::now(), &mut self.actions);
+        }
         self.coordinator.end();
         self.coordinator.flush_output(&mut self.actions);
         self.coordinator.confirm_answers(&mut self.actions);
@@ -197,9 +201,14 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Whether nothing is left to do: the reader of stdout has exited, and there is no job log.
-    const fn is_pointless(&self) -> bool {
-        self.stdout_failure.is_some() && self.options.joblog.is_none()
+    fn must_cancel(&self) -> bool {
+        self.options.config.mode == Mode::Stream && self.stop.stage() > 0
+    }
+
+    /// Whether nothing is left to do: the reader of stdout has exited, and there is no job log. Ctrl-C ends a whole pipeline, and must
+    /// still cancel a stream.
+    fn is_pointless(&self) -> bool {
+        self.stdout_failure.is_some() && self.options.joblog.is_none() && !self.must_cancel()
     }
 
     fn receive(&mut self) -> Result<(), Failure> {
@@ -362,9 +371,16 @@ impl<'a> Runner<'a> {
         self.bar.finish();
         if !self.is_pointless() {
             let notes = omitted::notes(&self.coordinator).into_iter();
-            let notes = notes.chain(self.unknown_hosts());
+            let notes = notes
+                .chain(self.unknown_hosts())
+                .chain(omitted::idle_exceptions(self.options));
             notes.for_each(|text| note(&format_args!("broadcast: {text}")));
+        } else if self.options.config.mode == Mode::Stream
+            && let Some(text) = still_running(&self.coordinator)
+        {
+            text.lines().for_each(|line| note(&line));
         }
+        self.pending.err.extend(unread_output(&self.coordinator));
         if self.coordinator.timed_out() || self.stop.stage() > 0 {
             self.pending.err.extend(still_running(&self.coordinator));
         }

@@ -59,6 +59,18 @@ pub(super) fn still_running(all: &Coordinator) -> Option<String> {
     })
 }
 
+/// The line for stderr if commands finished, but their streamed output was not read in time.
+pub(super) fn unread_output(all: &Coordinator) -> Option<String> {
+    let cut_off = all.members().iter().filter(|member| member.has_unread_output);
+    let names: Vec<String> = cut_off.map(Member::name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the command ended on {}, but its output may be incomplete\n",
+            fold(&names)
+        )
+    })
+}
+
 fn cancel_line(id: BroadcastId) -> String {
     format!("{} broadcast --cancel {id}", shell::zhit())
 }

@@ -232,6 +232,7 @@ impl Coordinator {
             if let Some(place) = place {
                 self.members[place].on_running(now, answer.state);
                 self.members[place].behind = answer.standing.and_then(|standing| standing.behind);
+                self.members[place].has_unread_output |= answer.standing.is_some_and(|standing| standing.has_ended);
                 self.receive_output(now, place, &answer, out);
             }
             return;
@@ -248,6 +249,7 @@ impl Coordinator {
                 self.skip_unasked(now, out);
             }
             self.members[place].behind.take_if(|_| answer.note != EXPIRED);
+            self.members[place].has_unread_output = false;
             self.members[place].reply = answer.body;
             self.members[place].failed_servers = answer.failed_servers;
             self.members[place].asleep = answer.asleep;

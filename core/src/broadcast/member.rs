@@ -66,6 +66,8 @@ pub struct Member {
     pub(super) can_cancel: bool,
     /// Its output, once it has shown that it has the request and can stream.
     pub(super) stream: Option<Box<Receiver>>,
+    /// Whether its command has ended, and its answer waits behind streamed output.
+    pub has_unread_output: bool,
     /// When it was asked last.
     pub last_asked_at: Moment,
     /// When its last message arrived; `None`: it has not confirmed the request yet.
@@ -162,6 +164,7 @@ impl Member {
     /// Whether it was asked, and nothing shows that its command has ended.
     pub const fn may_still_run(&self) -> bool {
         self.first_asked_at.is_some()
+            && !self.has_unread_output
             && matches!(
                 self.verdict,
                 None | Some(Verdict::Hung(_) | Verdict::Held(_) | Verdict::Unreachable(_))

@@ -86,7 +86,7 @@ impl Sender {
     /// Returns new output, if a pull waits for it.
     pub(super) fn next_part(&mut self) -> Option<(Part, Bytes)> {
         let room = (self.pull.room as usize).min(SHARE_BYTES_MAX);
-        let both = self.unread().map(|bytes| &bytes[..bytes.len().min(room)]);
+        let both = self.unread().map(|bytes| fitting(bytes, room));
         if self.is_served || both.iter().all(|bytes| bytes.is_empty()) {
             return None;
         }
@@ -94,6 +94,15 @@ impl Sender {
         self.is_served = true;
         Some((Part { number, stdout_bytes }, body.into()))
     }
+}
+
+/// The start of `bytes` that fits into `room`. It ends with a whole line if possible, because the issuer may never pull the rest.
+fn fitting(bytes: &[u8], room: usize) -> &[u8] {
+    if bytes.len() <= room {
+        return bytes;
+    }
+    let newline = bytes[..room].iter().rposition(|byte| *byte == b'\n');
+    &bytes[..newline.map_or(room, |at| at + 1)]
 }
 
 /// Whole lines of stdout and of stderr. Either may be empty, and only the last line of a channel can lack its newline.
@@ -136,5 +145,25 @@ impl Receiver {
         self.pull.received[0] += rest.len() as u32;
         self.open_lines[0].extend_from_slice(rest);
         [0, 1].map(|at| (CHANNELS[at], std::mem::take(&mut self.open_lines[at])))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_splits_only_a_line_that_is_longer_than_its_room() {
+        for (room, expected) in [(2, "on"), (6, "one\n"), (7, "one\ntwo")] {
+            let mut sender = Sender::default();
+            sender.write(Channel::Body, b"one\ntwo");
+            let (_, body) = sender
+                .on_pull(Pull {
+                    room,
+                    ..Pull::default()
+                })
+                .unwrap();
+            assert_eq!(body, expected);
+        }
     }
 }

@@ -106,6 +106,20 @@ fn ctrl_c_cancels_a_stream_that_nobody_reads() {
 }
 
 #[test]
+fn a_stream_whose_reader_exits_says_how_to_cancel_it() {
+    let host = Host::new();
+    let all = workers(&host, 1, SHELL);
+    let ended = patient_broadcast(&host, &["--stream", &format!("echo; {HANG}")])
+        .close_stdout()
+        .run();
+    let id = host.wait_for_file("id");
+    ended.says(&format!("broadcast --cancel {id}"));
+    patient_broadcast(&host, &["--cancel", &id]).run().code(0);
+    end(all);
+    host.stop();
+}
+
+#[test]
 fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
     let host = Host::new();
     let all = workers(&host, 2, SHELL);
@@ -118,6 +132,9 @@ fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
             .code(2)
             .says("cannot use --stream");
     }
+    run(&["--except", "alfa*", "true"])
+        .code(0)
+        .says("--except alfa* matches no host");
     run(&["--cancel", "12ab"]).code(2).says("32 hexadecimal digits");
     run(&["--expect", "2", "test ! -e ran"]).code(0);
     end(all);
