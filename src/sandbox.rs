@@ -249,7 +249,7 @@ impl Sandbox {
             Role::Alone => {}
             Role::Template => home.resolved = Some(self.resolve()?),
             Role::CopyOf(template) => {
-                (home.resolved, home.program) = (template.resolved.clone(), template.program.clone())
+                (home.resolved, home.program) = (template.resolved.clone(), template.program.clone());
             }
         }
         let resolved = home.resolved.as_deref();

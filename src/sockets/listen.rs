@@ -187,8 +187,8 @@ impl Listening {
         let random = getrandom::u64().map_err(RuntimeError::io("get random bytes for", path))?;
         let name = format!(".zhit-{random:x}.new");
         let new = PathBuf::from(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()));
-        let made = make(path, &new, mode, group).and_then(|socket| Ok((socket, claim(path, &new)?)));
-        let (socket, file) = made.inspect_err(|_| {
+        let claimed = make(path, &new, mode, group).and_then(|socket| Ok((socket, claim(path, &new)?)));
+        let (socket, file) = claimed.inspect_err(|_| {
             let _ = fs::remove_file(&new);
         })?;
         Ok(Self {

@@ -76,7 +76,7 @@ pub(crate) fn trials() -> Vec<Test> {
             .chain([case.0])
             .collect();
         named(format!("interactive::{}", case.0), &needs, move || {
-            works_as_the_table_says(case)
+            works_as_the_table_says(case);
         })
     });
     let others = [

@@ -44,13 +44,13 @@ impl Cell {
             release: Good,
         }];
         vary(&mut cells, &[None, Some(PRELOAD)], |cell, preload| {
-            cell.policy.preload = preload
+            cell.policy.preload = preload;
         });
         vary(&mut cells, &[None, Some(1), Some(4)], |cell, hits| {
-            cell.policy.max_hits = hits
+            cell.policy.max_hits = hits;
         });
         vary(&mut cells, &[false, true], |cell, stops| {
-            cell.policy.stops_first = stops
+            cell.policy.stops_first = stops;
         });
         vary(&mut cells, &[1, 3], |cell, processes| cell.processes = processes);
         vary(

@@ -197,7 +197,7 @@ impl World {
         let is_unlucky = self.has_faults && self.below(8) == 0;
         match (stage, self.releases[release]) {
             (Stage::Loads { .. }, Release::CannotStart) | (Stage::SetsUp, Release::SetupFails) | (Stage::Exits, _) => {
-                self.exit(id)
+                self.exit(id);
             }
             (Stage::Loads { is_template: true }, _) if is_stopped => {}
             (Stage::Loads { is_template: true }, _) => {
@@ -276,7 +276,7 @@ impl World {
                 self.load(id, true);
             }
             Action::Template(TemplateAction::Copy(template, id)) => {
-                self.later(Happening::Server(id, Stage::Forks(template)))
+                self.later(Happening::Server(id, Stage::Forks(template)));
             }
             Action::Template(TemplateAction::End(id)) => {
                 assert!(

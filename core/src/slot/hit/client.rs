@@ -371,8 +371,8 @@ impl Hit {
             self.client.heartbeat_due_at = Some(due_at);
             let oldest = due_at.before(self.silence_max());
             let extend = |from: Moment| (from + pause).max(oldest).min(now);
-            self.client.ttl_from = extend(self.client.ttl_from);
             self.holder_heard_at = self.holder_heard_at.map(extend);
+            self.client.ttl_from = extend(self.client.ttl_from);
             // No other client may take over before that heartbeat, either (rule O8).
             self.client.last_message_at = now;
         }

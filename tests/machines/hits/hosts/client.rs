@@ -76,7 +76,7 @@ impl Client {
         let may_write = session.room().is_some() && (session.is_open() || !self.plan.is_page);
         match self.plan.requests.get(session.written() as usize) {
             Some(after) if may_write && self.plan.starts_at + *after <= now => {
-                session.write(now, Bytes::from_static(b"x"), true)
+                session.write(now, Bytes::from_static(b"x"), true);
             }
             Some(_) => {}
             None => session.complete(),

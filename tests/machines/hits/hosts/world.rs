@@ -104,7 +104,7 @@ impl World {
             Process::Broker(host)
                 if network.plan.trouble == Trouble::Deaths && network.draw_fault(DEATHS).is_some() =>
             {
-                self.brokers[host].replace(network)
+                self.brokers[host].replace(network);
             }
             Process::Broker(host) if to == End::Caller => self.brokers[host].on_answer(network, line, message),
             Process::Broker(host) => self.brokers[host].on_message(network, books, line, message),
