@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-S -h -V --cluster --host --key --layout --pool --all --to --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-S -h -V --cluster --host --key --layout --pool --all --to --except --expect --stream --cancel --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -191,6 +191,18 @@ _zhit() {
                     return 0
                     ;;
                 --to)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --except)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --expect)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --cancel)
                     COMPREPLY=()
                     return 0
                     ;;

@@ -180,6 +180,9 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'File wit
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -d 'Ask only these workers, such as \'alpha/*\', \'alpha/w[1-8,12],beta\' or @TAG' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l except -d 'Leave out these workers; takes the same patterns and tags as --to' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l expect -d 'Ask nobody, and exit with 3, if fewer than N workers match' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cancel -d 'Cancel the broadcast with this id, which zhit ping shows' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch -d 'Ask this many workers at a time, such as 4 or 25%' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stop-after -d 'Stop after N workers have failed or not answered, and skip the others' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l timeout -d 'Deadline for the whole broadcast [default: none]' -r
@@ -194,6 +197,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Tim
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print each line as it is written; Ctrl-C then cancels the broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l fold -d 'Print each distinct reply once, with the names of its workers'
