@@ -186,7 +186,7 @@ impl Checker {
     fn check_worker_verdict(&self, worker: &Worker, member: &Member, what: &str) {
         match member.verdict.as_ref().expect("the worker has no result") {
             Verdict::Failed(Status::Cancelled, _) => assert!(worker.is_cancelled && !worker.is_running(), "{what}"),
-            Verdict::Failed(Status::Deadline, _) => assert_eq!(worker.runs, 0, "{what}"),
+            Verdict::Failed(Status::Deadline, _) | Verdict::Skipped => assert_eq!(worker.runs, 0, "{what}"),
             // `user.rs` checks the reply.
             Verdict::Ok | Verdict::Failed(..) => assert_eq!(worker.runs, 1, "{what}"),
             Verdict::Dead(_) => assert!(!worker.alive && !worker.left, "{what}"),
@@ -197,7 +197,6 @@ impl Checker {
                 assert!(long, "{what}, but the worker was not stopped for long");
             }
             Verdict::Held(_) => panic!("{what}, but there is no debugger"),
-            Verdict::Skipped => assert_eq!(worker.runs, 0, "{what}"),
             Verdict::Unreachable(_) => {}
         }
     }
