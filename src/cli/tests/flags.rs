@@ -158,7 +158,7 @@ fn observe(command: &str, line: &[&str], parsed: Option<&(Command, Vec<String>)>
     })
 }
 
-#[test]
+#[test(wide("exhaustive searches"))]
 fn each_flag_has_an_effect_or_a_warning_or_is_declared_harmless() {
     let (_dir, all) = (enter_directory(), sections());
     let mut zhit = command().disable_help_subcommand(true);
@@ -178,6 +178,7 @@ fn each_flag_has_an_effect_or_a_warning_or_is_declared_harmless() {
             "the flags of {command} in flags.txt"
         );
         for (way, words) in &all[command].ways {
+            harness::note_progress();
             let mut works = false;
             for (place, flags) in PLACES {
                 let line = [flags, words].concat();
