@@ -1175,7 +1175,7 @@ class _Descriptors:
     """The descriptors of a template that has loaded its code, and their replacement in a copy."""
 
     def __init__(self) -> None:
-        self._standard: dict[int, int] = {}  # The copy's listener and outputs, by the numbers that they replace.
+        self._own_files: dict[int, int] = {}  # The copy's listener and outputs, by the numbers that they replace.
         self._logs: dict[int, str] = {}  # The paths of the files that are open for appending.
         self._loaded: dict[int, _Descriptor] = {}
         with contextlib.suppress(OSError):  # The worker explains why it cannot read /proc.
@@ -1198,14 +1198,14 @@ class _Descriptors:
     def replace(self, number: int, file: int) -> None:
         """Takes over `file`. A descriptor that a hook has closed or reopened belongs to the hook, unless it is zhit's own."""
         if number < STANDARD_FILES and (new := _Descriptor.of(file)) and new.flags is None:
-            self._standard[number] = file
+            self._own_files[number] = file
             return
         if self._is_untouched(number):
             _replace_descriptor(number, file)
         os.close(file)
 
     def replace_standard(self, is_final: bool = False) -> None:
-        for number, file in self._standard.items():
+        for number, file in self._own_files.items():
             _replace_descriptor(number, file)
             if is_final:
                 os.close(file)
