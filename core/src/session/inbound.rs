@@ -309,6 +309,9 @@ impl Session {
         asking.on_waking(now, self.is_waking);
         let is_newest = placement.attempt == self.attempt;
         if let Some(reason) = placement.refusal {
+            if let Some(sent) = &mut asking.sent {
+                sent.is_first_refused |= sent.attempt == placement.attempt;
+            }
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).
             if is_newest {
                 self.on_refused(now, reason, placement, out);
@@ -338,7 +341,7 @@ impl Session {
         let Some(sent) = asking.sent else { return };
         // The hints name hosts that serve the pool.
         asking.note(now, NoSlot::Refused(reason), !placement.hints.is_empty());
-        let may_have_overtaken = sent.may_have_run && sent.attempt < placement.attempt;
+        let may_have_overtaken = sent.may_have_run && !sent.is_first_refused;
         if may_have_overtaken && !matches!(reason, Forbidden | Leaving | Withdrawn) && !is_off(Rule::N4) {
             // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle.
             asking.refusal = Some(Box::new(placement.clone()));

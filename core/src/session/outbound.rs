@@ -78,6 +78,7 @@ impl Session {
                 confirmed_at: now,
                 may_have_run: packet.is_some(),
                 is_leased: false,
+                is_first_refused: false,
             });
             self.silent_since = now;
         }

@@ -80,6 +80,8 @@ pub(super) struct Sent {
     pub(super) may_have_run: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
     pub(super) is_leased: bool,
+    /// Whether the broker has refused the first OPEN, which therefore cannot arrive late (rule N4).
+    pub(super) is_first_refused: bool,
 }
 
 /// A lease whose worker is silent, according to its broker (rule N6).

@@ -386,6 +386,18 @@ fn a_client_withdraws_its_request_before_it_follows_the_refusal_of_a_repetition(
     assert_eq!(bench.hit.host(), Some("beta"));
 }
 
+/// Rule N4. A broker that has just started confirms no WITHDRAW, so a needless one would hold the client up for seconds.
+#[test]
+fn a_client_moves_on_at_once_if_its_first_open_was_refused_too() {
+    let mut bench = bench();
+    bench.pass(INTERVAL);
+    for attempt in [1, 2] {
+        assert_eq!(bench.hit.host(), None);
+        bench.receive(refused(attempt, RefusalReason::Busy, &[("beta", 1)]));
+    }
+    assert_eq!(bench.hit.host(), Some("beta"));
+}
+
 /// Rule N6.
 #[test]
 fn a_client_waits_for_a_silent_worker_until_its_deadline_and_asks_for_no_second_slot() {
