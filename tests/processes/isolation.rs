@@ -10,7 +10,7 @@ const EXAMINED: &str = "EXAMINED";
 
 /// The command that runs one test of this file. `shell` prepares its process.
 fn examine(shell: &str, test: &str) -> Start {
-    let script = format!("{shell}; exec \"$0\" --exact isolation::{test}");
+    let script = format!("{shell}; exec \"$0\" isolation::{test}");
     let program = env::current_exe().expect("this program");
     Start::new("sh", &["-c", &script]).arg(program).env(EXAMINED, "1")
 }
@@ -60,7 +60,7 @@ fn a_test_that_hangs_is_named_described_and_ended() {
     }
     let output = examine("export ZHIT_TEST_SECONDS=3", NAME).run().code(101).text();
     fs::remove_dir_all(evidence(&output)).expect("cannot remove the evidence");
-    let limit = format!("the test isolation::{NAME} has made no progress for 3 s");
+    let limit = format!("the test wide::isolation::{NAME} has made no progress for 3 s");
     for expected in [&limit, "serves pool stuck", "1 worker, 3 slots: 3 idle"] {
         assert!(output.contains(expected), "{expected}: {output}");
     }
