@@ -13,6 +13,7 @@ from jobs import measure as jobs
 from pool import CALLS, PROCESSES, THREADS
 from pool import measure as pool
 from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, Figure, Ratio
+from real import measure as real
 from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, ROW_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
 from roundtrip import measure as roundtrip
 from rpc import chart
@@ -69,8 +70,9 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
         return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS), last]
 
     yield paragraph(
-        f"The pages and the server use `zhit.h`. A page connects, makes {c.CALLS} calls and closes. The pages and the server have a core "
-        "each, or share one. HAProxy has `mode tcp`. The ratio compares zhit's processes with HAProxy."
+        f"Both the client and the server use `zhit.h`. A page connects, makes {c.CALLS} calls and disconnects. Each side has its own "
+        f"core unless the row says otherwise, and HAProxy runs in `mode tcp`. The ratio compares `{c.PROCESSES}` with HAProxy; lower "
+        "is better."
     )
     lines = [line(name, figures, duration, ratio(figures[c.PROCESSES], figures[c.HAPROXY])) for name, figures in results.times.items()]
     lines += [line("memory, idle", results.idle, megabytes), line("memory, peak with large bodies", results.peak, megabytes)]
@@ -80,11 +82,12 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
         lines.append(line(f"other pages lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
     yield table([*(NAMES.get(subject, subject) for subject in c.SUBJECTS), "ratio"], lines)
     yield paragraph(
-        f"Memory is resident, without your server. With `--slots {sizes.many_slots}`, zhit has {megabytes(results.idle_with_many_slots)}."
+        f"The memory rows show resident memory, not counting your server. With `--slots {sizes.many_slots}`, zhit uses "
+        f"{megabytes(results.idle_with_many_slots)}."
     )
     yield paragraph(
-        "During a recovery, open pages hold all other slots. While one process hangs, a page on the others takes "
-        f"{ratio(results.beside_hang['beside'], results.beside_hang['without'])} times its usual time."
+        "Recovery is measured with all other slots occupied. While one process hangs, a page on another process takes "
+        f"{ratio(results.beside_hang['beside'], results.beside_hang['without'])} times as long as usual."
     )
 
 
@@ -99,10 +102,10 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
         return [NAMES.get(peer, peer), megabytes(max(results.memory[peer].values())), *recoveries]
 
     yield paragraph(
-        f"A page creates an object, makes {CALLS} calls and closes it. The pools have {PROCESSES} processes. For pebble and "
-        "ProcessPoolExecutor, a page is a single job. *Pinned pebble* does zhit's work: a page reserves a process, keeps its object "
-        "there, and sends a job for each step. `multiprocessing.managers` and Pyro5 have one process with a lock, and RPyC forks for each "
-        "page. The lock runs the class in the web server."
+        f"A page creates an object, makes {CALLS} calls and closes it. Each pool has {PROCESSES} processes. pebble and "
+        "ProcessPoolExecutor run the whole page as a single job. *Pinned pebble* gives the same guarantee as zhit: a page reserves a "
+        "process, keeps its object there, and sends each step as a job. `multiprocessing.managers` and Pyro5 use one process with a "
+        "lock, and RPyC forks for each page. *A lock* means that the class runs inside the web server."
     )
     columns = {
         "call": "call",
@@ -113,7 +116,9 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     }
     ratios = [f"zhit / {pool.PINNED}", *(ratio(results.speed[name]["zhit"], results.speed[name][pool.PINNED]) for name in columns)]
     yield table(columns.values(), [*map(speed, pool.PEERS), ratios])
-    yield paragraph(f"For the last column, each of {THREADS} threads opens files with pypdfium2, and renders each {CALLS} times.")
+    yield paragraph(
+        f"In the last column, where higher is better, {THREADS} threads open PDF files with pypdfium2 and render each file {CALLS} times."
+    )
     kinds = {
         "rows": f"{sizes.rows:,} rows",
         "frame": f"DataFrame of {sizes.frame_rows:,} rows",
@@ -122,11 +127,35 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     lines = [[NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in kinds)] for peer in pool.PAIR]
     lines.append([" / ".join(pool.PAIR), *(ratio(*(results.fetches[kind][peer] for peer in pool.PAIR)) for kind in kinds)])
     yield table(kinds.values(), lines)
-    yield paragraph("These pages fetch one finished result. The rows are dicts, and they and the DataFrame have four columns.")
+    yield paragraph(
+        "Each of these pages fetches one precomputed result: a list of dicts with four keys, a DataFrame with four columns, or one "
+        "large dict."
+    )
     yield table(("memory for a large body", *(f"recovery from a {fault}" for fault in FAULTS)), map(robustness, pool.PEERS))
     yield paragraph(
-        f"Memory is the largest growth of any process. For a hang, {PROCESSES} calls never return. A cell without a time describes the "
-        f"first {sizes.fault_seconds} s."
+        f"The memory column shows the process that grew the most. To simulate a hang, {PROCESSES} calls never return. If a pool does "
+        f"not recover within {sizes.fault_seconds} s, the cell says what happens instead."
+    )
+
+
+def real_section(rows: dict[real.Load, Figures]) -> Iterator[str]:
+    def line(load: real.Load, times: Figures) -> list[str]:
+        ours = (cell for peer in real.OURS for cell in (duration(times[peer]), ratio(times[peer], times[real.STANDARD])))
+        return [str(load), *(duration(times[subject]) for subject in others), *ours]
+
+    others = real.DIRECT, real.STANDARD, "pebble"
+    yield paragraph(
+        "[Each request](../benches/real) builds a workbook, tree, image, figure or DataFrame, and makes one or two calls on it. "
+        "`zhit.Pool` keeps the object in its instance between the calls, while the other pools run the whole request as one job. "
+        "Every result is checked against a direct call. The small matplotlib figure has no axes."
+    )
+    yield paragraph(
+        f"The requests come from {THREADS} threads and run on {PROCESSES} warm processes. The table shows wall time divided by the "
+        f"number of requests, so lower is better, and the ratios compare zhit with {real.STANDARD}. *The work alone* runs on one "
+        f"thread without a pool, so a pool can beat it. These rows stop adding rounds after {real.ROW_SECONDS} s."
+    )
+    yield table(
+        [*others, *(title for peer in real.OURS for title in (NAMES[peer], "ratio"))], (line(load, times) for load, times in rows.items())
     )
 
 
@@ -135,12 +164,12 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
         return [duration(turn.cpu_seconds), f"{turn.switches:.1f}"]
 
     yield paragraph(
-        f"The figures are pages a second on {PROCESSES} processes with one slot each. A call uses the stated CPU time. All programs share "
-        "all cores."
+        f"Throughput is in pages per second, so higher is better. The pool has {PROCESSES} processes with one slot each, and every "
+        "call uses the stated amount of CPU time. No program is pinned to a core."
     )
     yield "In C, against HAProxy with a queue and `maxconn 1`:"
     yield table(("zhit", "HAProxy", "ratio"), ([str(load), *rates(one["zhit"].rate, one[c.HAPROXY].rate)] for load, one in in_c.items()))
-    yield "The cost of a page, without client and server:"
+    yield "The overhead per page, not counting the client and the server:"
     yield table(
         ("zhit, CPU time", "context switches", "HAProxy, CPU time", "context switches"),
         ([str(load), *costs(one["zhit"]), *costs(one[c.HAPROXY])] for load, one in in_c.items() if not load.milliseconds),
@@ -154,8 +183,8 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
 
 def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
     yield paragraph(
-        f"The figures are items a second on {PROCESSES} processes, from one thread. An item uses the stated CPU time. `zhit.Pool` creates "
-        "an instance for each item."
+        f"One thread submits items to {PROCESSES} processes, and each item uses the stated amount of CPU time. The table shows items "
+        "per second, so higher is better. `zhit.Pool` creates a new instance for every item."
     )
     yield table(
         (title for ours, theirs in jobs.PAIRS for title in (NAMES[ours], theirs, "ratio")),
@@ -169,15 +198,17 @@ def starts_section(rows: dict[starts.Row, Figures], in_c: Figures, sizes: Sizes)
         return [row.title, *cells, f"{ratio(times['zhit'], times[row.rival])} of {row.rival}"]
 
     yield paragraph(
-        f"Each turn is a new program with {program.PROCESSES} processes for empty jobs, on a host without a broker. The *first result* "
-        "counts from the constructor, and a *whole program* from the start of Python until its exit. pebble forks the program."
+        f"Each measurement starts a new program, which runs empty jobs on {program.PROCESSES} processes, on a host with no broker "
+        "running. *First result* is timed from the pool's constructor, and *a whole program* from Python's start to its exit. Lower "
+        "is better. pebble starts its processes by forking the caller."
     )
     yield table([NAMES["zhit.Executor"], *starts.PEERS[1:], "ratio"], (line(row, times) for row, times in rows.items()))
     yield paragraph(
-        "With a new process for each job, the figure is 1 / throughput, and no peer preloads modules. loky cannot replace its processes. "
-        "spawn and forkserver use `multiprocessing.Pool` in these rows, and `ProcessPoolExecutor` in the others."
+        "The rows with a new process for each job show wall time per job, with no modules preloaded. loky is missing because it "
+        "cannot replace its processes. spawn and forkserver use `multiprocessing.Pool` in these rows, and `ProcessPoolExecutor` in "
+        "the others."
     )
-    yield "Pages a second of a server in C that does nothing, with `--max-hits 1`:"
+    yield "Pages per second for a C server that does no work, with `--max-hits 1`:"
     yield table(
         (f"beside {sizes.sleepers:,} sleeping processes", "without them", "ratio"),
         [[f"zhit `--processes {PROCESSES}`", *rates(in_c[starts.BESIDE], in_c[starts.ALONE])]],
@@ -187,8 +218,8 @@ def starts_section(rows: dict[starts.Row, Figures], in_c: Figures, sizes: Sizes)
 def preload_section(results: starts.Preloaded, sizes: Sizes) -> Iterator[str]:
     job, crash, memory = results
     yield paragraph(
-        "With [`preload`](preload.md), each job gets a new process, and renders a PDF. All peers have preloaded numpy and pypdfium2, and "
-        "only zhit has a sandbox. The others use `multiprocessing.Pool`."
+        "The next table measures [`preload`](preload.md): each job renders a PDF in a new process. All pools preload numpy and "
+        "pypdfium2, but only zhit also runs the job in a sandbox. The other two use `multiprocessing.Pool`."
     )
     yield table(
         ("zhit", "forkserver", "fork", "zhit / forkserver", "zhit / fork"),
@@ -229,8 +260,8 @@ def roundtrip_section(rows: dict[str, Figures]) -> Iterator[str]:
 
 def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
     yield paragraph(
-        f"zhit forwards with `--framing raw --connect`. `redis-benchmark` runs {forwarded.CLIENTS} clients, and its times are 1 / "
-        "throughput. TLS checks both certificates."
+        "zhit forwards the traffic with `--framing raw --connect`. The Redis rows show wall time per request from `redis-benchmark` "
+        f"with {forwarded.CLIENTS} clients. With TLS, both sides verify certificates. Lower is better."
     )
     yield times_table(forwarded.SUBJECTS, rows)
     yield "Each new connection reserves a slot, so keep connections open."
@@ -243,19 +274,20 @@ def rpc_section(results: rpc.Results) -> Iterator[str]:
             yield from (duration(times[peer]), ratio(times["zhit"], times[peer]))
 
     yield paragraph(
-        f"zhit, ZeroC Ice and gRPC serve one C++ class on {rpc.SLOTS} threads, and each page [reserves one](../benches/rpc/cpp/slots.hpp). "
-        f"A call has three small arguments. A page creates an object, makes {rpc.CALLS} calls and closes it. For {rpc.PAGES} at a time, "
-        "the figure is 1 / throughput."
+        f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each page [reserves one of "
+        "them](../benches/rpc/cpp/slots.hpp). All three servers keep their threads between pages; zhit's does so because it [sets "
+        "`setup`](c.md#reuse-threads), which is not the default. A call passes three small arguments. A page creates an object, makes "
+        f"{rpc.CALLS} calls and closes it. The row with {rpc.PAGES} pages at a time shows wall time per page. Lower is better."
     )
     yield f"![{chart.TITLE}]({chart.FILE})"
     yield f"From {rpc.PYTHON}:"
     head = ["zhit", *(title for peer in rpc.PEERS for title in (peer, "ratio"))]
     yield table(head, ([name, *cells(times)] for name, times in results[rpc.PYTHON].items()))
     yield paragraph(
-        "zhit and Python's gRPC use Unix sockets, and the others loopback TCP. The pages of a peer share one connection. gRPC's server is "
-        "synchronous. Ice has no streams, so calls of 1 MB overlap. Debian has neither peer for .NET. The allocator has its defaults. "
-        "With these, glibc can return the memory of the doubles after each call; a larger `MALLOC_TRIM_THRESHOLD_` and "
-        "`MALLOC_MMAP_THRESHOLD_` prevent that."
+        "zhit and Python's gRPC client use Unix sockets, and the others use loopback TCP. With Ice and gRPC, all pages share one "
+        "connection. The gRPC server is synchronous. Ice has no streams, so it sends overlapping 1 MB calls instead. Debian packages "
+        "neither of them for .NET. The allocator runs with its default settings, so glibc may release the memory for the doubles "
+        "after every call; raising `MALLOC_TRIM_THRESHOLD_` and `MALLOC_MMAP_THRESHOLD_` prevents that."
     )
 
 
@@ -276,22 +308,22 @@ class Page:
 
     def blocks(self) -> Iterator[str]:
         yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
-        yield "All figures come from `benches/run.py PROGRAM`. The programs take turns, and each time is a median."
+        yield "All figures come from `benches/run.py PROGRAM`. The programs take turns over several rounds, and times are medians."
         yield paragraph(
-            f"Ratios come from the single rounds. A row gets {LEAST_ROUNDS} to {MOST_ROUNDS}, until its ratios are within "
-            f"± {100 * NARROW:.0f} %, or {ROW_SECONDS} s have passed. The spread covers the noise of one run, with a confidence a little "
-            f"below {100 * CONFIDENCE:.0f} %."
+            f"Ratios compare measurements from the same round. Each row runs for {LEAST_ROUNDS} to {MOST_ROUNDS} rounds, and stops "
+            f"once its ratios are within ± {100 * NARROW:.0f} % or {ROW_SECONDS} s have passed. The margin after a ratio covers the "
+            f"noise within one run, at slightly less than {100 * CONFIDENCE:.0f} % confidence."
         )
         yield paragraph(
-            f"A [page](start.md#terms) is one Hit. A *call* sends {SMALL_BYTES} bytes and gets them back, and a *large body* "
-            f"does this with {self.large}. *Recovery* lasts from a call that crashes or hangs until a new page has its reply, with a "
-            f"deadline of {TIMEOUT_SECONDS} s and no core files."
+            f"A [page](start.md#terms) stands for one web request, and uses one Hit. A *call* echoes {SMALL_BYTES} bytes, and a *large "
+            f"body* echoes {self.large}. *Recovery* is the time from a call that crashes or hangs until a new page gets its reply, "
+            f"with a {TIMEOUT_SECONDS} s deadline and core files disabled."
         )
         yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.headings if heading in self.bodies)
         yield "## Why zhit is slower for short calls"
         yield paragraph(
-            "Each page passes two threads of zhit and opens two connections, and each call is a round trip. HAProxy has one thread, and a "
-            "process pool gets the whole page in one message."
+            "Every page passes through two of zhit's threads and opens two connections, and every call is a round trip. HAProxy needs "
+            "only one thread, and a process pool receives the whole page in a single message."
         )
 
     def text(self) -> str:

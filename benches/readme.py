@@ -21,14 +21,14 @@ class Row:
 
 
 ROWS = [
-    Row("a call, C to C", "A server in C", "call", "zhit `--processes 4`"),
-    Row("a call, Python to C++", "Ice and gRPC", "call", "zhit"),
-    Row("a page of five calls, Python to C++", "Ice and gRPC", "page", "zhit"),
-    Row("PDF requests a second, Python", "A class in Python", "PDF requests a second", "`zhit.Pool`"),
-    Row("jobs of 2 ms a second, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
-    Row("recovery from a crash, Python", "A class in Python", "recovery from a crash", "`zhit.Pool`"),
-    Row("the first result of a new pool, Python", "New processes", "first result", "`zhit.Executor`"),
-    Row("PDF jobs a second, each in a new process", "New processes", "jobs a second", "zhit"),
+    Row("time per call, C to C", "A server in C", "call", "zhit `--processes 4`"),
+    Row("time per call, Python to C++", "Ice and gRPC", "call", "zhit"),
+    Row("time per web request with five calls, Python to C++", "Ice and gRPC", "page", "zhit"),
+    Row("web requests per second that render a PDF, Python", "A class in Python", "PDF requests a second", "`zhit.Pool`"),
+    Row("2 ms jobs per second, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
+    Row("time to recover from a crash, Python", "A class in Python", "recovery from a crash", "`zhit.Pool`"),
+    Row("time to a new pool's first result, Python", "New processes", "first result", "`zhit.Executor`"),
+    Row("PDF jobs per second, each in a new process", "New processes", "jobs a second", "zhit"),
 ]
 
 
@@ -57,13 +57,18 @@ def line(row: Row, sections: dict[str, str]) -> list[str]:
     subjects = cells(sections[row.section], row.measure)
     rivals = {name: cell for name, cell in subjects.items() if "zhit" not in name and name != "ratio"}
     ranked = sorted((score, name) for name, cell in rivals.items() if (score := cost(cell)) is not None)
-    return [row.title, subjects[row.ours], ", ".join(f"{name} {rivals[name]}" for _, name in ranked[:RIVALS_SHOWN])]
+    better = "lower" if subjects[row.ours].endswith(tuple(SECONDS)) else "higher"
+    return [
+        f"{row.title} ({better} is better)",
+        subjects[row.ours],
+        ", ".join(f"{name} {rivals[name]}" for _, name in ranked[:RIVALS_SHOWN]),
+    ]
 
 
 def with_table(readme: str, benchmarks: str) -> str:
     """Returns the README with the figures of this page."""
     sections = page.sections_of(benchmarks)
-    table = page.table(["zhit", "the strongest rivals"], (line(row, sections) for row in ROWS))
+    table = page.table(["zhit", "the fastest alternatives"], (line(row, sections) for row in ROWS))
     before, _, rest = readme.partition(BEGIN)
     if not rest:
         raise LookupError(f"cannot find the table in the README; write this line before it: {BEGIN}")

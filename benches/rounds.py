@@ -60,6 +60,7 @@ class Sizes:
     heavy_modules: tuple[str, ...] = ("numpy", "pypdfium2")
     slow_modules: tuple[str, ...] = ("pandas",)
     model_bytes: int = 500_000_000
+    most_libraries: int | None = None  # How many real libraries to measure; None: all.
     has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
 
 
@@ -81,6 +82,7 @@ TINY = Sizes(
     heavy_modules=("colorsys",),
     slow_modules=("colorsys",),
     model_bytes=1_000_000,
+    most_libraries=1,
     has_all_starts=False,
 )
 
@@ -91,6 +93,7 @@ class Plan:
     rounds: int  # At most.
     scale: float  # The factor for the length of a turn.
     sizes: Sizes = Sizes()
+    row_seconds: float = ROW_SECONDS
 
     def in_turns(
         self, title: str, subjects: Iterable[S], turn: Callable[[S], T], is_settled: Callable[[dict[S, list[T]]], bool] = lambda _: True
@@ -98,7 +101,7 @@ class Plan:
         """Returns the result of each round for each subject. Every second round has the reverse order."""
         results: dict[S, list[T]] = {subject: [] for subject in subjects}
         print(f"measuring {title}", file=sys.stderr)
-        end = time.monotonic() + ROW_SECONDS
+        end = time.monotonic() + self.row_seconds
         for number in range(self.rounds):
             if number >= LEAST_ROUNDS and number % 2 == 0 and (time.monotonic() > end or is_settled(results)):
                 break

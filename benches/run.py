@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
 
-Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take 15 to 30 minutes, and need two cores
-without other work. The sections python, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The
-section rpc keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python and jobs need some of the
+Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take 20 to 35 minutes, and need two cores
+without other work. The sections python, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python.
+The section rpc keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python, real and jobs need some of the
 Debian packages in benches/packages.txt. .ci/install installs these packages and the SDK.
 
 --smoke only tests that the sections work. It also accepts a debug build and a busy machine, and writes the page only if you pass --page.
@@ -28,7 +28,7 @@ import page
 import readme
 from c_server.measure import cores
 from pool.measure import Exited
-from rounds import CACHE, MOST_ROUNDS, TINY, Plan
+from rounds import CACHE, MOST_ROUNDS, ROW_SECONDS, TINY, Plan
 from sections import SECTIONS, Section, version
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -48,6 +48,8 @@ def describe(plan: Plan, peers: list[str]) -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     rounds = "" if plan.rounds > 1 else ", **a single short round, whose figures are not reliable**"
+    if plan.row_seconds != ROW_SECONDS:
+        rounds += f", with `--row-seconds {plan.row_seconds}`"
     programs = ", ".join([f"zhit {version(plan.program, '--version')} ({commit})", *peers])
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
@@ -98,6 +100,9 @@ def main() -> None:
     parser.add_argument(
         "--page", type=Path, metavar="FILE", help="write the page here, and its picture beside it [default: docs/benchmarks.md]"
     )
+    parser.add_argument(
+        "--row-seconds", type=int, default=ROW_SECONDS, metavar="N", help="stop adding rounds to a row after N s [default: %(default)s]"
+    )
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--quick", action="store_true", help="one short round, for rough figures")
     length.add_argument("--smoke", action="store_true", help="run each section once with tiny sizes, and fail if one fails")
@@ -126,7 +131,7 @@ def main() -> None:
     if options.smoke:
         run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page)
     else:
-        plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, MOST_ROUNDS, 1)
+        plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, MOST_ROUNDS, 1, row_seconds=options.row_seconds)
         run(plan, sections, options.page or PAGE)
 
 

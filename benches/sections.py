@@ -16,6 +16,7 @@ from full import measure as full
 from jobs import measure as jobs
 from pool import measure as pool
 from ratios import Ratio
+from real import measure as real
 from rounds import TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
 from rpc import build, chart
@@ -101,6 +102,19 @@ def report_python(plan: Plan) -> Report:
     aims.append(aim("largest peak of a process / body", peak / plan.sizes.large_bytes, "at most", 2))
     peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
     return Report(peers, page.python_section(results, plan.sizes), aims)
+
+
+def report_real(plan: Plan) -> Report:
+    python = pool.install()
+    rows = real.measure(plan, python)
+    aims = [
+        aim(f"{load}, {ours} / {real.STANDARD}", Ratio.of(times[ours], times[real.STANDARD]), "at most", 1.1)
+        for load, times in rows.items()
+        if load.size == load.library.large
+        for ours in real.OURS
+    ]
+    peers = python_peers(python, "beautifulsoup4", "matplotlib", "openpyxl", "pandas", "Pebble", "pillow")
+    return Report(peers, page.real_section(rows), aims)
 
 
 def report_full(plan: Plan) -> Report:
@@ -196,6 +210,7 @@ SECTIONS = {
         report_rpc,
     ),
     "python": Section("A class in Python", "Python", (), (), report_python),
+    "real": Section("Real libraries", "Libraries", (), (), report_real),
     "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
     "jobs": Section("Jobs", "Jobs", (), (), report_jobs),
     "starts": Section("New processes", "Starts", ("cat", "cc"), (), report_starts),

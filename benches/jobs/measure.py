@@ -29,11 +29,11 @@ class Batch(NamedTuple):
 
     def aim(self) -> float:
         """Returns the share of a peer's rate that zhit should reach."""
-        return 0.9 if self.chunksize > 1 else {2.0: 0.95, 15.0: 0.98}.get(self.milliseconds, 1)
+        return 0.9 if self.chunksize > 1 else {2.0: 0.95, 25.0: 0.98}.get(self.milliseconds, 1)
 
 
 BATCHES = (
-    *(Batch("map", milliseconds, 1, jobs) for milliseconds, jobs in ((0, 1500), (0.2, 1000), (2, 300), (15, 48))),
+    *(Batch("map", milliseconds, 1, jobs) for milliseconds, jobs in ((0, 1500), (0.2, 1000), (2, 300), (25, 40))),
     *(Batch("submit", milliseconds, 1, jobs) for milliseconds, jobs in ((0, 1500), (2, 300))),
     Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
 )

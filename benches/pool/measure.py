@@ -25,6 +25,7 @@ from rounds import CACHE, FAULTS, MEDIUM_BYTES, PATIENCE_SECONDS, TIMEOUT_SECOND
 
 HERE = Path(__file__).resolve().parent
 REQUIREMENTS = HERE / "requirements.txt"
+PACKAGES = HERE.parents[1] / "python"
 PINNED = "pinned pebble"
 PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
 TURN_SECONDS = {"call": 0.15, "page": 0.2, "reply": 0.15, "large": 0.2, "pdfium": 0.8}
@@ -88,13 +89,18 @@ class Pages:
         return outcome
 
 
+def started(peer: str, python: Path, program: str, timeout: float | None = None) -> contextlib.AbstractContextManager[Pages]:
+    return running(python, program, "pool.pages", peer, json.dumps(timeout))
+
+
 @contextlib.contextmanager
-def started(peer: str, python: Path, program: str, timeout: float | None = None) -> Iterator[Pages]:
+def running(python: Path, program: str, module: str, *arguments: str) -> Iterator[Pages]:
     with tempfile.TemporaryDirectory(prefix="zhit") as folder, Path(folder, "log").open("w") as log:
         Path(folder, "zhit").symlink_to(program)
         env = processes.environment(folder)
-        env.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=f"{HERE.parents[1] / 'python'}:{HERE.parent}")
-        command = [str(python), "-m", "pool.pages", peer, json.dumps(timeout)]
+        env.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=f"{PACKAGES}:{HERE.parent}")
+        env["MPLCONFIGDIR"] = str(CACHE / "matplotlib")
+        command = [str(python), "-m", module, *arguments]
         with subprocess.Popen(
             command, cwd=folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
         ) as process:

@@ -1,0 +1,28 @@
+"""Fills a workbook, and adds up one of its columns."""
+
+from __future__ import annotations
+
+from importlib import import_module
+
+openpyxl = import_module("openpyxl")
+
+
+class Document:
+    def __init__(self, rows: int) -> None:
+        self.workbook = openpyxl.Workbook()
+        for number in range(rows):
+            self.workbook.active.append([number, f"article {number}", number % 7, number * 0.25])
+
+    def dimensions(self) -> str:
+        return str(self.workbook.active.dimensions)
+
+    def total(self, column: str) -> float:
+        return float(sum(cell.value for cell in self.workbook.active[column]))
+
+
+def source(rows: int) -> int:
+    return rows
+
+
+def request(document: Document) -> object:
+    return document.dimensions(), document.total("D")
