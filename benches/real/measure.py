@@ -37,8 +37,8 @@ class Load(NamedTuple):
 
 
 LIBRARIES = (
+    Library("BeautifulSoup", "links", 25, 250),  # --smoke runs only the first, which imports quickly.
     Library("openpyxl", "rows", 160, 2200),
-    Library("BeautifulSoup", "links", 25, 250),
     Library("Pillow", "pixels wide", 400, 1200),
     Library("matplotlib", "points", 50, 500),
     Library("pandas", "rows", 2000, 50_000),
