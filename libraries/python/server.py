@@ -26,6 +26,7 @@ import time
 import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, compress
 from operator import methodcaller
 from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload
@@ -50,6 +51,10 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+NEAR_OBJECTS = 24  # After a partial collection, this many objects of a state are checked for survival.
+SURVIVORS = 500  # If more objects than this survive a partial collection, they are frozen too.
+FULL_COLLECTION_SHARE = 0.03  # The share of the CPU time that goes into finding garbage among frozen objects.
+IMMORTAL_OBJECTS = 1000  # Python 3.12 counts a few hundred built-in objects as frozen. A real heap is several times as large.
 ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
 STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
@@ -206,6 +211,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     server.owes_ready = bool(inherited) and "ZHIT_READY" in os.environ
+    _collector.may_freeze = bool(inherited) and os.environ.get("ZHIT_SLOTS") == "1"
     _enlarge_stacks()
     _keep_freed_memory()
     server.run()
@@ -1402,31 +1408,132 @@ def _log(error: BaseException, heading: str = "") -> None:
 def _free(states: list[Any], resource: object = None) -> None:
     """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
     such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
+    has_thawed = _collector.thaw_if_due()
+    needs_collection = _release(states, resource)
+    if needs_collection or has_thawed:
+        _collector.collect_all(states, then_freeze=needs_collection)
+
+
+def _release(states: list[Any], resource: object) -> bool:
+    """Empties the list, or returns true if it takes a full collection to free what is left in it."""
     if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
-        return
-    if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
+        return False
+    if _collector.marker:
+        _collector.collect_new(states, resource)
+    elif sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
-    if not _leaves_garbage(states, resource):
-        states.clear()
-        return
-    with _freeing:
-        was_enabled = gc.isenabled()
-        gc.disable()  # Otherwise another thread could collect the state first.
-        try:
-            states.clear()
-            collections = gc.get_stats()[-1]["collections"]
-            while not gc.collect() and gc.get_stats()[-1]["collections"] == collections:  # Another thread is still collecting.
-                time.sleep(0.001)
-        finally:
-            if was_enabled:
-                gc.enable()
+    objects, parts = _graph(states, resource, STATE_OBJECTS)
+    if _leaves_garbage(states, objects, parts):
+        return True
+    may_have_missed = len(parts) < len(objects) and _collector.may_freeze and not _collector.marker and gc.isenabled()
+    objects.clear()
+    states.clear()
+    return may_have_missed and gc.collect(1) > STATE_OBJECTS  # A frozen heap frees such a large cycle faster than the search misses it.
 
 
-def _leaves_garbage(root: list[Any], resource: object) -> bool:
-    """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a run of the garbage collector."""
-    objects, parts = _graph(root, resource)
+class _Collector:
+    """Freezes the survivors of a full collection, so that later collections visit only newer objects. It thaws them when a state's
+    cycle includes one, when the program calls `gc.collect()`, and from time to time."""
+
+    def __init__(self) -> None:
+        self.may_freeze = False  # With several slots, this would freeze the states of the other Hits.
+        self.marker: list[None] | None = None  # Created after each freeze. If it is frozen too, the program has called `gc.freeze()`.
+        self._thaw_at = 0.0  # In CPU time.
+        self._thread: int | None = None  # The thread that is inside `_collect`.
+        self._callback = _before_full_collections(self._on_full_collection)
+
+    def collect_all(self, states: list[Any], then_freeze: bool) -> None:
+        self._thaw()
+        began_at = time.thread_time()
+        self._collect(states, [])
+        self._thaw_at = time.process_time() + (time.thread_time() - began_at) / FULL_COLLECTION_SHARE
+        self.may_freeze = self.may_freeze and gc.get_freeze_count() < IMMORTAL_OBJECTS
+        if self.may_freeze and then_freeze:
+            self._freeze()
+
+    def collect_new(self, states: list[Any], resource: object) -> None:
+        """Replaces the state with those of its nearest objects that are frozen or survive. The caller must search them for cycles."""
+        near = _graph(states, resource, NEAR_OBJECTS)[0]
+        del near[id(states)]
+        new = set(near).intersection(map(id, _unfrozen()))
+        frozen = [item for key, item in near.items() if key not in new]
+        near.clear()
+        objects: list[Any] = []
+        # These iterators run only after the collection. If they were created then, they could get the `id` of a freed object.
+        unfrozen, survivors = _unfrozen(), compress(objects, map(new.__contains__, map(id, objects)))
+        self._collect(states, frozen)
+        objects += unfrozen
+        states += survivors
+        del objects[:]
+        if len(remaining := list(map(id, _unfrozen()))) > SURVIVORS and id(self.marker) in remaining:
+            self._freeze()
+
+    def thaw_if_due(self) -> bool:
+        if is_due := bool(self.marker) and time.process_time() > self._thaw_at:
+            self._thaw()
+        return is_due
+
+    def _collect(self, states: list[Any], kept: list[Any]) -> None:
+        with _freeing:
+            was_enabled = gc.isenabled()
+            gc.disable()  # Otherwise another thread could collect the state first.
+            try:
+                states[:] = kept
+                collections, self._thread = gc.get_stats()[-1]["collections"], threading.get_ident()
+                while not gc.collect() and gc.get_stats()[-1]["collections"] == collections:  # Another thread is still collecting.
+                    time.sleep(0.001)
+            finally:
+                self._thread = None
+                if was_enabled:
+                    gc.enable()
+
+    def _freeze(self) -> None:
+        if self._callback not in gc.callbacks:
+            gc.callbacks.append(self._callback)
+            atexit.register(self._thaw)  # Otherwise the exit would skip the destructors of most globals.
+        gc.freeze()
+        self.marker = [None]
+
+    def _thaw(self) -> None:
+        marker, self.marker = self.marker, None
+        if marker and id(marker) in map(id, _unfrozen()):
+            gc.unfreeze()
+
+    def _on_full_collection(self) -> None:
+        """Python takes a frozen heap for a small one, and so starts a full collection in every large request. Those need not thaw it."""
+        (young, _, old), (young_limit, _, old_limit) = gc.get_count(), gc.get_threshold()
+        if gc.isenabled() and young > young_limit > 0 and old > old_limit > 0:
+            self.thaw_if_due()
+        elif self._thread != threading.get_ident():
+            self._thaw()
+
+
+def _unfrozen() -> Iterator[Any]:
+    """Consume this without running bytecode. Otherwise another thread could run, and a second reference breaks a tuple under construction."""
+    return chain.from_iterable(map(gc.get_objects, [None]))
+
+
+def _before_full_collections(function: Callable[[], None]) -> Callable[..., object]:
+    """Returns an entry for `gc.callbacks` that runs no bytecode for other events. In an ordinary function, Python would handle each signal
+    that arrived during the collection, and discard the handler's exception, such as the timeout of `signal.alarm`."""
+
+    class Events(dict[str, str]):
+        __format__ = dict.__getitem__
+
+        def __missing__(self, _: str) -> str:
+            function()
+            return ""
+
+    return functools.partial("{0:{1}{2[generation]}}".format, Events.fromkeys(("start0", "stop0", "start1", "stop1", "stop2"), ""))
+
+
+_collector = _Collector()
+
+
+def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, list[int]]) -> bool:
+    """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a full collection."""
     if sum(map(len, parts.values())) < len(objects):  # Each object has one reference in the graph, so it is a tree.
         return False
     inner = Counter(part for keys in parts.values() for part in keys)
@@ -1446,15 +1553,15 @@ def _leaves_garbage(root: list[Any], resource: object) -> bool:
     return any(count for key, count in inner.items() if key not in used)
 
 
-def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
+def _graph(root: Any, resource: object, limit: int) -> tuple[dict[int, Any], dict[int, list[int]]]:
     """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
     objects, keys = {id(root): root}, [id(root)]
     parts: dict[int, list[int]] = {}
     for key in keys:
         item = objects[key]
-        if len(keys) > STATE_OBJECTS:
+        if len(keys) > limit:
             break
-        if type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS:
+        if type(item) in (dict, list, set, tuple) and len(item) > limit:
             continue
         found = [item.__closure__, item.__defaults__] if type(item) is FunctionType else gc.get_referents(item)
         parts[key] = []
