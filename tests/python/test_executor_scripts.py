@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import threading
+import types
 
 import pytest
 import zhit
@@ -294,3 +295,16 @@ def test_only_a_private_executor_keeps_its_hit(here, monkeypatch, arguments, is_
         numbers = executor.map(eval, ["__import__('zhit').server.thread.connection.request"] * 3)
         os.close(os.open("gate", os.O_WRONLY))
         equal(len(set(numbers)), 3 if is_kept else 1)  # Each Hit counts its requests from 1.
+
+
+@pytest.mark.parametrize(("job_lengths", "is_kept"), [(0.5, True), (1.5, True), (2.5, False)])
+def test_a_runner_gives_up_its_hit_only_for_an_overdue_one(monkeypatch, job_lengths, is_kept):
+    """The other runner's first job is probably just running, unless it takes much longer than this runner's jobs."""
+    now, length = 100, 0.025
+    monkeypatch.setattr(jobs, "time", types.SimpleNamespace(monotonic=lambda: now))
+    engine = jobs.Jobs(None, None, 2, 1, may_share=True)
+    engine.is_private, engine.waiting = True, ["a job"]
+    runner = jobs.Runner(engine)
+    runner._hit_at = runner._sent_at = now - length
+    engine.unserved[jobs.Runner(engine)] = now - job_lengths * length
+    equal(runner.may_keep_hit(), is_kept)

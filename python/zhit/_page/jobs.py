@@ -38,6 +38,7 @@ JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slo
 RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
 SHARE_SECONDS = 0.02  # A Hit that is older gets no further job, so pages and other processes get their turn.
 PRIVATE_SECONDS = 1  # The same if no other caller waits for the servers. An open Hit still delays their reload.
+OVERDUE_JOBS = 2  # A Hit that has had no reply for this many job lengths may be waiting for a slot.
 IDLE_SECONDS = 0.05  # A thread waits so long for another job.
 FORK_SECONDS = 1  # A fork waits at most so long for the end of idle threads.
 LOST_HITS = 3  # So many Hits may end before the same job has begun.
@@ -90,7 +91,7 @@ class Jobs(PerProcess):
         self._threads: dict[threading.Thread, _Job | None] = {}  # With the job of each thread.
         self._dropping = 0  # So many threads have taken waiting jobs in order to end them.
         self._idle = self._finishers = 0  # So many threads wait for a job, and so many for the end of all jobs.
-        self.unserved: set[Runner] = set()  # Their Hits have no reply yet, so they may wait for a slot.
+        self.unserved: dict[Runner, float] = {}  # When each Hit began that has had no reply yet.
         self._unread: dict[Callable[[], None], None] = {}  # A function for each map that must still submit its items.
 
     def _renew_lock(self) -> None:
@@ -305,14 +306,15 @@ class Runner:
         self._jobs, self._pid = jobs, jobs._pid  # In a forked child, the job of a greenlet still belongs to the parent.
         self.caller: Caller | None = None
         self._options = ""  # Of the Hit. A job with another label, deadline or trace needs another one.
-        self._hit_at = 0.0
+        self._hit_at = self._sent_at = 0.0
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
 
     def may_keep_hit(self, future: Future[Any] | None = None) -> bool:
         """No Hit stays idle: if its server died then, zhit could not prove that the next job has not run."""
-        jobs = self._jobs
-        limit = PRIVATE_SECONDS if jobs.is_private and not jobs.unserved else SHARE_SECONDS
-        return bool(jobs.waiting) and time.monotonic() - self._hit_at < limit and (future is None or _is_quick_to_finish(future))
+        jobs, now = self._jobs, time.monotonic()
+        is_overdue = jobs.unserved and now - min(jobs.unserved.copy().values(), default=now) > OVERDUE_JOBS * (now - self._sent_at)
+        limit = PRIVATE_SECONDS if jobs.is_private and not is_overdue else SHARE_SECONDS
+        return bool(jobs.waiting) and now - self._hit_at < limit and (future is None or _is_quick_to_finish(future))
 
     def end_hit(self) -> None:
         caller, self.caller = self.caller, None
@@ -365,7 +367,7 @@ class Runner:
     def send(self, job: _Job, args: tuple[Any, ...], kwargs: dict[str, Any] | None) -> Any:
         """Sends one request. It repeats that only if zhit proves that the request has not run."""
         jobs, losses = self._jobs, 0
-        hopeful_at = began_at = time.monotonic()
+        hopeful_at = began_at = self._sent_at = time.monotonic()
         while True:
             if job.is_stopped:
                 raise _stopped()
@@ -395,7 +397,7 @@ class Runner:
                         jobs.outages += 1
                     raise
             finally:
-                jobs.unserved.discard(self)
+                jobs.unserved.pop(self, None)
                 job.caller = None
                 if caller and (job.is_stopped or not caller.takes_more):  # A stop holds for the rest of the Hit.
                     self.end_hit()
@@ -415,7 +417,7 @@ class Runner:
             caller.observer, caller.progress = observer, options.progress
             return caller
         self.end_hit()
-        jobs.unserved.add(self)
+        jobs.unserved[self] = time.monotonic()
         self.caller = connect(jobs.served, jobs.place, observer, options)
         self._options, self._hit_at = options.text, time.monotonic()
         return self.caller
