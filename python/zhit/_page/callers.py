@@ -18,7 +18,7 @@ from zhit._page.places import Options, Place
 from zhit._page.remotes import Remote
 from zhit._page.transfers import Argument, Transfer, streams
 from zhit._serve import functions
-from zhit._wire import failures, pickles
+from zhit._wire import failures, pickles, plain
 from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import Load
 from zhit._wire.messages import INSTANCE, NATIVE_FORMS, Packed, Reader, decode, pack, read
@@ -235,6 +235,7 @@ class Caller(_Caller):
         self.link: Link | None = link
         self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
         self.has_not_run = False  # Whether the Hit has ended, and zhit has proved that the last request did not run.
+        self._is_plain = served.name == functions.NAME and not self._guard  # Until one job of this Hit is not.
 
     def can_ask(self) -> bool:
         """No thread may wait for a call with `progress`: the callback may need a lock of this thread, such as that of a log handler."""
@@ -258,6 +259,13 @@ class Caller(_Caller):
         """Without `kwargs`, the job is a chunk, and `args` has the arguments of each item."""
         link = self.link or _ended()
         self.takes_more = self._may_have_run = False
+        if self._is_plain and kwargs is not None and not self.observer:
+            call = {"args": list(args), "kwargs": kwargs, "files": []}
+            if request := plain.pack(plain.job_head(link.pool_key, wants_more), call, self.served.sender):
+                if not wants_more:
+                    link.expect_end()
+                return self._plain_result(self._exchange(link, request))
+            self._is_plain = False
         if kwargs is not None and streams(args, kwargs):  # A stream cannot be repeated, so the job must have its slot first.
             self.open((), NO_KEYWORDS)
         message = self._job(link.pool_key, method)
@@ -266,6 +274,15 @@ class Caller(_Caller):
         else:
             link.expect_end()
         return self._ask_chunk(message, list(args)) if kwargs is None else self.ask(message, args, kwargs)["value"]
+
+    def _plain_result(self, source: bytes | Reader) -> Any:
+        if (value := plain.read_result(source)) is not plain.NOT_PLAIN:
+            self.takes_more = True
+        else:
+            value = self._reply(source, None, {"last": True})["value"]
+        if _warning.pending:
+            _warning.raise_pending()
+        return value
 
     def _ask_chunk(self, message: Request, items: list[tuple[Any, ...]]) -> Chunk | None:
         """Returns None if the request could not be written or read. Then no item has run."""
@@ -302,6 +319,16 @@ class Caller(_Caller):
             args, kwargs = transfer.args, transfer.kwargs
         files: list[Any] = []
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
+        source = self._exchange(link, request, transfer, notes)
+        del request  # It may have a copy of a long text.
+        reply = self._reply(source, files, message, notes)
+        if transfer:
+            transfer.check_result(reply["value"])
+        if _warning.pending:
+            _warning.raise_pending()
+        return reply
+
+    def _exchange(self, link: Link, request: Packed, transfer: Transfer | None = None, notes: Notes | None = None) -> bytes | Reader:
         self._waiting.append(thread := threading.get_ident())
         self._may_have_run = True
         try:
@@ -317,13 +344,7 @@ class Caller(_Caller):
         finally:
             self._waiting.remove(thread)
         self.is_stuck = False
-        del request  # It may have a copy of a long text.
-        reply = self._reply(source, files, message, notes)
-        if transfer:
-            transfer.check_result(reply["value"])
-        if _warning.pending:
-            _warning.raise_pending()
-        return reply
+        return source
 
     def call(self, remote: Remote, method: str, /, *args: Any, **kwargs: Any) -> Any:
         return self.ask(remote._message({"method": method}), args, kwargs)["value"]

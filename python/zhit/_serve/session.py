@@ -19,7 +19,7 @@ from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
 from zhit._serve.streams import RequestReader, Stream, as_pieces, may_have_stream
-from zhit._wire import arrays, classes, pickles
+from zhit._wire import arrays, classes, pickles, plain
 from zhit._wire.factories import Target, label
 from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.keys import Fields, Reply, Request
@@ -55,6 +55,7 @@ class Session:
         "_form",
         "_handles",
         "_has_exit",
+        "_has_plain_results",
         "_has_proxy",
         "_hooks",
         "_is_closed",
@@ -63,6 +64,7 @@ class Session:
         "_namer",
         "_next_job",
         "_pickles",
+        "_plain_head",
         "_watched",
     )
 
@@ -85,6 +87,8 @@ class Session:
         self._has_exit = False  # Whether `__exit__` is still to run.
         self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
         self._pickles = False  # Whether the page has sent the key.
+        self._plain_head = b""  # How the further jobs of an executor start, once it has sent the key.
+        self._has_plain_results = True  # Until one is not, because a failed attempt costs time.
         self._form = _JSON  # Of results.
         self._handles = Handles(self._cls)
         self._watched: list[Watched] | None = None  # A list would slow down the search for cycles at the end of each page.
@@ -94,10 +98,14 @@ class Session:
         wants_more = False
         request: Any = None
         try:
-            request, buffers = read(source)
-            wants_more = "more" in request and bool(request.get("last"))
-            is_observed = "levels" in request or "traceparent" in request
-            reply = (self._answer_observed if is_observed else self._answer)(request, buffers, stream)
+            if self._plain_head and not self._is_closed and (request := plain.read_job(source, self._plain_head)):
+                wants_more = True
+                reply = self._run_with_files(request, None) if request.get("files") or self._watched else self._run_single_job(request)
+            else:
+                request, buffers = read(source)
+                wants_more = "more" in request and bool(request.get("last"))
+                is_observed = "levels" in request or "traceparent" in request
+                reply = (self._answer_observed if is_observed else self._answer)(request, buffers, stream)
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - the page gets it
@@ -131,6 +139,8 @@ class Session:
             self._handles.release(request["release"])
         if "key" in request:
             _check_key(request.pop("key"), self._key)
+            if self._cls is functions.Executor:
+                self._plain_head = b"" if "markers" in request else plain.job_head(self._key, True)
             self._pickles = self._handles.is_trusted = True
             self._form = _MARKERS if "markers" in request else _PICKLE
         if buffers is not None:
@@ -488,6 +498,9 @@ class Session:
         if source == "scalars":
             return _pack_result(reply, value, refuse_async, self._form, _JOB_HAS_RUN)
         if source == "job" and self._cls is functions.Executor:
+            if self._plain_head and self._has_plain_results and (short := plain.pack(plain.RESULT, value)):
+                return short
+            self._has_plain_results = False
             return _pack_result(reply, value, None, self._form, _JOB_HAS_RUN)
         if source == "job":
             packed = _pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN)

@@ -46,7 +46,7 @@ def _json_writer() -> Callable[[object, int], Iterable[str]]:
 
 
 _write_json = _json_writer()
-_read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
+read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
 
 
 def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview] = ()) -> Packed:
@@ -149,7 +149,7 @@ def parse(line: bytes) -> Fields:
         _check_depth(line)
     try:
         text = line.decode("utf-8", "surrogatepass").strip(" \t\r")
-        message, end = _read_json(text)
+        message, end = read_json(text)
         if end < len(text):
             raise ValueError("the line goes on after its JSON")
     except ValueError as error:

@@ -67,7 +67,7 @@ class Sender:
         if self._pid != os.getpid():  # A thread of the parent may have had the lock.
             self._lock, self._pid = threading.RLock(), os.getpid()
         with self._lock:
-            if _is_passing(item):
+            if is_passing(item):
                 return _receive, (None, self._copy(item).data)
             copy = self._copies.get(item)
             if not copy or any(self.stamp(names, name) != stamp for names, name, stamp in copy.bindings):
@@ -111,7 +111,7 @@ def _is_named(item: Any) -> bool:
         return False
 
 
-def _is_passing(item: Any) -> bool:
+def is_passing(item: Any) -> bool:
     """The variables or defaults of a closure may have changed, so each message has a new copy."""
     return type(item) is FunctionType and bool(item.__closure__ or item.__defaults__ or item.__kwdefaults__) and not _is_named(item)
 
@@ -176,7 +176,7 @@ def _pickler_class() -> Any:
                     self.bindings.append((module.names, name, stamp := self._sender.stamp(module.names, name)))
                     if name in used:
                         bindings[name] = stamp, used[name]
-            return _find_or_make, (None if _is_passing(item) else key, make, arguments), (fill, state, bindings), None, None, _fill
+            return _find_or_make, (None if is_passing(item) else key, make, arguments), (fill, state, bindings), None, None, _fill
 
     return Pickler
 
