@@ -32,7 +32,7 @@ class Unloadable:
     def __reduce__(self):
         return int, ("x",)
 
-def is_short(): return "_answer" not in [frame.name for frame in traceback.extract_stack()]
+def is_short(): return "_run" not in [frame.name for frame in traceback.extract_stack()]
 def echo(value): return value
 def pair(value): return value, [value]
 def fail(value): raise ValueError(value)
@@ -71,7 +71,8 @@ def outcome(future):
 
 def crash_of(future):
     """Returns the error, and the report's lines about the job, without the numbers that differ in each run."""
-    assert isinstance(error := future.exception(), zhit.Lost)
+    error = future.exception()
+    assert isinstance(error, zhit.Lost)
     text, _, path = str(error).partition("; see the report ")
     lines = [
         line for line in pathlib.Path(path.partition(";")[0]).read_text().splitlines() if "plain_work" in line or line.startswith("Slot")
