@@ -1,4 +1,4 @@
-# Examples of layouts. Each part of this file, up to `---`, is the layout of one cluster. To try one:
+# Example layouts. Each part of this file, up to `---`, is the layout of one cluster. To try one:
 #
 #   zhit --layout examples.yaml --cluster desk worker --pool render
 #
@@ -13,7 +13,7 @@ pools:
     slots: 4
     grace: 30s
   count:
-    handler: "tr -cs A-Za-z '\n' | sort -u | wc -l"   # a text runs with /bin/sh -c
+    handler: "tr -cs A-Za-z '\n' | sort -u | wc -l"   # a string runs with /bin/sh -c
   sessions:
     handler: [sh, -c, 'n=0; while read -r line; do n=$((n+1)); echo "$line $n"; done']
     framing: lines                   # runs once for each Hit; each request and reply is a line
@@ -31,11 +31,11 @@ pools:
     slots: 16
   pdf:
     handler: {server: [./pdf-server], processes: 4, max_memory: 500MiB}   # one Hit at a time in each process
-    listen: {address: pdf.sock, wait: 5s, timeout: 1m}   # for zhit serve --pool pdf; paths begin in the directory of this file
+    listen: {address: pdf.sock, wait: 5s, timeout: 1m}   # for zhit serve --pool pdf; paths are relative to this file
     kill_memory: 2GiB                # a process that allocates more is killed, and only its Hit is lost
     access_log: pdf.jsonl
   sql:
-    handler: {connect: /run/postgresql/.s.PGSQL.5432}   # a server that already runs; use passwords, not peer authentication
+    handler: {connect: /run/postgresql/.s.PGSQL.5432}   # an already running server; use passwords, not peer authentication
     framing: raw                     # zhit passes its protocol unchanged
   echo:
     handler: {builtin: echo}
@@ -74,7 +74,7 @@ timing:
   liveness: 4
   patience: 10s
 ---
-# Longer times, for a slow machine under heavy load.
+# Longer timeouts for a slow machine under heavy load.
 cluster: attic
 pools:
   default:

@@ -114,11 +114,11 @@ pub fn command() -> clap::Command {
 
 /// Heading in help for the flags of [`PlaceArgs`]. `-h` leaves them out, because clap would show them before other
 /// headings.
-const COMMON: &str = "Options of all commands";
+const COMMON: &str = "Options for all commands";
 
-/// Reserve a thread for a whole unit of work, such as a web page
+/// Run a library or program in separate processes, with crash isolation and a reserved thread for each unit of work
 ///
-/// A unit of work is called a Hit. A worker has a number of threads, its slots. A client reserves one slot for its Hit,
+/// A unit of work is called a Hit. A worker runs a set of threads called slots. A client reserves one slot for its Hit,
 /// sends all requests there, in order, and prints the replies. If all slots are busy, it waits. The broker of each host
 /// knows which slots are free; workers start it.
 #[derive(Debug, Parser)]
@@ -146,7 +146,7 @@ struct PlaceArgs {
     #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "NAME", env = "ZHIT_HOST", hide_env = true, value_parser = values::host)]
     host: Option<String>,
     #[arg(
-        help = "File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]"
+        help = "Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]"
     )]
     #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "FILE", env = "ZHIT_KEY", hide_env = true, value_parser = values::file())]
     key: Option<PathBuf>,
@@ -164,22 +164,22 @@ enum CommandArgs {
     /// Route requests between the clients and workers of this host
     ///
     /// You rarely need this command: workers start a broker if their host has none, and it exits after the last worker
-    /// and client. If a broker dies or hangs, the workers start the next one, and running Hits go on.
+    /// and client. If a broker dies or hangs, the workers start the next one, and running Hits continue.
     ///
-    /// If you start a broker, it replaces the one that a worker has started, and runs until you stop it.
+    /// A broker that you start replaces one started by a worker and runs until you stop it.
     Broker(broker::BrokerArgs),
     /// Serve requests with a program, a server or a builtin
     ///
-    /// CMD starts anew for each request. It reads the request from stdin and writes the reply to stdout. If its exit
-    /// code is not 0, the request has failed. With --request-end or --framing, CMD starts once for each Hit. With --server, it starts
-    /// once, and serves each Hit on a thread.
+    /// By default, CMD runs once per request. It reads the request from stdin and writes the reply to stdout. A non-zero exit code fails
+    /// the request. With --request-end or --framing, CMD starts once for each Hit. With --server, it starts once, and serves each Hit on a
+    /// thread.
     ///
     /// CMD runs without a shell. For pipes and variables, use -- sh -c 'TEXT'.
     Worker(Box<worker::WorkerArgs>),
     /// Send requests to a slot and print the replies
     ///
     /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the next ones still run. By
-    /// default, the worker starts its program anew for each request. With --request-end, --framing or --server, one process serves the
+    /// default, the worker runs its program once per request. With --request-end, --framing or --server, one process serves the
     /// whole Hit.
     ///
     /// Only replies go to stdout. The reply to stdin is printed unchanged. Replies to arguments and lines end with a
@@ -191,7 +191,7 @@ enum CommandArgs {
     /// --broadcast-to-server, its server answers instead. A worker without these flags answers with statistics, and
     /// with a warning unless the request is stats. The end of each command's stderr appears on stderr.
     ///
-    /// zhit waits until each worker has answered, has exited, hangs or is unreachable. It prints the reason for each
+    /// zhit waits until each worker answers, exits, hangs or is unreachable. It prints the reason for each
     /// worker that did not answer. The last line counts all workers. Notes before it name hosts and workers that were not asked.
     Broadcast(broadcast::BroadcastArgs),
     /// Show the broker, workers and slots
@@ -203,61 +203,62 @@ enum CommandArgs {
     /// wait for a pool without workers. With --hops, it is 3 if an answer is lost.
     #[command(visible_alias = "status")]
     Ping(ping::PingArgs),
-    /// Run your server, and a socket for the pages that call it
+    /// Run your server and create a socket for its callers
     ///
     /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
     /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
     ///
-    /// This command is a worker with --server and its listener in one. It runs until you stop it. Outside of a terminal,
-    /// SIGHUP replaces the server without a gap.
+    /// This command is a worker with --server and its listener in one. It runs until you stop it. Outside a terminal, SIGHUP replaces the
+    /// server without downtime.
     Serve(Box<serve::ServeArgs>),
-    /// Create a socket for pages, and open a Hit for each connection
+    /// Create a socket that opens a Hit for each connection
     ///
     /// Workers serve the Hits, on this host or on others. docs/pages.md shows clients for Python, PHP, Node, Java, .NET
     /// and C.
     ///
-    /// Outside of a terminal, SIGHUP replaces the listener by a new process, without a gap. With a CMD, the signal is for CMD.
+    /// Outside a terminal, SIGHUP replaces the listener with a new process without downtime. If CMD is given, it receives the signal
+    /// instead.
     Listen(Box<listen::ListenArgs>),
     /// Show pools, hosts, long requests and waiting clients, live
     ///
-    /// The screen changes each second, or each --interval. Its last line names the keys. Without a terminal, zhit prints
-    /// the same as text, --count times or until you end it.
+    /// The screen refreshes every second, or every --interval. The bottom line lists the keys. Without a terminal, zhit prints
+    /// the same as text, --count times or until you stop it.
     Top(top::TopArgs),
     /// Serve metrics and the health of this host over HTTP
     ///
-    /// /metrics is the page for Prometheus. /healthz is for load balancers and Kubernetes: its status is 200 if a worker of
+    /// /metrics is the Prometheus endpoint. /healthz is for load balancers and Kubernetes: its status is 200 if a worker of
     /// this host is ready, and otherwise 503, with the reason. /healthz?pool=NAME asks for a worker of that pool.
     Metrics(metrics::MetricsArgs),
-    /// Make hosts read the layout again, and replace their servers
+    /// Make hosts reread the layout and replace their servers
     ///
-    /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files. No process of zhit
-    /// ends, no running Hit is cut, and private pools stay as they are.
+    /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files. No zhit process
+    /// exits, no running Hit is interrupted, and private pools stay as they are.
     ///
-    /// Each process gets a line: done, refused with the cause, needs a restart, or on trial. A new server is on trial until a request has
-    /// succeeded there. The exit code is 3 if a process refuses, does not finish within --wait, or has an older release. Except in the
-    /// last case, the remaining hosts are not reloaded.
+    /// zhit prints one line per process: done, refused with the cause, needs a restart, or on trial. A new server is on trial until a
+    /// request has succeeded there. The exit code is 3 if a process refuses, does not finish within --wait, or runs an older release.
+    /// Except in the last case, the remaining hosts are not reloaded.
     Reload(orders::ReloadArgs),
-    /// Give a host no new Hits, and wait for the running ones
+    /// Stop sending new Hits to a host and wait for running ones
     ///
-    /// Waiting clients and the host's own pages go to other hosts. zhit ends no Hit and no session, and private pools go on. The host
+    /// Waiting clients and the host's own callers go to other hosts. Running Hits, sessions and private pools are not interrupted. The host
     /// still answers broadcasts, and serves zhit client --on.
     ///
-    /// The host stays drained until zhit resume or a reboot, also if you restart its broker and workers, or end this command.
+    /// The host stays drained until zhit resume or a reboot, even if you restart its broker and workers or interrupt this command.
     Drain(orders::DrainArgs),
-    /// Give a drained host new Hits again
+    /// Return a drained host to service
     ///
     /// If the host is not drained, nothing changes, and the exit code is 0.
     Resume(orders::ResumeArgs),
-    /// Check a layout file, and show what it would change
+    /// Check a layout file and show what it would change
     ///
-    /// zhit compares FILE with the current layout. The exit code is 0 if FILE is valid, and otherwise 2.
+    /// zhit compares FILE with the current layout. The exit code is 0 if FILE is valid, and 2 otherwise.
     Check(check::CheckArgs),
     /// Create a key for this host or user, and print its public half
     ///
-    /// Write the public key into the layout of each host that must accept it: under hosts for a host, under access for
+    /// Add the public key to the layout of each host that must accept it: under hosts for a host, under access for
     /// a program or a person.
     ///
-    /// The secret key stays in its file, which only you can read. To share it with a service of another user, use that
+    /// The secret key stays in its file, which only you can read. To share it with a service that runs as another user, use that
     /// user's group: chgrp GROUP FILE; chmod 640 FILE. zhit never overwrites a key.
     Keygen(keygen::KeygenArgs),
     /// Print the completion script for bash, zsh or fish

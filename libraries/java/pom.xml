@@ -6,7 +6,7 @@
   <artifactId>zhit</artifactId>
   <version>${revision}</version>
   <name>zhit</name>
-  <description>The client of zhit, which reserves one thread of your server for each web page.</description>
+  <description>The Java client for zhit. Run a library or program in separate processes, with crash isolation and a reserved thread for each unit of work.</description>
   <licenses>
     <license>
       <name>MIT</name>

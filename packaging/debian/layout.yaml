@@ -2,7 +2,7 @@
 # To check a change: zhit check /etc/zhit/layout.yaml
 cluster: default
 
-# A pool is a service that workers offer. This one runs your library's server, with a thread for each page.
+# A pool is a service that workers offer. This one runs your library's server, with a thread for each caller.
 # To serve it at /run/zhit-pages.sock: systemctl enable --now zhit-serve@pages
 #
 #pools:

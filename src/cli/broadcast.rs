@@ -35,8 +35,8 @@ pub(super) struct BroadcastArgs {
     all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
-    /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times. Several names
-    /// add up, and so do several tags. If you give names and tags, a worker must match both a name and a tag.
+    /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times. Multiple names select their union,
+    /// as do multiple tags. If you give names and tags, a worker must match both a name and a tag.
     #[arg(long, value_name = "WORKERS")]
     to: Vec<String>,
     /// Leave out these workers; takes the same patterns and tags as --to
@@ -52,7 +52,7 @@ pub(super) struct BroadcastArgs {
     stream: bool,
     /// Cancel the broadcast with this id, which zhit ping shows
     ///
-    /// Workers drop the broadcast if it waits, and end its command if it runs. Without --pool, the workers of all pools are told.
+    /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, the workers of all pools are told.
     #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "stop_after", "expect"])]
     cancel: Option<BroadcastId>,
     /// Ask this many workers at a time, such as 4 or 25%
@@ -116,7 +116,7 @@ pub(super) fn options(
 ) -> Result<BroadcastOptions, String> {
     if let Some(id) = std::env::var_os(BROADCAST_VARIABLE).filter(|id| !id.is_empty()) {
         return Err(format!(
-            "cannot start a broadcast from a command that answers one ($ZHIT_BROADCAST is {}): they could start each other for ever",
+            "cannot start a broadcast from a command that answers one ($ZHIT_BROADCAST is {}): they could start each other forever",
             id.to_string_lossy()
         ));
     }

@@ -22,7 +22,7 @@ pub(super) struct BrokerArgs {
     force: bool,
     /// Ask the running broker to exit, and wait for it
     ///
-    /// End the workers first, because they would start the next broker. If no broker runs, the exit code is 0, too.
+    /// Stop the workers first, or they will start another broker. The exit code is 0 even if no broker is running.
     #[arg(long, conflicts_with_all = ["takeover", "force", "elected", "grace", "interval", "liveness", "patience"])]
     pub(super) stop: bool,
     /// Workers start their broker with this flag

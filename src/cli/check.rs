@@ -21,8 +21,8 @@ pub(super) struct CheckArgs {
     #[arg(
         help = "How to print the result [default: text]",
         long_help = "How to print the result [default: text]\n\nThe JSON object has the keys kind (check), file, hosts, pools and guests \
-                     (their numbers), current (the file of the current layout), changes (a list of texts) and broker_outdated. Without \
-                     a current layout, current and changes are null. If FILE is invalid, there is only the error on stderr."
+                     (counts), current (the file of the current layout), changes (a list of strings) and broker_outdated. Without \
+                     a current layout, current and changes are null. If FILE is invalid, zhit only prints the error to stderr."
     )]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = values::choice::<Format>())]
     format: Format,
@@ -81,17 +81,17 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         return crate::term::json::line(&object).trim_end().to_owned();
     }
     let contents = [count(hosts, "host"), count(pools, "pool"), count(guests, "guest")];
-    let mut lines = vec![format!("{file} is right: {}", contents.join(", "))];
+    let mut lines = vec![format!("{file} is valid: {}", contents.join(", "))];
     match &current {
         None => lines.push("there is no current layout to compare it with".to_owned()),
-        Some(current) if changes.is_empty() => lines.push(format!("it says the same as {current}")),
+        Some(current) if changes.is_empty() => lines.push(format!("it is equivalent to {current}")),
         Some(current) => {
             lines.push(format!("changes to {current}:"));
             lines.extend(changes.iter().map(|change| format!("  {change}")));
         }
     }
     if current.is_some() && is_outdated {
-        let text = "this host's broker still uses an earlier version of the current layout: send SIGHUP to the broker";
+        let text = "this host's broker still uses an earlier version of the current layout: run zhit reload, or send SIGHUP to the broker";
         lines.push(text.to_owned());
     }
     lines.join("\n")

@@ -41,13 +41,13 @@ const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("client"), after_long_help = texts::after_long_help("client"))]
 pub(super) struct ClientArgs {
-    /// Texts to send, not file names [default: all of stdin, as one request]
+    /// Literal requests, not file names [default: all of stdin, as one request]
     #[arg(value_name = "REQUEST")]
     requests: Vec<OsString>,
     /// Send each line of stdin as a request
     #[arg(long, conflicts_with = "requests")]
     lines: bool,
-    /// Repeat a Hit that zhit worker --record has recorded, and compare the replies
+    /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
     /// The exit code is 1 if a reply differs, or if the record is incomplete. The requests run again, so choose a --pool that no
     /// users need.
@@ -94,7 +94,7 @@ pub(super) struct ClientArgs {
     framing: Option<AnyFraming>,
     /// Kill the --handler at once if it allocates more memory, such as 2GiB
     ///
-    /// Its request fails. The memory counts as for zhit worker --kill-memory, together with the handler's children.
+    /// Its request fails. Memory is measured as for zhit worker --kill-memory and includes the handler's children.
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]
     kill_memory: Option<u64>,
     #[command(flatten)]
@@ -130,8 +130,8 @@ struct HitUseArgs {
     hit: Option<HitName>,
     /// End the Hit with this KEY, or with the ID that zhit ping --hits shows
     ///
-    /// With an ID, the Hit ends even if its client uses it, and the client learns who has ended it. On a cluster with keys,
-    /// a guest can end only its own Hits, and an operator all.
+    /// With an ID, the Hit ends even if its client is using it, and the client is told who ended it. On a cluster with keys,
+    /// a guest can end only its own Hits, while an operator can end any.
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local"])]
     close: Option<HitToClose>,
 }

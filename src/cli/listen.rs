@@ -15,16 +15,16 @@ use crate::listener::ListenOptions;
 pub(super) struct ListenArgs {
     /// Unix socket to create, or HOST:PORT [default: the layout's for --pool]
     ///
-    /// If the path has a colon and no slash, such as a:1, write ./a:1.
+    /// If the path contains a colon but no slash, such as a:1, write ./a:1.
     #[arg(value_name = "PATH", value_parser = values::listen_address())]
     address: Option<ServerAddress>,
-    /// The only pool that pages can use [default: they can choose one]
+    /// The only pool that callers can use [default: they can choose one]
     ///
-    /// The keys under listen of this pool in the layout are the defaults of all other flags. A page that names no pool gets the
+    /// The pool's listen section in the layout supplies defaults for all other flags. A caller that names no pool uses the
     /// layout's default pool, or default.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
-    /// What the socket carries [default: zhit]
+    /// Protocol of the socket [default: zhit]
     #[arg(long, value_name = "HOW", value_parser = values::socket_framing())]
     framing: Option<SocketFraming>,
     #[command(flatten)]

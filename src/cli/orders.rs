@@ -19,7 +19,7 @@ pub(super) struct ReloadArgs {
     /// The hosts to reload, in this order [default: this host]
     #[arg(value_name = "HOST", value_parser = Name::read)]
     hosts: Vec<String>,
-    /// Reload all hosts, each after the trials of the one before have ended
+    /// Reload all hosts in turn, waiting for each host's trials to end
     #[arg(long, conflicts_with = "hosts")]
     pub(super) all: bool,
     /// With --all: skip this host, for example because it is down (repeatable)
@@ -49,12 +49,12 @@ pub(super) struct DrainArgs {
     /// The host to drain [default: this host]
     #[arg(value_name = "HOST", value_parser = Name::read)]
     target: Option<String>,
-    /// Drain the host even if a pool then has no slots left
+    /// Drain the host even if that leaves a pool without slots
     #[arg(long)]
     force: bool,
     /// How long to wait for the running Hits [default: no limit]
     ///
-    /// If Hits still run after this time, the exit code is 3, and the host stays drained.
+    /// If Hits are still running after this time, the exit code is 3, and the host stays drained.
     #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read)]
     wait: Option<Duration>,
     /// How to print the result [default: text]

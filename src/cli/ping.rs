@@ -31,7 +31,7 @@ pub(super) struct PingArgs {
     /// Number of pings [default: 1, or 100 with --hops]
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
     count: Option<u32>,
-    /// Time between two pings [default: 1s, or none with --hops]
+    /// Time between pings [default: 1s, or none with --hops]
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     interval: Option<Duration>,
     /// How long to wait for each answer, and with --hops for a slot [default: 5s]
@@ -40,18 +40,18 @@ pub(super) struct PingArgs {
     /// Before the first ping, wait up to this long until a worker is ready
     ///
     /// The worker must be on the host of TARGET, or else on this host. On a machine outside the cluster that has no broker, a worker of
-    /// any host counts: at once with --pool or --workers, and otherwise when the time is over.
+    /// any host counts: at once with --pool or --workers, and otherwise once the wait expires.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     pub(super) wait_ready: Option<Duration>,
     /// With --wait-ready: wait for N workers, on all hosts together or on TARGET
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, requires = "wait_ready", conflicts_with_all = ["hits", "vote", "hops"])]
     workers: Option<u32>,
-    /// List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom
+    /// List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom
     ///
-    /// Hits that hang come first, and then those whose request runs, or whose client is idle, longest.
+    /// Hung Hits come first. The rest are sorted by how long their request has been running or their client has been idle, longest first.
     #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready", "vote", "hops"])]
     hits: bool,
-    /// Show which workers of this host think that the broker hangs
+    /// Show which workers of this host consider the broker hung
     #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready"])]
     vote: bool,
     /// Reserve a slot, and measure round trips to the broker and the slot, in microseconds

@@ -32,15 +32,15 @@ const PROCESSES: u32 = 1;
 #[command(after_help = texts::after_help("serve"), after_long_help = texts::after_long_help("serve"))]
 #[command(mut_args = with_own_defaults, group = ArgGroup::new("source").args(["cmd", "connect"]))]
 pub(super) struct ServeArgs {
-    /// Unix socket to create for the pages, or HOST:PORT
+    /// Unix socket to create for callers, or HOST:PORT
     ///
-    /// If the path has a colon and no slash, such as a:1, write ./a:1.
+    /// If the path contains a colon but no slash, such as a:1, write ./a:1.
     #[arg(long, value_name = "PATH", value_parser = values::listen_address(), required_unless_present = "pool")]
     listen: Option<ServerAddress>,
     /// Join this pool, and use its keys in the layout [default: a private pool]
     ///
-    /// The pool's keys are the defaults of CMD, --listen and the other flags. All workers of the pool share its pages, also on other
-    /// hosts. Without --pool, the server gets only the pages of this socket.
+    /// The pool's keys supply defaults for CMD, --listen and the other flags. All workers in the pool share its Hits, including workers on
+    /// other hosts. Without --pool, the server handles only connections to this socket.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     /// Restart the server when a file in CMD changes
@@ -53,13 +53,13 @@ pub(super) struct ServeArgs {
     /// You can use --watch several times.
     #[arg(long, value_name = "PATH")]
     watch: Vec<PathBuf>,
-    /// Use a server that already runs, instead of CMD: its Unix socket, or HOST:PORT
+    /// Use an already running server instead of CMD: its Unix socket, or HOST:PORT
     ///
-    /// Pages wait until this server answers. Set --slots to the number of pages that it can serve at the same time.
+    /// Callers wait until this server answers. Set --slots to the number of Hits that it can serve at the same time.
     #[arg(hide_short_help = true, long, value_name = "ADDRESS", value_parser = ServerAddress::read)]
     #[arg(conflicts_with_all = ["cmd", "reload", "watch"], conflicts_with_all = &worker::OF_STARTED_SERVER[1..])]
     connect: Option<ServerAddress>,
-    /// What the sockets of the server and the pages carry [default: zhit]
+    /// Protocol that the server and its callers speak [default: zhit]
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "source")]
     framing: Option<SocketFraming>,
     /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
@@ -85,9 +85,9 @@ pub(super) struct ServeArgs {
 /// Changes the help of the shared flags whose defaults differ here.
 fn with_own_defaults(flag: Arg) -> Arg {
     let help = match flag.get_id().as_str() {
-        "wait" => "How long a page waits for a slot [default: the layout's, or 10s]",
+        "wait" => "How long to wait for a slot [default: the layout's, or 10s]",
         "timeout" => "Deadline for each request [default: the layout's, or 30s]",
-        "slots" => "Number of pages to serve at the same time, each on its own thread [default: one for each process]",
+        "slots" => "Number of Hits to serve at the same time, each on its own thread [default: one for each process]",
         "processes" => "Number of processes of CMD, which share the slots [default: the layout's, or 1]",
         _ => return flag,
     };

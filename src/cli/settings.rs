@@ -70,7 +70,7 @@ fn check(timing: Timing, prefix: &str) -> Result<(), String> {
     }
     let [patience, interval] = [timing.patience, timing.interval].map(format_duration);
     Err(format!(
-        "{prefix}patience {patience} is shorter than {prefix}interval {interval}: processes send heartbeats once an interval; choose a \
+        "{prefix}patience {patience} is shorter than {prefix}interval {interval}: processes send heartbeats once per interval; choose a \
          longer {prefix}patience"
     ))
 }

@@ -90,7 +90,9 @@ fn unknown_command(text: &OsStr, host: &str) -> Option<String> {
     let is_unknown = !search.output().ok()?.status.success();
     is_unknown.then(|| {
         let name = quoted(name);
-        format!("the shell finds no command {name} on {host}: check its spelling and PATH. Other hosts may have it")
+        format!(
+            "the shell cannot find the command {name} on {host}: check its spelling and PATH. Other hosts may have it"
+        )
     })
 }
 
@@ -114,7 +116,7 @@ fn doubt(words: &[OsString], host: &str) -> Option<String> {
         None => false,
     })?;
     Some(format!(
-        "{} is an ordinary argument here, because a list runs without a shell: if you mean the shell's, write the command as one text, \
+        "{} is an ordinary argument here, because a list runs without a shell: to use shell syntax, write the command as one string, \
          such as 'sort | head -1'",
         quoted(&word.to_string_lossy())
     ))

@@ -46,7 +46,7 @@ fn every_flag_has_help_and_every_value_a_name() {
     let commands: Vec<_> = std::iter::once(&whole).chain(whole.get_subcommands()).collect();
     // A doc comment on a struct of shared flags would replace the help of a command.
     let abouts = [
-        "Reserve",
+        "Run a library",
         "Route",
         "Serve requests",
         "Send requests",
@@ -57,8 +57,8 @@ fn every_flag_has_help_and_every_value_a_name() {
         "Show pools",
         "Serve metrics",
         "Make hosts",
-        "Give a host",
-        "Give a drained",
+        "Stop sending new",
+        "Return a drained",
         "Check",
         "Create a key",
         "Print the completion",
@@ -464,7 +464,7 @@ fn a_ttl_above_a_day_is_an_error() {
         ("client: {ttl: 7d}", "client x"),
     ] {
         let error = read_with_layout(layout, line).expect_err(line).to_string();
-        assert!(error.contains("\"7d\" is too long: the longest is 24h"), "{error}");
+        assert!(error.contains("\"7d\" is too long: the maximum is 24h"), "{error}");
     }
     assert_eq!(client("zhit client --ttl 1d x").hit.ttl, limits::TTL_MAX);
 }

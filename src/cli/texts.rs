@@ -26,7 +26,7 @@ const SHORT_EXAMPLES: usize = 2;
 /// Help shows them in 80 columns.
 const EXAMPLES: &str = "\
 zhit
-Serve your library to web pages, with four processes
+Serve your library to a web application from four processes
 zhit serve --listen pdf.sock --processes 4 -- ./pdf-server
 Send three requests to one thread, without starting a worker
 zhit client --local --builtin whoami a b c
@@ -38,11 +38,11 @@ Show the worker and its broker
 zhit ping
 
 serve
-Serve four pages at a time, each in a process of its own
+Serve four callers at a time, each in its own process
 zhit serve --listen pdf.sock --processes 4 -- ./pdf-server
 Restart the server whenever you save app.py
 zhit serve --listen app.sock --reload -- python3 app.py
-Serve eight pages at a time, on the threads of one process
+Serve eight callers at a time, on the threads of one process
 zhit serve --listen app.sock --slots 8 -- python3 app.py
 Take the server, the socket and all flags from the layout
 zhit serve --pool pdf
@@ -60,7 +60,7 @@ Watch the whole cluster
 zhit top
 
 metrics
-Give metrics to Prometheus, and the health of this host to load balancers
+Expose metrics to Prometheus and this host's health to load balancers
 zhit metrics 9420
 
 reload
@@ -72,13 +72,13 @@ Revoke a deleted guest's key on all hosts, while gamma is down
 zhit reload --all --layout-only --except gamma
 
 drain
-Take this host out of use, and wait for its running Hits
+Take this host out of service and wait for its running Hits
 zhit drain
 Drain another host, and wait ten minutes at most
 zhit drain beta --wait 10m
 
 resume
-Bring a host back into use
+Return a host to service
 zhit resume beta
 
 check
@@ -100,7 +100,7 @@ Serve four Hits at a time; each request starts sort
 zhit worker --slots 4 -- sort
 Use a pipe
 zhit worker --pool count -- sh -c 'tr a-z A-Z | wc -c'
-Keep a session of sqlite3 for each Hit
+Keep a sqlite3 session for each Hit
 zhit worker --request-end $';\\n.print {mark}' -- sqlite3 shop.db
 Start a program for each Hit; each line is a request
 zhit worker --framing lines --warm 1 -- python3 -u shell.py
@@ -118,7 +118,7 @@ Wait up to a minute for a slot, and ten seconds for each reply
 zhit client --wait 1m --timeout 10s < report.txt
 Try a shell command without starting a worker
 zhit client --local --handler 'tr a-z A-Z' hello
-Try one host, also if it is drained
+Try one host, even if it is drained
 zhit client --on beta hello
 Send a request that begins with a dash
 zhit client -- --version
@@ -144,15 +144,15 @@ Show the broker and the workers of this host
 zhit ping
 Wait until a worker is ready, then send a request
 zhit ping --wait-ready 30s && zhit client Hello
-Show which workers think that the broker hangs
+Show which workers consider the broker hung
 zhit ping --vote
 Measure five round trips, for a script
 zhit ping --count 5 --interval 200ms --format json
-Show who uses the slots of all hosts
+Show who is using the slots on all hosts
 zhit ping --hits
-Show what a slot does, and for which client
+Show what a slot is doing, and for which client
 zhit ping alpha/w1/1
-Find out where the time of a request goes
+Find out where a request spends its time
 zhit ping --hops --pool web --count 1000
 
 completions

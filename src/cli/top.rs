@@ -19,10 +19,10 @@ pub(super) struct TopArgs {
     /// Show only this pool [default: all pools]
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
-    /// Time between two views [default: 1s]
+    /// Time between updates [default: 1s]
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     interval: Option<Duration>,
-    /// Without a terminal: number of views [default: no limit]
+    /// Without a terminal: number of updates [default: no limit]
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
     count: Option<u32>,
     /// How long to wait for each answer [default: 5s]

@@ -67,7 +67,7 @@ pub(super) fn served_address(typed: &str) -> Result<Address, String> {
 pub(super) fn label(typed: &str) -> Result<String, String> {
     if typed.len() > LABEL_BYTES_MAX {
         return Err(format!(
-            "the label has {} bytes; use at most {LABEL_BYTES_MAX}",
+            "the label is {} bytes long; use at most {LABEL_BYTES_MAX}",
             typed.len()
         ));
     }
@@ -79,7 +79,7 @@ pub(super) fn shell_text() -> impl TypedValueParser<Value = OsString> {
     OsStringValueParser::new().try_map(|text| {
         let is_blank = text.as_encoded_bytes().trim_ascii().is_empty();
         if is_blank {
-            Err("the command is empty: write for example 'wc -l'")
+            Err("the command is empty: write something like 'wc -l'")
         } else {
             Ok(text)
         }

@@ -42,7 +42,7 @@ pub(super) struct WorkerArgs {
     /// it after a crash.
     #[arg(long, requires = "cmd")]
     server: bool,
-    /// Use a server that already runs: the path of its Unix socket, or HOST:PORT
+    /// Use an already running server: the path of its Unix socket, or HOST:PORT
     #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], conflicts_with_all = OF_STARTED_SERVER)]
     connect: Option<ServerAddress>,
     /// Serve with a builtin instead of a program [default: the pool's handler in the layout, or hello]
@@ -50,7 +50,7 @@ pub(super) struct WorkerArgs {
     builtin: Option<Builtin>,
     /// Start CMD once for each Hit; HOW separates its requests and replies
     ///
-    /// With --server and --connect: what their sockets carry, zhit or raw [default: zhit].
+    /// With --server and --connect: the socket protocol, zhit or raw [default: zhit].
     #[arg(long, value_name = "HOW", value_parser = choice::<AnyFraming>(), conflicts_with = "builtin")]
     framing: Option<AnyFraming>,
     /// With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start

@@ -102,7 +102,7 @@ impl Kind for Records {
             && port.parse::<u16>().is_ok()
         {
             return Err(format!(
-                "SRV records have the port of each host: write only {}",
+                "SRV records supply the port of each host: write only {}",
                 quoted(name)
             ));
         }
@@ -163,7 +163,7 @@ impl Kind for ServerAddress {
             check_plain_path(plain)?;
             if plain.len() > SOCKET_PATH_BYTES_MAX {
                 return Err(format!(
-                    "the path {} has {} bytes, and Linux allows {SOCKET_PATH_BYTES_MAX} for a socket: choose a shorter path",
+                    "the path {} is {} bytes long, but Linux allows {SOCKET_PATH_BYTES_MAX} for a socket: choose a shorter path",
                     quoted(plain),
                     plain.len()
                 ));

@@ -37,7 +37,7 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
     ));
     let fates = [
         "is new",
-        "is removed: Hits that it has opened with its key end, and pages that are connected with its certificate finish",
+        "is removed: Hits opened with its key end, and callers connected with its certificate may finish",
     ];
     lines.extend(of_each(
         "guest",
@@ -65,10 +65,10 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
         });
     }
     if now.timing != next.timing {
-        lines.push("the timing of heartbeats has changed: restart brokers and workers".to_owned());
+        lines.push("the heartbeat timing has changed: restart brokers and workers".to_owned());
     }
     if now.client != next.client {
-        lines.push("the defaults of clients have changed".to_owned());
+        lines.push("the client defaults have changed".to_owned());
     }
     lines
 }
@@ -118,7 +118,7 @@ fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
         ..pool.clone()
     };
     let reload = (for_new_hits(now) != for_new_hits(next)).then(|| {
-        format!("pool {name} has changed: send SIGHUP to its workers; to change the number of slots, restart them")
+        format!("pool {name} has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them")
     });
     let workers = differences(worker_facts(now), worker_facts(next));
     let listeners = differences(listener_facts(now), listener_facts(next));
@@ -225,11 +225,11 @@ mod tests {
                 "host alpha: address 10.0.0.9:7420 instead of 10.0.0.1:7420",
                 "host beta is removed: the other hosts disconnect from it",
                 "host gamma is new",
-                "pool one has changed: send SIGHUP to its workers; to change the number of slots, restart them",
+                "pool one has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them",
                 "pool three is new: start workers for it",
                 "pool two is removed: its running workers keep their handler",
-                "the timing of heartbeats has changed: restart brokers and workers",
-                "the defaults of clients have changed",
+                "the heartbeat timing has changed: restart brokers and workers",
+                "the client defaults have changed",
             ]
         );
         let guest = layout(

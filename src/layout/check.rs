@@ -30,7 +30,7 @@ pub(super) fn check(layout: &Layout) -> Result<(), Misplaced> {
         && patience < interval
     {
         let cause =
-            "the patience is shorter than the interval, in which processes send heartbeats: choose a longer patience";
+            "the patience is shorter than the interval at which processes send heartbeats: choose a longer patience";
         return Err((path(["timing", "patience"]), cause.to_owned()));
     }
     let hosts = layout.hosts.iter();
@@ -100,7 +100,7 @@ fn check_keys(layout: &Layout) -> Result<(), Misplaced> {
         let cause = match owners.insert(key, name) {
             _ if layout.insecure => "insecure: true switches all keys off: remove it, or the keys".to_owned(),
             Some(other) if other != name => {
-                format!("{other} and {name} have the same key: make one for each of them (zhit keygen)")
+                format!("{other} and {name} have the same key: create one for each (zhit keygen)")
             }
             _ => continue,
         };
@@ -124,7 +124,7 @@ pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = Misplaced> {
     let copied = keys(layout).filter(|(_, key, _)| SAMPLE_KEYS.contains(&key.to_string().as_str()));
     copied.map(|(name, _, path)| {
         let cause = format!(
-            "the key of {name} comes from an example of zhit, and other people may have its secret key: run zhit keygen for {name}, \
+            "the key of {name} comes from one of zhit's examples, and other people may have its secret key: run zhit keygen for {name}, \
              and write its output here"
         );
         (path, cause)

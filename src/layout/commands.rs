@@ -61,7 +61,7 @@ pub(super) fn check_plain_path(path: &str) -> Result<(), String> {
     if path.starts_with("~/") || path.split('$').skip(1).any(begins_name) {
         let path = quoted(path);
         return Err(format!(
-            "only a shell knows the ~ and variables, as in {path}: write the whole path"
+            "only a shell expands ~ and variables, as in {path}: write the full path"
         ));
     }
     Ok(())
@@ -70,7 +70,7 @@ pub(super) fn check_plain_path(path: &str) -> Result<(), String> {
 /// Another word of a command.
 impl Kind for OsString {
     type Value = Self;
-    const EXPECTED: &'static str = "a word of a command; write a text with brackets or braces in quotes";
+    const EXPECTED: &'static str = "a word of a command; quote any text that contains brackets or braces";
     const IS_LITERAL: bool = true;
 
     fn read(text: &str) -> Result<Self, String> {
@@ -144,7 +144,7 @@ pub(super) fn check_shell_text(text: &str) -> Result<(), String> {
     // `[ -e FILE ]` is a command.
     if text.ends_with(']') && text.strip_prefix('[').is_some_and(|rest| !rest.starts_with([' ', '['])) {
         return Err(format!(
-            "the list {} is in quotes, so it is a text for the shell: remove the quotes",
+            "the list {} is in quotes, so it is treated as a shell command: remove the quotes",
             quoted(text)
         ));
     }
@@ -175,7 +175,7 @@ pub(super) fn check_shell_text(text: &str) -> Result<(), String> {
 }
 
 fn refusal(text: &str, found: Misleading) -> String {
-    format!("the command {} has {found}: {}", quoted(text), found.advice())
+    format!("the command {} contains {found}: {}", quoted(text), found.advice())
 }
 
 #[cfg(test)]

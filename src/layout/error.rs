@@ -68,7 +68,7 @@ impl Source<'_> {
                     .next()
                     .filter(|word| word.contains(|c: char| c.is_ascii_lowercase()));
                 if let Some(found) = misleading(line).or_else(|| misleading_in_name(key?)) {
-                    let cause = format!("here is {found}: {}", found.advice());
+                    let cause = format!("found {found}: {}", found.advice());
                     return self.error(Some((number, found.index + 1)), &cause);
                 }
                 if let Some((key, value)) = key_without_space(line) {
@@ -94,7 +94,7 @@ impl Source<'_> {
     fn stray_text(self) -> Option<((usize, usize), &'static str)> {
         let is_stray = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t' | '\u{85}');
         if let Some(index) = self.text.find(is_stray) {
-            let cause = "here is an invisible control character: delete it, or save the file anew";
+            let cause = "found an invisible control character: delete it, or save the file again";
             return Some((end_of(&self.text[..index]), cause));
         }
         let is_mark = |line: &str| {
@@ -103,7 +103,7 @@ impl Source<'_> {
                 .any(|mark| line.starts_with(mark))
         };
         let line = self.text.lines().position(is_mark)?;
-        let cause = "git has marked a conflict here: keep one of the two versions, and delete the lines with the marks";
+        let cause = "git has marked a conflict here: keep one of the two versions, and delete the conflict markers";
         Some(((line + 1, 1), cause))
     }
 
@@ -147,13 +147,13 @@ fn syntax_error(cause: &str, line: &str) -> String {
     let text = if line.trim_start_matches(' ').starts_with('\t') {
         "indent with spaces: YAML does not allow tabs"
     } else if line.starts_with("```") {
-        "delete the lines with ```: they do not belong to the layout"
+        "delete the lines with ```: they are not part of the layout"
     } else if found == "unknown anchor" {
-        "nothing above is marked with & and this name: correct the name, or write a text that begins with * in quotes"
+        "nothing above is marked with & and this name: correct the name, or quote a value that begins with *"
     } else if found.ends_with("<document start>") {
-        "the layout ends before this place: delete the rest, or write --- before another layout"
+        "the layout ends before this point: delete the rest, or write --- before another layout"
     } else if context.contains("alias") || context.contains("anchor") {
-        "* and & begin the names of aliases in YAML: write a text that begins with them in quotes"
+        "* and & begin the names of aliases in YAML: quote a value that begins with either"
     } else if found.contains("cannot start any token") {
         "this character cannot begin a value in YAML: write the whole text in quotes"
     } else if found == "mapping values are not allowed in this context" {
@@ -181,10 +181,7 @@ fn is_key(text: &str) -> bool {
 }
 
 fn missing_space(key: &str, value: &str) -> String {
-    format!(
-        "write a space behind the colon: {}",
-        shortened(&format!("{key}: {value}"))
-    )
+    format!("add a space after the colon: {}", shortened(&format!("{key}: {value}")))
 }
 
 /// An IPv6 address with its port, which YAML reads as a list if it has no quotes.
@@ -226,7 +223,7 @@ fn in_plain_words(cause: &str) -> Option<String> {
         .and_then(|cause| cause.split_once(", expected "))
     {
         let expected = if expected == "a sequence" && found.starts_with("string \"-") {
-            "a list: write a space behind each hyphen"
+            "a list: add a space after each hyphen"
         } else if expected == "a sequence" {
             "a list, such as [render]"
         } else {
@@ -242,7 +239,7 @@ fn in_plain_words(cause: &str) -> Option<String> {
             ""
         };
         let found = in_yaml_words(found);
-        return Some(format!("here is {found}, but it must be {expected}{advice}"));
+        return Some(format!("found {found}, but expected {expected}{advice}"));
     }
     // All other errors in the content come from this module's own checks.
     let is_syntax = [
@@ -271,7 +268,7 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
         return missing_space(name, value);
     }
     if let Some(found) = misleading_in_name(key) {
-        return format!("the key {} has {found}: {}", quoted(key), found.advice());
+        return format!("the key {} contains {found}: {}", quoted(key), found.advice());
     }
     let known: Vec<&str> = known.iter().copied().filter(|known| *known != "<<").collect();
     if let Some(nearest) = nearest(key, &known) {
@@ -293,7 +290,7 @@ fn in_yaml_words(found: &str) -> String {
         "sequence" => "a list".to_owned(),
         "map" => "a mapping".to_owned(),
         "unit" => "nothing".to_owned(),
-        "enum" => "a tag, such as !include, which zhit does not know".to_owned(),
+        "enum" => "a tag, such as !include, which zhit does not support".to_owned(),
         // Serde has added quotes and escapes.
         "string" => format!("the text \"{}\"", shortened(value.trim_matches('"'))),
         _ => value.trim_start_matches("point ").trim_matches('`').to_owned(),

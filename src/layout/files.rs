@@ -103,7 +103,7 @@ pub fn read_file(path: &Path, advice: &str) -> Result<String, String> {
         .map_err(|error| format!("cannot read the layout {name}: {}", cause_of(path, &error, advice)))?;
     if bytes.len() > LAYOUT_BYTES_MAX {
         return Err(format!(
-            "{name}: the file has more than 1 MiB, the most that a layout can have: name the right file"
+            "{name}: the file exceeds the 1 MiB limit for a layout: check the path"
         ));
     }
     let text = text::decode(bytes)
@@ -168,7 +168,7 @@ fn cause_of(path: &Path, error: &io::Error, advice: &str) -> String {
         ),
         (io::ErrorKind::IsADirectory, _) => match NAMES.map(|name| path.join(name)).into_iter().find(|file| file.exists()) {
             Some(file) => format!("it is a directory: name the file in it, {}", file.display()),
-            None => "it is a directory: replace it by the file. Docker creates a directory if the file to mount does not exist"
+            None => "it is a directory: replace it with the file. Docker creates a directory if the file to mount does not exist"
                 .to_owned(),
         },
         _ => format!("{error}; {advice}"),

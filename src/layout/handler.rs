@@ -483,12 +483,12 @@ struct Named {
 
 impl Kind for Handler {
     type Value = Self;
-    const EXPECTED: &'static str = "a program and its arguments, such as [sort, -n], a text for /bin/sh -c, or one of the keys \
+    const EXPECTED: &'static str = "a program and its arguments, such as [sort, -n], a string for /bin/sh -c, or one of the keys \
                                     builtin, server and connect";
 
     fn read(text: &str) -> Result<Self, String> {
         if text.trim().is_empty() {
-            return Err("the command is empty: write for example 'tr a-z A-Z | sort'".to_owned());
+            return Err("the command is empty: write something like 'tr a-z A-Z | sort'".to_owned());
         }
         check_shell_text(text)?;
         Ok(Self::Shell(text.into()))
@@ -501,7 +501,9 @@ impl Kind for Handler {
     fn of_list<'de, A: SeqAccess<'de>>(mut words: A) -> Result<Self, A::Error> {
         let program = words.next_element::<Parsed<Program>>()?;
         let Some(Parsed(program)) = program.filter(|program| !program.0.is_empty()) else {
-            return Err(A::Error::custom("the program is missing: write for example [sort, -n]"));
+            return Err(A::Error::custom(
+                "the program is missing: write something like [sort, -n]",
+            ));
         };
         let mut command = vec![program];
         while let Some(Parsed::<OsString>(word)) = words.next_element()? {

@@ -31,7 +31,7 @@ pub trait Kind: Sized {
     fn read(text: &str) -> Result<Self::Value, String> {
         let text = text::value(text);
         Self::parse(text).map_err(|cause| match text::misleading_in_name(text) {
-            Some(found) => format!("{} has {found}: {}", quoted(text), found.advice()),
+            Some(found) => format!("{} contains {found}: {}", quoted(text), found.advice()),
             None if text.contains("${") || text.contains("{{") => {
                 format!(
                     "{} is a template, which zhit does not fill in: write the value",

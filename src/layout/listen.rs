@@ -65,10 +65,10 @@ impl Listen {
     fn check(&self) -> Result<(), String> {
         match &self.address {
             _ if self.tls.is_some() && self.insecure => {
-                Err("\"insecure\" means no TLS: remove it, or the three keys of TLS".to_owned())
+                Err("\"insecure\" means no TLS: remove it, or the three TLS keys".to_owned())
             }
             Some(address @ ServerAddress::Path(_)) if self.tls.is_some() || self.insecure => Err(format!(
-                "{address} is the path of a Unix socket, which needs no TLS: write HOST:PORT, or remove the keys of TLS and \"insecure\""
+                "{address} is the path of a Unix socket, which needs no TLS: write HOST:PORT, or remove the TLS keys and \"insecure\""
             )),
             Some(address @ ServerAddress::Tcp(_)) if self.mode.is_some() || self.group.is_some() => Err(format!(
                 "\"mode\" and \"group\" are for Unix sockets, and {address} is a TCP port: remove them"

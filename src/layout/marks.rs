@@ -77,7 +77,7 @@ pub struct EndText;
 
 impl Kind for EndText {
     type Value = String;
-    const EXPECTED: &'static str = "a text in quotes, such as \"echo {mark}\"";
+    const EXPECTED: &'static str = "a quoted string, such as \"echo {mark}\"";
     const IS_LITERAL: bool = true;
 
     fn read(text: &str) -> Result<String, String> {

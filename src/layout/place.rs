@@ -78,7 +78,7 @@ impl Place {
             (Some(file), _) => format!("use --layout {}", shell::quote(file)),
             (None, None) => "name this layout with --layout".to_owned(),
             (None, Some(ours)) => format!(
-                "add the hosts to {}, or send SIGHUP to this broker if its layout is outdated",
+                "add the hosts to {}, or reload this broker (zhit reload or SIGHUP) if its layout is outdated",
                 files::name_of(ours)
             ),
         };
@@ -89,7 +89,7 @@ impl Place {
     pub fn no_key(&self) -> Option<String> {
         self.lacks_key.then(|| {
             format!(
-                "the other hosts of {} want a key, and there is none here: make one by zhit keygen, and have it named in their \
+                "the other hosts of {} require a key, but there is none here: create one with zhit keygen, and have it added to their \
                  layout, under access",
                 self.cluster
             )

@@ -165,11 +165,11 @@ struct ShellText;
 
 impl Kind for ShellText {
     type Value = OsString;
-    const EXPECTED: &'static str = "a text for /bin/sh -c, such as 'cat VERSION'";
+    const EXPECTED: &'static str = "a string for /bin/sh -c, such as 'cat VERSION'";
 
     fn read(text: &str) -> Result<OsString, String> {
         if text.trim().is_empty() {
-            return Err("the command is empty: write for example 'cat VERSION'".to_owned());
+            return Err("the command is empty: write something like 'cat VERSION'".to_owned());
         }
         check_shell_text(text).map(|()| text.into())
     }

@@ -63,7 +63,7 @@ pub fn parse_checked(
     }
     // Only aliases can make a layout much larger than its text.
     if text.contains('*') && position::needs_more_than(text, VALUES_BYTES_MAX) {
-        let cause = "the aliases stand for more than 32 MiB, the most that a layout can have: write fewer of them";
+        let cause = "the aliases expand to more than 32 MiB, the limit for a layout: use fewer of them";
         return Err(source.error(None, cause));
     }
     for (number, document) in serde_yaml::Deserializer::from_str(text).enumerate() {

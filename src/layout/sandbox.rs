@@ -100,7 +100,7 @@ impl Handler {
     /// If zhit does not start this handler, and so cannot put it into a sandbox.
     pub fn check_sandbox(&self) -> Result<(), String> {
         let why = match self {
-            Self::Builtin(builtin) => format!("the builtin {builtin} is a part of zhit; name a program"),
+            Self::Builtin(builtin) => format!("the builtin {builtin} is part of zhit; name a program"),
             Self::Server(server) if server.address().is_some() => {
                 "zhit only connects to this server; let zhit start it".to_owned()
             }

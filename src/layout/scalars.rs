@@ -88,10 +88,10 @@ impl<const LEAST: u64, const MOST: u64, const OR_ZERO: bool> Time<LEAST, MOST, O
     fn within_bounds(span: Duration) -> Result<Duration, String> {
         let (least, most) = (Duration::from_millis(LEAST), Duration::from_millis(MOST));
         if span > most {
-            Err(format!("is too long: the longest is {}h", most.as_secs() / 3600))
+            Err(format!("is too long: the maximum is {}h", most.as_secs() / 3600))
         } else if span < least && !(OR_ZERO && span.is_zero()) {
             let least = humantime::format_duration(least);
-            Err(format!("is too short: the shortest is {least}"))
+            Err(format!("is too short: the minimum is {least}"))
         } else {
             Ok(span)
         }
@@ -181,7 +181,7 @@ impl Kind for FrameBytes {
         let bytes = parse_bytes(text).map_err(|expected| format!("invalid size {}: {expected}", quoted(text)))?;
         if !(1..=COPROCESS_REQUEST_BYTES_MAX).contains(&bytes) {
             return Err(format!(
-                "invalid size {}: a request to a co-process can have 1 byte to {}MiB",
+                "invalid size {}: a request to a co-process can range from 1 byte to {}MiB",
                 quoted(text),
                 COPROCESS_REQUEST_BYTES_MAX >> 20
             ));

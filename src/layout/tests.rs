@@ -96,12 +96,12 @@ fn unreadable_files_are_refused() {
     refused("it is a link to /mnt/gone/layout.yaml, which does not exist");
     fs::remove_file(&path).unwrap();
     fs::create_dir(&path).unwrap();
-    refused("it is a directory: replace it by the file");
+    refused("it is a directory: replace it with the file");
     fs::remove_dir(&path).unwrap();
     fs::write(&path, b"cluster: a\npools: \xff").unwrap();
     refused("layout.yaml:2:8: this is not UTF-8 text");
     fs::write(&path, vec![b'#'; LAYOUT_BYTES_MAX + 1]).unwrap();
-    refused("more than 1 MiB");
+    refused("exceeds the 1 MiB limit");
     fs::write(&path, vec![b'#'; LAYOUT_BYTES_MAX]).unwrap();
     assert!(read_file(&path, "correct it").is_ok());
 }
@@ -281,19 +281,19 @@ fn durations_need_units_that_are_clear() {
 
 #[test]
 fn durations_have_bounds() {
-    assert_eq!(refusal(Span::read, "0s"), "\"0s\" is too short: the shortest is 1ms");
+    assert_eq!(refusal(Span::read, "0s"), "\"0s\" is too short: the minimum is 1ms");
     assert_eq!(
         refusal(SpanOrZero::read, "1ns"),
-        "\"1ns\" is too short: the shortest is 1ms"
+        "\"1ns\" is too short: the minimum is 1ms"
     );
     assert_eq!(SpanOrZero::read("0s"), Ok(Duration::ZERO));
     assert_eq!(
         refusal(Period::read, "2days"),
-        "\"2days\" is too long: the longest is 24h"
+        "\"2days\" is too long: the maximum is 24h"
     );
     assert_eq!(
         refusal(Period::read, "1ms"),
-        "\"1ms\" is too short: the shortest is 20ms"
+        "\"1ms\" is too short: the minimum is 20ms"
     );
 }
 

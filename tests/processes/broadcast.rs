@@ -457,7 +457,7 @@ fn the_error_of_a_nested_broadcast_names_the_reason() {
         .run()
         .code(1)
         .says("alpha/w4 failed: exit 2: ")
-        .says("they could start each other for ever");
+        .says("they could start each other forever");
     nested.end_by(Signal::TERM).code(0);
     end(all);
     host.stop();

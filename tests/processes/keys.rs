@@ -287,7 +287,7 @@ fn errors_explain_why_access_is_refused() {
         &["broadcast", "--patience", "1s", "x"],
     ] {
         let refused = keyless.zhit(command).run().code(7);
-        refused.says("the other hosts of default want a key, and there is none here");
+        refused.says("the other hosts of default require a key, but there is none here");
     }
     // A layout without keys, and one with a wrong port.
     let address = site.remote("alpha").address.to_string();

@@ -64,9 +64,9 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
         .code(0)
         .says("cannot compare with the current layout")
         .text();
-    assert!(repaired.contains("next.yaml is right: 0 hosts, 1 pool"), "{repaired}");
+    assert!(repaired.contains("next.yaml is valid: 0 hosts, 1 pool"), "{repaired}");
     check(&next, &now).code(2).says("now.yaml:2");
-    assert!(check(&next, &next).code(0).text().contains("it says the same as"));
+    assert!(check(&next, &next).code(0).text().contains("it is equivalent to"));
     // To YAML, the second half of this command is a comment.
     let cut = write(
         "cut.yaml",
@@ -86,7 +86,10 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
         ("[cd-none, /tmp]", "no such command on PATH"),
         ("{server: [/tmp]}", "it is a directory"),
         (&format!("[{file}]"), "it may not be executed"),
-        ("srot -n | head -1", "the shell finds no command \"srot\" on alpha"),
+        (
+            "srot -n | head -1",
+            "the shell cannot find the command \"srot\" on alpha",
+        ),
         ("[sort, -n, '|', head, -1]", "\"|\" is an ordinary argument here"),
         ("[sort, '2>/dev/null']", "\"2>/dev/null\" is an ordinary argument here"),
         ("[sort, $HOME/x]", "\"$HOME/x\" is an ordinary argument here"),
@@ -113,7 +116,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
         .zhit(&["--cluster", "shop", "ping", "--check", EXAMPLES])
         .run()
         .code(0);
-    assert!(ended.text().contains("examples.yaml is right: 2 hosts"));
+    assert!(ended.text().contains("examples.yaml is valid: 2 hosts"));
     let owners = ["alpha", "beta", "web"];
     owners
         .iter()
@@ -256,7 +259,7 @@ fn a_layout_can_come_from_a_pipe() {
     worker.wait().code(0);
     let layout = "cluster: desk\npools: {render: {handler: [cat]}}\n";
     let check = host.zhit(&["ping", "--check", "-"]).stdin(layout).run().code(0);
-    assert!(check.text().starts_with("stdin is right"));
+    assert!(check.text().starts_with("stdin is valid"));
     let both = host.zhit(&["--layout", "-", "client"]).stdin(layout).run().code(2);
     both.says("cannot read both the layout and the request from stdin");
     host.stop();

@@ -1,5 +1,6 @@
 //! Tests that files of the repository agree: man pages, completions, links, and the order of modules.
 
+mod description;
 mod generated;
 mod links;
 mod man_page;

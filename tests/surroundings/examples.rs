@@ -152,7 +152,7 @@ const CASES: &[Case] = &[
         CALL_PDF,
         "42, says",
     ),
-    ends("zhit check new.yaml", "", "new.yaml is right: 0 hosts, 1 pool"),
+    ends("zhit check new.yaml", "", "new.yaml is valid: 0 hosts, 1 pool"),
     ends("zhit client --local --builtin whoami a b c", "", "request 3\n"),
     ends("zhit client < names.txt", SORT, "a\nb\n"),
     ends("zhit ping", ECHO, "1 worker, 1 slot: 1 idle, 0 busy"),

@@ -32,7 +32,7 @@ pub(in crate::cli) struct ListenerArgs {
     /// End a Hit after this long without a request [default: never]
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Span::read)]
     idle: Option<Duration>,
-    /// Number of Hits at the same time; further clients wait [default: no limit]
+    /// Maximum number of concurrent Hits; further clients wait [default: no limit]
     #[arg(hide_short_help = true, long, value_name = "N", value_parser = AtLeastOne::read)]
     limit: Option<u32>,
     /// With --framing raw: reserve a slot as soon as a client connects
@@ -41,23 +41,23 @@ pub(in crate::cli) struct ListenerArgs {
     /// slot when it sends its first byte.
     #[arg(hide_short_help = true, long)]
     server_speaks_first: bool,
-    /// The listener's certificate, in PEM form
+    /// The listener's certificate, in PEM format
     ///
     /// TCP clients then need TLS and a certificate. Also set --tls-key and --tls-clients. If a file changes, zhit reads
     /// it again.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires_all = ["tls_key", "tls_clients"], help_heading = TCP)]
     tls_cert: Option<PathBuf>,
-    /// The key of the certificate
+    /// The certificate's private key
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
     tls_key: Option<PathBuf>,
-    /// The CA that signs the certificates of the clients
+    /// The CA that signs client certificates
     ///
     /// With a layout, the name in a certificate must be an entry under access.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
     tls_clients: Option<PathBuf>,
     /// Let other machines connect without TLS
     ///
-    /// Everybody who can connect can send requests and read replies. Use this only if something else protects the
+    /// Anyone who can connect can send requests and read replies. Use this only if something else protects the
     /// connections, such as a VPN or stunnel.
     #[arg(hide_short_help = true, long, conflicts_with = "tls_cert", help_heading = TCP)]
     insecure: bool,
@@ -75,7 +75,7 @@ impl ListenerArgs {
     ) -> Result<ListenOptions, String> {
         let address = keys.address.ok_or_else(|| match &pool {
             Some(pool) => format!(
-                "cannot choose a socket: name its path or HOST:PORT, or write it into the layout, as listen under the pool {pool}"
+                "cannot choose a socket: name its path or HOST:PORT, or add it to the layout, as listen under the pool {pool}"
             ),
             None => "cannot choose a socket: name its path, such as app.sock, or HOST:PORT".to_owned(),
         })?;

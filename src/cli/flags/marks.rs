@@ -13,7 +13,7 @@ pub(in crate::cli) struct MarkArgs {
     ///
     /// The program starts once for each Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a newline. {mark} is a
     /// new random number each time. TEXT must make the program print the --reply-end. zhit also sends TEXT once at start-up, to skip a
-    /// banner. docs/shell.md has the settings for sqlite3, bash, Python and others.
+    /// banner. docs/shell.md lists the settings for sqlite3, bash, Python and others.
     ///
     /// Anyone who may send requests to an interpreter can run code as the worker's user, so consider --sandbox.
     #[arg(long, value_name = "TEXT", value_parser = EndText::read, allow_hyphen_values = true, conflicts_with = "framing", help_heading = HEADING)]

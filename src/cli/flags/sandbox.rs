@@ -15,11 +15,11 @@ const SANDBOX: &str = "Sandbox";
 pub(in crate::cli) struct SandboxArgs {
     /// Run the program without your files, variables and network
     ///
-    /// It can read the system's programs and libraries, and write to a private directory, in which it starts. The same holds for all
-    /// processes that it starts, and for the command that answers broadcasts. docs/sandbox.md has the exact promise.
+    /// It can read the system's programs and libraries, and write to a private directory, in which it starts. The same applies to every
+    /// process it starts and to the command that answers broadcasts. docs/sandbox.md states the exact guarantees.
     #[arg(long, help_heading = SANDBOX)]
     sandbox: bool,
-    /// Let the sandbox read and run this file, or all below this directory
+    /// Let the sandbox read and run this file, or anything under this directory
     ///
     /// A relative path also works in the private directory. You can repeat each --allow flag.
     #[arg(hide_short_help = true, long, value_name = "PATH", value_parser = values::file(), help_heading = SANDBOX)]
@@ -29,16 +29,16 @@ pub(in crate::cli) struct SandboxArgs {
     allow_write: Vec<PathBuf>,
     /// Let the sandbox read this path below your home directory, at the same place below its own HOME
     ///
-    /// Programs look there for fonts, settings and models, as in ~/.fonts. A relative path begins in your home directory.
+    /// Programs look there for fonts, settings and models, as in ~/.fonts. A relative path is resolved against your home directory.
     #[arg(hide_short_help = true, long, value_name = "PATH", value_parser = values::file(), help_heading = SANDBOX)]
     allow_home: Vec<PathBuf>,
     #[arg(help = "Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ")]
     #[arg(hide_short_help = true, long, value_name = "NAME", value_parser = VariableName::read, help_heading = SANDBOX)]
     allow_env: Vec<String>,
-    /// Let the sandbox use IPv4 and IPv6, also to reach this host
+    /// Let the sandbox use IPv4 and IPv6, including connections to this host
     #[arg(hide_short_help = true, long, help_heading = SANDBOX)]
     allow_network: bool,
-    /// Let changes of modes, owners and times in the sandbox report success, and do nothing
+    /// Make changes to file modes, owners and timestamps in the sandbox succeed without any effect
     ///
     /// Without this flag they fail, and so do unzip, tar and 7z.
     #[arg(hide_short_help = true, long, help_heading = SANDBOX)]

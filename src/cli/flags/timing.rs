@@ -11,13 +11,13 @@ const HEARTBEATS: &str = "Heartbeats";
 
 #[derive(Debug, Default, Args)]
 pub(in crate::cli) struct TimingArgs {
-    /// Time between two heartbeats [default: the layout's, or 1s]
+    /// Time between heartbeats [default: the layout's, or 1s]
     #[arg(long, value_name = "TIME", value_parser = Period::read)]
     #[arg(hide_short_help = true, help_heading = HEARTBEATS)]
     pub(in crate::cli) interval: Option<Duration>,
     /// Number of missed heartbeats after which a process counts as silent [default: the layout's, or 3]
     ///
-    /// A silent worker gets no new Hits. 1 counts as 2, because heartbeats come once an interval.
+    /// A silent worker receives no new Hits. 1 counts as 2, because heartbeats arrive only once per interval.
     #[arg(long, value_name = "N", value_parser = Liveness::read)]
     #[arg(hide_short_help = true, help_heading = HEARTBEATS)]
     pub(in crate::cli) liveness: Option<u32>,

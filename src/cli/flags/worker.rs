@@ -17,7 +17,7 @@ use crate::os::{descriptors_max, memory};
 use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
 
 /// Heading in help for the flags about a server that the worker starts.
-const SERVER: &str = "Processes of the server";
+const SERVER: &str = "Server processes";
 
 /// Heading in help for the flags that log requests and record Hits.
 const RECORDS: &str = "Records";
@@ -29,9 +29,8 @@ pub(in crate::cli) struct SlotArgs {
     slots: Option<u32>,
     /// Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]
     ///
-    /// This time has two more uses. A program that zhit stops, for example at a deadline, gets SIGKILL this long after
-    /// SIGTERM. A server counts as hung if it has not ended a Hit this long after a deadline passed or the client
-    /// disconnected.
+    /// The grace period also applies in two other cases. A program that zhit stops, for example at a deadline, receives SIGKILL this long
+    /// after SIGTERM. A server counts as hung if it has not ended a Hit this long after a deadline passed or the client disconnected.
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read)]
     grace: Option<Duration>,
     /// Shell command that answers zhit broadcast [default: answer with statistics]
@@ -39,13 +38,13 @@ pub(in crate::cli) struct SlotArgs {
     on_broadcast: Option<OsString>,
     /// Let the server itself answer zhit broadcast
     ///
-    /// Each process of the server gets a connection that begins with the option broadcast (docs/sockets.md). Use this
-    /// only if your server knows this option. Otherwise, it would run the broadcast as the request of a page.
+    /// Each server process receives a connection that begins with the option broadcast (docs/sockets.md). Use this
+    /// only if your server supports that option. Otherwise, it would treat the broadcast as an ordinary request.
     #[arg(hide_short_help = true, long, conflicts_with = "on_broadcast")]
     broadcast_to_server: bool,
-    /// Wait for the server without a limit, because you debug it
+    /// Wait for the server indefinitely while you debug it
     ///
-    /// zhit notices gdb and other debuggers that use ptrace(2) by itself. It cannot notice valgrind, pdb or jdb.
+    /// zhit automatically detects gdb and other debuggers that use ptrace(2). It cannot detect valgrind, pdb or jdb.
     #[arg(hide_short_help = true, long)]
     no_deadlines: bool,
     #[command(flatten)]
@@ -60,7 +59,7 @@ pub(in crate::cli) struct SlotArgs {
 struct UpkeepArgs {
     #[arg(
         help = "Keep N processes of CMD, which share the slots [default slots: N]",
-        long_help = "Keep N processes of CMD, which share the slots [default slots: N]\n\nEach process gets its number in $ZHIT_PROCESS, \
+        long_help = "Keep N processes of CMD, which share the slots [default slots: N]\n\nEach process finds its number in $ZHIT_PROCESS, \
                      and its number of slots in $ZHIT_SLOTS. A process with one slot belongs to its \
                      Hit: a crash or a hang costs only this Hit."
     )]
@@ -68,27 +67,28 @@ struct UpkeepArgs {
     processes: Option<u32>,
     /// Keep N processes, even 0; start the rest on demand
     ///
-    /// The worker begins with N processes, and at least one. The time in which a process starts counts towards --wait, and never towards a
+    /// The worker begins with N processes, and at least one. A process's start-up time counts towards --wait, but never towards a
     /// deadline.
     #[arg(long, value_name = "N", value_parser = Count::<0, SLOTS_MAX>::read, help_heading = SERVER)]
     min_processes: Option<u32>,
     /// With --min-processes: end a process after this time without a Hit [default: 5m]
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Span::read, help_heading = SERVER)]
     shrink_after: Option<Duration>,
-    /// Replace a process that has more resident memory, such as 500MiB
+    /// Replace a process whose resident memory exceeds this, such as 500MiB
     ///
-    /// The processes that it has started count, too. zhit measures ten times a second, and running Hits finish on the old process.
+    /// Its descendants count towards the limit. zhit measures ten times a second, and running Hits finish on the old process.
     #[arg(long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = SERVER)]
     max_memory: Option<u64>,
     /// Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost
     ///
-    /// This also works for programs that are not servers. The processes that it has started count, too, and are killed with it. Files
-    /// with a name do not count, and memory that forks share counts once. A server that needs more for its start does not start.
+    /// This also works for programs that are not servers. A process's descendants count towards the limit and are killed with it. Named
+    /// files do not count, and memory shared between forks counts once. A server that exceeds the limit during start-up fails to start.
     #[arg(long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = SERVER)]
     kill_memory: Option<u64>,
     /// Replace a process after N Hits, to contain leaks
     ///
-    /// Running Hits finish on the old process. It gets more Hits until the new one works, except with one slot in each of --processes.
+    /// Running Hits finish on the old process. It keeps accepting Hits until the new one works, except with one slot in each of
+    /// --processes.
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, help_heading = SERVER)]
     max_hits: Option<u32>,
     /// With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]
@@ -98,20 +98,20 @@ struct UpkeepArgs {
     ///
     /// The process that loads the code is the template.
     /// A new process then costs milliseconds, and all processes share the loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or
-    /// zhit.host. Its start fails if the template has left something that the processes cannot share, such as a connection. A reload
+    /// zhit.host. Start-up fails if the template holds something that the processes cannot share, such as a connection. A reload
     /// starts a new template.
     #[arg(long, help_heading = SERVER)]
     preload: bool,
-    /// End the old server before a new one starts, because two cannot run at the same time
+    /// Stop the old server before starting a new one, for when two cannot run at the same time
     ///
-    /// Use this if the server needs a lock, a port or a licence for itself. New Hits wait in the meantime, or use another
-    /// worker. Running Hits have the --grace to finish.
+    /// Use this if the server needs exclusive use of a lock, a port or a licence. New Hits wait in the meantime, or use another
+    /// worker. Running Hits may finish within --grace.
     #[arg(hide_short_help = true, long, help_heading = SERVER)]
     stop_first: bool,
     /// Pass the output of the server to stderr unchanged, for example lines of JSON
     ///
-    /// zhit's own lines then begin with "zhit: ", and the level of the log affects only these. Without this flag, each line of the server gets
-    /// the time and the process id, zhit escapes control characters and hides its secret keys, and it cuts a line after 256 KiB.
+    /// zhit's own lines then begin with "zhit: ", and the log level affects only those. Without this flag, zhit adds the time and process
+    /// id to each line from the server, escapes control characters, redacts zhit's secret keys and truncates lines at 256 KiB.
     #[arg(hide_short_help = true, long, help_heading = SERVER)]
     plain_output: bool,
 }
@@ -120,31 +120,31 @@ struct UpkeepArgs {
 struct JournalArgs {
     /// Log each request as a line of JSON; - means stdout
     ///
-    /// A line has the client, the sizes, the times and the status of the request, and the end of its stderr if it has failed. zhit opens
-    /// the file again when logrotate has renamed it.
+    /// Each line records the request's client, sizes, timings and status, plus the end of its stderr if it failed. zhit reopens the file
+    /// after logrotate renames it.
     #[arg(long, value_name = "FILE", help_heading = RECORDS)]
     access_log: Option<PathBuf>,
     /// Record the requests and replies of each Hit in this directory, for zhit client --replay
     ///
-    /// The files contain all data of your users, and only you can read them. zhit keeps 10,000 files with 1 GiB for 7 days.
-    /// Replies are cut after 1 MiB.
+    /// The files contain all of your users' data, and only you can read them. zhit keeps up to 10,000 files, 1 GiB in total, for 7 days.
+    /// Replies are truncated at 1 MiB.
     #[arg(hide_short_help = true, long, value_name = "DIR", conflicts_with = "record_failed", help_heading = RECORDS)]
     record: Option<PathBuf>,
     /// Like --record, but keep only Hits that were lost or had a failed request
     #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
     record_failed: Option<PathBuf>,
-    /// With --record-failed, also keep Hits in which a method has raised an error
+    /// With --record-failed, also keep Hits in which a method raised an error
     #[arg(hide_short_help = true, long, help_heading = RECORDS)]
     record_raised: bool,
     /// Largest document that a record keeps whole [default: 64MiB]
     ///
-    /// A request may have 1 MiB more, for its other arguments, and a Hit twice this size and 16 MiB. If four such Hits have more than
+    /// A request may be 1 MiB larger to fit its other arguments, and a Hit may be twice this size plus 16 MiB. If four such Hits exceed
     /// 1 GiB, zhit keeps that much instead.
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = RecordBytes::read, help_heading = RECORDS)]
     record_max: Option<u64>,
     /// Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]
     ///
-    /// A report has the stacks of all threads and the Hits that the server served. It can contain data of users. zhit keeps
+    /// A report lists the stacks of all threads and the Hits that the server served. It can contain user data. zhit keeps
     /// 100 reports for 90 days. Under systemd, the default is crashes in the unit's state directory, if it has one.
     #[arg(hide_short_help = true, long, value_name = "DIR", help_heading = RECORDS)]
     crashes: Option<PathBuf>,

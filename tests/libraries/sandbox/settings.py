@@ -32,7 +32,7 @@ with Site() as site:
         says(f"worker {flag} -- cat", 2, f"{flag.split()[0]} needs a sandbox: add --sandbox")
     says("worker --sandbox --allow-write missing -- cat", 2, "cannot let the sandbox write missing: No such file")
     says("worker --sandbox --allow-env NAME=value -- cat", 2, 'write only the name "NAME"')
-    says("worker --sandbox --builtin echo", 2, "the builtin echo is a part of zhit")
+    says("worker --sandbox --builtin echo", 2, "the builtin echo is part of zhit")
     says("serve --sandbox --listen a.sock --connect ./b.sock", 2, "zhit only connects to this server")
     says("client --sandbox x", 2, "a client has a sandbox only with --local --handler")
     site.write("server.sh", "exit 0")
