@@ -1,6 +1,6 @@
 //! Encodes and decodes messages. The macro `messages!` generates this from the table in `message.rs`.
 //!
-//! A message has a [`Head`](super::head::Head), its fields as one CBOR value, and perhaps a body. A short body follows
+//! A message has a [`Head`], its fields as one CBOR value, and perhaps a body. A short body follows
 //! the fields in the same frame; a longer one is a second frame. Only short bodies are copied.
 //!
 //! Hosts of a cluster are upgraded one by one, so readers ignore fields that they do not know. Add a new field at the

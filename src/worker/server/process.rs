@@ -50,7 +50,7 @@ pub(super) struct Equipment {
     /// The socket from which it accepts connections, and its path.
     pub(super) listener: OwnedFd,
     pub(super) path: PathBuf,
-    /// The memory for [lending](crate::worker::server::lend), and its file.
+    /// The memory for [lending](crate::worker::server::loan), and its file.
     pub(super) memory: Option<(Memory, OwnedFd)>,
     /// Whether it speaks the protocol of zhit, so it may say that it works.
     pub(super) has_frames: bool,
