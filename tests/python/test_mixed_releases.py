@@ -6,7 +6,8 @@ import sys
 import pytest
 from support import ROOT, equal
 
-COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "previous": (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]}
+PREVIOUS = (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]
+COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "0.7.0": "c59304d7", "previous": PREVIOUS}
 SLOW = [pytest.mark.slow, pytest.mark.needs("git")]
 CURRENT = ROOT / "python"
 LIB = """
@@ -207,7 +208,7 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, UPGRADE)
 
 
-@pytest.mark.parametrize("release", [pytest.param(name, marks=SLOW) for name in ("0.5.0", "previous")])
+@pytest.mark.parametrize("release", [pytest.param(name, marks=SLOW) for name in ("0.5.0", "0.7.0", "previous")])
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)
