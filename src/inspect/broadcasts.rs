@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::json;
+use serde::Serialize;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::protocol::message::Roll;
@@ -13,24 +13,26 @@ use super::PingOptions;
 use super::prober::Prober;
 use crate::net::NetError;
 use crate::os::clock;
-use crate::term::{Format, fold, json};
+use crate::term::fold;
 
 /// How often to check for a refusal or a signal while answers are missing.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-#[derive(Default)]
-struct Broadcast {
+/// An unfinished broadcast. The names of its fields are keys in JSON.
+#[derive(Default, Serialize)]
+pub(super) struct Broadcast {
+    id: String,
     age_ms: u32,
     running: Vec<String>,
     waiting: Vec<String>,
 }
 
-/// Asks these hosts, and returns a line for each broadcast, the oldest first.
+/// Asks these hosts, and returns their broadcasts, the oldest first.
 pub(super) fn ask(
     options: &PingOptions,
     prober: &mut Prober<'_>,
     mut hosts: BTreeSet<String>,
-) -> Result<String, NetError> {
+) -> Result<Vec<Broadcast>, NetError> {
     let (until, refusals) = (clock::now() + options.wait, prober.brokers.refusals().len());
     for host in &hosts {
         let _ = prober.brokers.send(host, &Message::Roll(Roll::UNFINISHED))?;
@@ -54,33 +56,30 @@ pub(super) fn ask(
                     age_ms,
                     running,
                     waiting,
-                } = all.entry(one.id).or_default();
+                    ..
+                } = all.entry(one.id).or_insert_with(|| Broadcast {
+                    id: one.id.to_string(),
+                    ..Broadcast::default()
+                });
                 *age_ms = one.age_ms.max(*age_ms);
                 let names = if one.waits { waiting } else { running };
                 names.push(format!("{host}/{}", one.worker));
             }
         }
     }
-    let mut all: Vec<_> = all.iter().collect();
-    all.sort_by_key(|(_, one)| std::cmp::Reverse(one.age_ms));
-    Ok(all
-        .iter()
-        .map(|(id, one)| one.line(&id.to_string(), options.format))
-        .collect())
+    let mut all: Vec<_> = all.into_values().collect();
+    all.sort_by_key(|one| std::cmp::Reverse(one.age_ms));
+    Ok(all)
 }
 
 impl Broadcast {
-    fn line(&self, id: &str, format: Format) -> String {
+    pub(super) fn line(&self) -> String {
         let Self {
+            id,
             age_ms,
             running,
             waiting,
         } = self;
-        if format == Format::Json {
-            return json::line(
-                &json!({ "kind": "broadcast", "id": id, "age_ms": age_ms, "running": running, "waiting": waiting }),
-            );
-        }
         let mut line = format!("broadcast {id}  age {}", span(Duration::from_millis((*age_ms).into())));
         for (words, names) in [("  runs on ", running), ("  waits behind another on ", waiting)] {
             if !names.is_empty() {

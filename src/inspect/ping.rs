@@ -71,6 +71,7 @@ impl Series<'_> {
     fn run(&mut self) -> Result<Exit, Failure> {
         let started_at = clock::now();
         let mut signal = None;
+        let mut unfinished = Vec::new();
         for seq in 1..=self.options.count {
             let ping_sent_at = clock::now();
             let answer = if self.is_without_broker {
@@ -94,10 +95,10 @@ impl Series<'_> {
             }
             let hosts = std::mem::take(&mut self.broadcasting);
             if seq == 1 && !hosts.is_empty() {
-                print(
-                    &mut Output::Stdout,
-                    broadcasts::ask(self.options, &mut self.prober, hosts)?,
-                )?;
+                unfinished = broadcasts::ask(self.options, &mut self.prober, hosts)?;
+                for one in unfinished.iter().filter(|_| self.options.format == Format::Text) {
+                    print(&mut Output::Stdout, one.line())?;
+                }
             }
             if seq < self.options.count {
                 signal = self.prober.pause_until(ping_sent_at + self.options.interval)?;
@@ -108,7 +109,7 @@ impl Series<'_> {
         }
         self.prober.note_unasked_hosts(self.options);
         let (elapsed, notes) = (clock::now().since(started_at), self.rollout.notes(shell::zhit()));
-        print(&mut Output::Stdout, self.report.summary(elapsed, &notes))?;
+        print(&mut Output::Stdout, self.report.summary(elapsed, &notes, &unfinished))?;
         for text in notes.iter().filter(|_| self.options.format == Format::Text) {
             note(&format_args!("ping: {}", one_line(text)));
         }

@@ -13,6 +13,7 @@ use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
 use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
+use super::broadcasts::Broadcast;
 use super::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, peak_memory, problem};
 use super::inquiry::Answer;
 use super::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
@@ -96,8 +97,8 @@ impl Report {
     }
 
     /// The statistics to print at the end, `elapsed` after the first ping. In text, a single ping has no statistics. Only JSON has the notes
-    /// about a `rollout`.
-    pub(super) fn summary(&self, elapsed: Duration, rollout: &[String]) -> String {
+    /// about a `rollout`, and the `broadcasts`.
+    pub(super) fn summary(&self, elapsed: Duration, rollout: &[String], broadcasts: &[Broadcast]) -> String {
         let all = &self.statistics;
         let at = |percent| all.percentile(percent);
         let figures = || Some([at(0)?, all.average()?, at(100)?, at(99)?]);
@@ -109,6 +110,7 @@ impl Report {
                 "lost": all.lost,
                 "elapsed_ms": json::millis(elapsed),
                 "rollout": rollout,
+                "broadcasts": broadcasts,
                 "rtt_ms": figures().map(|figures| {
                     let [min, avg, max, p99] = figures.map(json::millis);
                     json!({ "min": min, "avg": avg, "max": max, "p99": p99 })

@@ -142,7 +142,13 @@ fn add_keys_of_running_broadcast(keys: &mut Keys) {
     );
     let stream = host.zhit(&["broadcast", "--stream", "--format", "jsonl", "x"]).start();
     host.wait_for("the broadcast", |pong| pong.has_broadcasts);
-    keys.add("ping", &host.zhit(&["ping", "--format", "json"]).run().code(0));
+    let ping = host.zhit(&["ping", "--format", "json"]).run().code(0);
+    assert_eq!(
+        ping.text().lines().count(),
+        2,
+        "scripts expect only a probe and a summary"
+    );
+    keys.add("ping", &ping);
     host.make_file("go");
     keys.add("broadcast", &stream.wait().code(0));
     host.stop();

@@ -63,7 +63,7 @@ w1      default  815      4     3     1   0.4s ago
         answered(&mut report, 1, &pong(vec![worker(1, "default", 815, 4, 1)]), RTT),
         wanted
     );
-    assert_eq!(report.summary(Duration::from_millis(1), &[]), "");
+    assert_eq!(report.summary(Duration::from_millis(1), &[], &[]), "");
     assert!(!report.is_incomplete());
 }
 
@@ -254,13 +254,13 @@ fn a_series_has_a_line_for_each_ping_and_ends_with_statistics() {
         "a new broker is shown in full: {full}"
     );
     assert_eq!(
-        report.summary(Duration::from_millis(8200), &[]),
+        report.summary(Duration::from_millis(8200), &[], &[]),
         "4 sent, 3 answered, 25% lost in 8.2s; rtt min 0.183 avg 0.525 max 1.21 p99 1.21 ms\n"
     );
     assert!(report.is_incomplete());
     assert!(
         report
-            .summary(Duration::from_micros(10_661), &[])
+            .summary(Duration::from_micros(10_661), &[], &[])
             .contains("25% lost in 10.7 ms; ")
     );
 }
@@ -271,7 +271,7 @@ fn a_series_without_answers_shows_no_round_trip_times() {
     lost(&mut report, 1, Duration::from_secs(1));
     lost(&mut report, 2, Duration::from_secs(1));
     assert_eq!(
-        report.summary(Duration::from_secs(2), &[]),
+        report.summary(Duration::from_secs(2), &[], &[]),
         "2 sent, 0 answered, 100% lost in 2.0s\n"
     );
 }
@@ -316,12 +316,12 @@ fn json_has_one_object_in_each_line() {
          \"evidence\":\"no answer within 1.0s\"}\n",
     );
     assert_same(
-        &report.summary(Duration::from_micros(1_000_500), &[]),
+        &report.summary(Duration::from_micros(1_000_500), &[], &[]),
         concat!(
-            r#"{"kind":"summary","rollout":[],"sent":2,"answered":1,"lost":1,"elapsed_ms":1000.5,"#,
+            r#"{"kind":"summary","rollout":[],"broadcasts":[],"sent":2,"answered":1,"lost":1,"elapsed_ms":1000.5,"#,
             r#""rtt_ms":{"min":0.183,"avg":0.183,"max":0.183,"p99":0.183}}"#,
             "\n"
         ),
     );
-    assert!(json().summary(Duration::ZERO, &[]).contains("\"rtt_ms\":null"));
+    assert!(json().summary(Duration::ZERO, &[], &[]).contains("\"rtt_ms\":null"));
 }
