@@ -110,7 +110,12 @@ impl Series<'_> {
         self.prober.note_unasked_hosts(self.options);
         let (elapsed, notes) = (clock::now().since(started_at), self.rollout.notes(shell::zhit()));
         print(&mut Output::Stdout, self.report.summary(elapsed, &notes, &unfinished))?;
-        for text in notes.iter().filter(|_| self.options.format == Format::Text) {
+        let versions = self.rollout.mixed_versions();
+        for text in notes
+            .iter()
+            .chain(&versions)
+            .filter(|_| self.options.format == Format::Text)
+        {
             note(&format_args!("ping: {}", one_line(text)));
         }
         Ok(match signal {

@@ -50,11 +50,11 @@ impl Rollout {
         }
         let advice = warning.unwrap_or_else(|| format!("copy one file to all, and run {zhit} reload --all"));
         notes.extend(self.disagreements(&advice));
-        notes.extend(self.mixed_versions());
         notes
     }
 
-    fn mixed_versions(&self) -> Option<String> {
+    /// Not one of the [notes](Self::notes): scripts wait until those are gone, and a mixed cluster needs no repair.
+    pub(super) fn mixed_versions(&self) -> Option<String> {
         let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (host, (version, _)) in &self.0 {
             versions.entry(version).or_default().push(host.clone());
@@ -105,11 +105,11 @@ mod tests {
             rollout.notes("zhit")
         };
         assert_eq!(add("alpha", "1.0.0", 1), [""; 0]);
-        let versions = "the hosts run different zhit versions (1.0.0 on alpha; 1.1.0 on beta)";
-        assert_eq!(add("beta", "1.1.0", 2), [versions]);
-        let versions = versions.replace("alpha", "alpha,gamma");
+        assert_eq!(add("beta", "1.1.0", 2), [""; 0]);
         let note = "the hosts use different layouts (one on alpha; another on gamma); copy one file to all, and run zhit reload --all";
-        assert_eq!(add("gamma", "1.0.0", 2), [note, &versions]);
-        assert_eq!(add("gamma", "1.0.0", 1), [versions]);
+        assert_eq!(add("gamma", "1.0.0", 2), [note]);
+        assert_eq!(add("gamma", "1.0.0", 1), [""; 0]);
+        let versions = "the hosts run different zhit versions (1.0.0 on alpha,gamma; 1.1.0 on beta)";
+        assert_eq!(rollout.mixed_versions().as_deref(), Some(versions));
     }
 }
