@@ -308,3 +308,4 @@ def test_a_runner_gives_up_its_hit_only_for_an_overdue_one(monkeypatch, job_leng
     runner._hit_at = runner._sent_at = now - length
     engine.unserved[jobs.Runner(engine)] = now - job_lengths * length
     equal(runner.may_keep_hit(), is_kept)
+    assert runner.may_keep_hit(), "after one chance to take the slot, the other job must be a long one"

@@ -307,13 +307,18 @@ class Runner:
         self.caller: Caller | None = None
         self._options = ""  # Of the Hit. A job with another label, deadline or trace needs another one.
         self._hit_at = self._sent_at = 0.0
+        self._made_room_until = 0.0  # Older Hits were ahead of this one in the queue, so they have a slot by now.
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
 
     def may_keep_hit(self, future: Future[Any] | None = None) -> bool:
         """No Hit stays idle: if its server died then, zhit could not prove that the next job has not run."""
         jobs, now = self._jobs, time.monotonic()
-        is_overdue = jobs.unserved and now - min(jobs.unserved.copy().values(), default=now) > OVERDUE_JOBS * (now - self._sent_at)
-        limit = PRIVATE_SECONDS if jobs.is_private and not is_overdue else SHARE_SECONDS
+        if jobs.unserved and now - self._hit_at >= SHARE_SECONDS:
+            overdue_at = now - OVERDUE_JOBS * (now - self._sent_at)
+            if any(self._made_room_until < began_at < overdue_at for began_at in jobs.unserved.copy().values()):
+                self._made_room_until = overdue_at
+                return False
+        limit = PRIVATE_SECONDS if jobs.is_private else SHARE_SECONDS
         return bool(jobs.waiting) and now - self._hit_at < limit and (future is None or _is_quick_to_finish(future))
 
     def end_hit(self) -> None:
