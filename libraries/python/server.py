@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""A server in Python that adds numbers. Each Hit has its own thread and sum. Start it: zhit serve --listen sum.sock -- ./server.py
-To call your own library, copy this file, and replace the functions at its end. Or install the Python package of zhit, which contains
-this file, and call `zhit.serve`."""
+"""The zhit server library for Python. `serve` runs your functions behind `zhit serve` and keeps each Hit on one thread.
+
+Install the zhit package and call `zhit.serve`, or copy this file into your project: it needs only the standard library. Running it as a
+script starts the example at the end: zhit serve --listen sum.sock -- ./server.py"""
 
 from __future__ import annotations
 
@@ -54,6 +55,7 @@ STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cy
 NEAR_OBJECTS = 24  # After a partial collection, this many objects of a state are checked for survival.
 SURVIVORS = 500  # If more objects than this survive a partial collection, they are frozen too.
 FULL_COLLECTION_SHARE = 0.03  # The share of the CPU time that goes into finding garbage among frozen objects.
+FULL_COLLECTION_GROWTH = 1.25  # That search also runs when the process has grown by this factor.
 IMMORTAL_OBJECTS = 1000  # Python 3.12 counts a few hundred built-in objects as frozen. A real heap is several times as large.
 ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
 STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
@@ -1408,15 +1410,17 @@ def _log(error: BaseException, heading: str = "") -> None:
 def _free(states: list[Any], resource: object = None) -> None:
     """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
     such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
-    has_thawed = _collector.thaw_if_due()
-    needs_collection = _release(states, resource)
-    if needs_collection or has_thawed:
-        _collector.collect_all(states, then_freeze=needs_collection)
+    if not states:  # A broadcast or a probe, whose thread must not collect anything.
+        return
+    if _release(states, resource):
+        _collector.collect_all(states, then_freeze=True)
+    elif _collector.is_due():
+        _collector.collect_all(states, then_freeze=_collector.has_found_garbage)
 
 
 def _release(states: list[Any], resource: object) -> bool:
     """Empties the list, or returns true if it takes a full collection to free what is left in it."""
-    if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
+    if states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
         return False
     if _collector.marker:
@@ -1435,22 +1439,24 @@ def _release(states: list[Any], resource: object) -> bool:
 
 class _Collector:
     """Freezes the survivors of a full collection, so that later collections visit only newer objects. It thaws them when a state's
-    cycle includes one, when the program calls `gc.collect()`, and from time to time."""
+    cycle includes one, when the program calls `gc.collect()`, when the process has grown, and from time to time."""
 
     def __init__(self) -> None:
         self.may_freeze = False  # With several slots, this would freeze the states of the other Hits.
         self.marker: list[None] | None = None  # Created after each freeze. If it is frozen too, the program has called `gc.freeze()`.
-        self._thaw_at = 0.0  # In CPU time.
-        self._thread: int | None = None  # The thread that is inside `_collect`.
-        self._callback = _before_full_collections(self._on_full_collection)
+        self.has_found_garbage = False  # Since the last full collection. If not, freezing no longer pays.
+        self._due_at = self._due_pages = 0.0  # The CPU time and the size at which the next full collection is due.
+        self._hook = _FullCollectionHook(self._on_full_collection)
 
     def collect_all(self, states: list[Any], then_freeze: bool) -> None:
         self._thaw()
         began_at = time.thread_time()
         self._collect(states, [])
-        self._thaw_at = time.process_time() + (time.thread_time() - began_at) / FULL_COLLECTION_SHARE
+        self.has_found_garbage = False
+        self._due_at = time.process_time() + (time.thread_time() - began_at) / FULL_COLLECTION_SHARE
         self.may_freeze = self.may_freeze and gc.get_freeze_count() < IMMORTAL_OBJECTS
         if self.may_freeze and then_freeze:
+            self._due_pages = _resident_pages() * FULL_COLLECTION_GROWTH
             self._freeze()
 
     def collect_new(self, states: list[Any], resource: object) -> None:
@@ -1470,10 +1476,8 @@ class _Collector:
         if len(remaining := list(map(id, _unfrozen()))) > SURVIVORS and id(self.marker) in remaining:
             self._freeze()
 
-    def thaw_if_due(self) -> bool:
-        if is_due := bool(self.marker) and time.process_time() > self._thaw_at:
-            self._thaw()
-        return is_due
+    def is_due(self) -> bool:
+        return bool(self.marker) and (time.process_time() > self._due_at or _resident_pages() > self._due_pages)
 
     def _collect(self, states: list[Any], kept: list[Any]) -> None:
         with _freeing:
@@ -1481,32 +1485,34 @@ class _Collector:
             gc.disable()  # Otherwise another thread could collect the state first.
             try:
                 states[:] = kept
-                collections, self._thread = gc.get_stats()[-1]["collections"], threading.get_ident()
-                while not gc.collect() and gc.get_stats()[-1]["collections"] == collections:  # Another thread is still collecting.
-                    time.sleep(0.001)
+                self._hook.arm(False)
+                collections = gc.get_stats()[-1]["collections"]
+                while not (found := gc.collect()) and gc.get_stats()[-1]["collections"] == collections:
+                    time.sleep(0.001)  # Another thread is still collecting.
+                self.has_found_garbage |= bool(found)
             finally:
-                self._thread = None
+                self._hook.arm(bool(self.marker))
                 if was_enabled:
                     gc.enable()
 
     def _freeze(self) -> None:
-        if self._callback not in gc.callbacks:
-            gc.callbacks.append(self._callback)
+        if self._hook.callback not in gc.callbacks:
+            gc.callbacks.append(self._hook.callback)
             atexit.register(self._thaw)  # Otherwise the exit would skip the destructors of most globals.
         gc.freeze()
         self.marker = [None]
+        self._hook.arm(True)
 
     def _thaw(self) -> None:
         marker, self.marker = self.marker, None
+        self._hook.arm(False)
         if marker and id(marker) in map(id, _unfrozen()):
             gc.unfreeze()
 
     def _on_full_collection(self) -> None:
-        """Python takes a frozen heap for a small one, and so starts a full collection in every large request. Those need not thaw it."""
+        """Automatic collections must not thaw the heap. They run on any thread, and in every large request, because the heap looks small."""
         (young, _, old), (young_limit, _, old_limit) = gc.get_count(), gc.get_threshold()
-        if gc.isenabled() and young > young_limit > 0 and old > old_limit > 0:
-            self.thaw_if_due()
-        elif self._thread != threading.get_ident():
+        if not (gc.isenabled() and young > young_limit > 0 and old > old_limit > 0):
             self._thaw()
 
 
@@ -1515,18 +1521,38 @@ def _unfrozen() -> Iterator[Any]:
     return chain.from_iterable(map(gc.get_objects, [None]))
 
 
-def _before_full_collections(function: Callable[[], None]) -> Callable[..., object]:
-    """Returns an entry for `gc.callbacks` that runs no bytecode for other events. In an ordinary function, Python would handle each signal
-    that arrived during the collection, and discard the handler's exception, such as the timeout of `signal.alarm`."""
+def _resident_pages() -> int:
+    """Returns 0 without /proc."""
+    try:
+        with open("/proc/self/statm", "rb", buffering=0) as file:
+            return int(file.read(io.DEFAULT_BUFFER_SIZE).split()[1])
+    except OSError as error:
+        if error.errno is None:  # A signal handler has raised it.
+            raise
+        return 0
 
-    class Events(dict[str, str]):
-        __format__ = dict.__getitem__
 
-        def __missing__(self, _: str) -> str:
-            function()
-            return ""
+class _FullCollectionHook(dict[str, str]):
+    """While it is armed, `callback` calls a function at the start of each full collection.
 
-    return functools.partial("{0:{1}{2[generation]}}".format, Events.fromkeys(("start0", "stop0", "start1", "stop1", "stop2"), ""))
+    An ordinary function in `gc.callbacks` would run the handler of any signal that arrived during a collection, and Python would discard
+    its exception, such as the timeout of `signal.alarm`. So `callback` runs no bytecode: it only looks up the event, such as "stop0"."""
+
+    __format__ = dict.__getitem__
+
+    def __init__(self, function: Callable[[], None]) -> None:
+        super().__init__((f"{phase}{generation}", "") for phase in ("start", "stop") for generation in range(3))
+        self._function = function
+        self.callback = functools.partial("{0:{1}{2[generation]:x}}".format, self)  # Decimal formatting would check for signals.
+
+    def arm(self, is_armed: bool) -> None:
+        self["start2"] = ""
+        if is_armed:
+            self.pop("start2", None)
+
+    def __missing__(self, _: str) -> str:
+        self._function()
+        return ""
 
 
 _collector = _Collector()

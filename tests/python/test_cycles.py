@@ -9,9 +9,9 @@ from support import equal, eventually
 everywhere = pytest.mark.modes("program", "children", "python39", "python314")
 
 BOOKS = """
-import gc, os, sys, zhit.server
+import ctypes, functools, gc, os, signal, zhit.server
 
-zhit.server.FULL_COLLECTION_SHARE = 1e-9
+zhit.server.FULL_COLLECTION_SHARE, zhit.server.FULL_COLLECTION_GROWTH = 1e-9, 1000
 LOADED, alive, cache, visits = [], set(), [], []
 
 class Cycle:
@@ -35,14 +35,25 @@ def count_visit(phase, info):
 def nested(depth, item):
     return [nested(depth - 1, item)] if depth else item
 
-def functions_in_collection():
-    names = []
-    sys.setprofile(lambda frame, event, _: event == "call" and names.append(frame.f_code.co_name))
-    gc.collect(0), gc.collect(1)
-    sys.setprofile(None)
-    return names
+class Alarm:
+    # The signal arrives during the collection, because this destructor runs no bytecode and does not check for signals.
+    __del__ = staticmethod(functools.partial(ctypes.CDLL(None)["raise"], int(signal.SIGALRM)))
+    def __init__(self):
+        self.me = self
+
+def is_interrupted(generation):
+    signal.signal(signal.SIGALRM, lambda *_: 1 / 0)
+    try:
+        Alarm()
+        gc.collect(generation)
+        is_frozen()
+    except ZeroDivisionError:
+        return True
 
 class Book:
+    @classmethod
+    def ask(cls, source):
+        eval(source)
     def run(self, source):
         exec(source, globals(), {"self": self})
     def get(self, source):
@@ -104,6 +115,20 @@ def test_the_program_can_collect_old_cycles(books):
     equal(books.get("is_frozen(), cache.clear(), len(alive), gc.collect() > 0, len(alive)"), (True, None, 1, True, 0))
 
 
+def test_a_growing_process_collects_old_garbage(books):
+    books.run("zhit.server.FULL_COLLECTION_GROWTH = 1.25; cache.append(Cycle('old'))", CYCLE, "cache[0] = Cycle('new', b'x' * 100_000_000)")
+    equal(books.get("alive"), {"new"})
+
+
+def test_a_broadcast_frees_old_garbage_only_if_it_collects(books):
+    books.run("cache.append(Cycle('model'))", CYCLE, "cache.clear()")
+    with books.pool.open() as book:
+        book.run("zhit.server._collector._due_at = 0")
+        for source, alive in ("[[n] for n in range(400_000)]", {"model"}), ("0", {"model"}), ("gc.collect()", set()):
+            books.pool.ask_all("ask", source)
+            equal(book.get("alive"), alive)
+
+
 def test_old_garbage_does_not_pile_up(books):
     books.run("zhit.server.FULL_COLLECTION_SHARE = 0.1; gc.disable(); cache.append(Cycle('model'))", CYCLE, "cache.clear()")
     eventually("the old cycle is freed", lambda: not books.get("sum(range(1_000_000)) and alive"))
@@ -124,9 +149,9 @@ def test_several_slots_freeze_nothing(books):
 
 
 @everywhere
-def test_collections_run_no_code_that_could_swallow_the_exception_of_a_signal(books):
+def test_a_collection_does_not_swallow_the_exception_of_a_signal(books):
     books.run(CYCLE)
-    equal(books.get("is_frozen(), functions_in_collection()"), (True, []))
+    equal(books.get("(is_frozen(), *map(is_interrupted, range(3)))"), (True,) * 4)
 
 
 def test_the_exit_runs_the_destructors_of_frozen_objects(books, here):

@@ -14,7 +14,7 @@ from typing import Any
 from zhit._wire.markers import CannotReceive
 from zhit._wire.messages import JOIN_BYTES, read_json
 from zhit._wire.pickles import PROTOCOL, load
-from zhit._wire.senders import Sender, is_passing
+from zhit._wire.senders import CannotCopy, Sender, is_passing
 
 PICKLE_BYTES = JOIN_BYTES - 1024  # This leaves room for the line, so that the message travels as one piece.
 KEPT_HEADS = 64
@@ -37,6 +37,8 @@ def pack(head: bytes, value: object, sender: Sender | None = None) -> bytes | No
     pickler.sender = sender
     try:
         pickler.dump(value)
+    except CannotCopy as error:
+        raise TypeError(str(error)) from error.__cause__
     except Exception:  # noqa: BLE001 - the general path explains the error
         return None
     return b"%b%d]}\n%b" % (head, len(file.data), file.data)
