@@ -1296,13 +1296,14 @@ def _log_handlers() -> list[Any]:
 
 
 def _reschedule_rotations() -> None:
-    """Sets the next timed rotation as a new handler would. Once the template's is overdue, every copy would otherwise repeat it."""
+    """Once a copy has performed the template's timed rotation, sets the next one as a new handler would. Otherwise all would repeat it."""
     timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
     for handler in _log_handlers():
         if isinstance(handler, timed):
             with contextlib.suppress(Exception):  # A subclass may skip the base's constructor and keep its own schedule.
                 written_at = os.stat(handler.baseFilename).st_mtime if os.path.exists(handler.baseFilename) else time.time()
-                handler.rolloverAt = handler.computeRollover(int(written_at))
+                if handler.rolloverAt <= round(written_at):  # File times lag slightly behind the clock.
+                    handler.rolloverAt = handler.computeRollover(int(written_at))
 
 
 class _Copy:

@@ -393,6 +393,11 @@ def test_only_one_copy_performs_an_overdue_rotation(here):
     equal([path.read_text() for path in sorted(Path().glob("lines*"))], ["0\n1\n2\n", "old\n"])
 
 
+def test_a_copy_keeps_a_rotation_time_that_the_program_has_set(here):
+    code = "import logging.handlers; handler = logging.handlers.TimedRotatingFileHandler('lines'); handler.rolloverAt = 2**33"
+    equal(in_copies(code, "handler.rolloverAt", processes=1), [2**33])
+
+
 OWN_SCHEDULE = """
 import logging.handlers
 
