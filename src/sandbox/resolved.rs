@@ -39,11 +39,13 @@ impl Resolved {
         self.targets.iter().map(|(_, target, grant)| (target.clone(), *grant))
     }
 
-    /// Where this path led, if it is one of the allowed paths.
+    /// Where this path led, if it is one of the allowed paths and nothing else grants its target. If something does, such as a folder
+    /// of releases, the link can move within the template's rules, so copies follow it.
     pub(super) fn target_of(&self, path: &Path) -> Option<&PathBuf> {
-        self.targets
-            .iter()
-            .find_map(|(allowed, target, _)| (allowed == path).then_some(target))
+        let (_, target, _) = self.targets.iter().find(|(allowed, ..)| allowed == path)?;
+        let mut others = self.targets.iter().filter(|(allowed, ..)| allowed != path);
+        let is_covered = others.any(|(_, other, grant)| !matches!(grant, Grant::List) && target.starts_with(other));
+        (!is_covered).then_some(target)
     }
 
     /// Where another path leads now. See [`paths::resolve`].

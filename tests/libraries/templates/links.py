@@ -21,3 +21,15 @@ with Site() as site:
     served.process.send_signal(signal.SIGHUP)
     eventually("the new release serves", lambda: served(read) == "two")
     served.stop()
+
+    # If the sandbox allows both targets anyway, even a running copy follows the link.
+    for day in ("monday", "tuesday"):
+        site.write(f"days/{day}", day)
+    today = site.folder / "today"
+    today.symlink_to("days/monday")
+    served = Served(site, "", *SANDBOX, "--allow-read", "days", "--allow-read", "today", "--processes", "1")
+    equal(served("open('today').read()"), "monday")
+    today.unlink()
+    today.symlink_to("days/tuesday")
+    equal(served("open('today').read()"), "tuesday")
+    served.stop()
