@@ -1280,8 +1280,10 @@ def _pause_openmp() -> None:
     LLVM's runtime has its own fork hook."""
     import ctypes
 
-    soft_pause, too_old = 1, []
-    for path in sorted(set(re.findall(r" (/.*libgomp[^/\n]*)$", _mappings(), re.MULTILINE))):
+    soft_pause, too_old, maps = 1, [], ""
+    with contextlib.suppress(OSError):  # A chroot may lack /proc.
+        maps = _mappings()
+    for path in sorted(set(re.findall(r" (/.*libgomp[^/\n]*)$", maps, re.MULTILINE))):
         try:
             ctypes.CDLL(path, os.RTLD_NOLOAD).omp_pause_resource_all(soft_pause)
         except (OSError, AttributeError):

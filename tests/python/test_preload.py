@@ -424,6 +424,19 @@ def test_a_template_under_gevent_notices_a_child_that_exits_at_once(site):
     equal((len({*templates}), len({*pids})), (1, 3))
 
 
+WITHOUT_PROC = """
+def hide(event, arguments):
+    if event in ("open", "os.listdir") and str(arguments[0]).startswith("/proc/"):
+        raise FileNotFoundError(arguments[0])
+
+sys.addaudithook(hide)
+"""
+
+
+def test_a_template_needs_no_proc(site):
+    assert Served(site, WITHOUT_PROC, "--processes", "1")("os.getpid() != TEMPLATE")
+
+
 def test_plain_forks_share_those_things(site):
     code = "ours, theirs = socket.socketpair(); file = open('shared', 'w+b', 0); memory = mmap.mmap(-1, 4096)\n"
     code += "child = subprocess.Popen('cat', stdin=-1, stdout=-1, bufsize=0)"
