@@ -221,6 +221,9 @@ impl Fleet {
     /// Handles an event of a server. Returns whether it is news.
     pub fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
         let gives_up = matches!(event, Event::Failed | Event::Hung) && self.is_only_attempt(id);
+        if event == Event::Works {
+            self.offer_to_sleeping_pool(id);
+        }
         let is_news = self.position_mut(id).on(now, id, event, out);
         self.orders.has_worked |= is_news && event == Event::Works;
         if gives_up {

@@ -16,7 +16,7 @@
 use std::time::Duration;
 
 use super::trial::Old;
-use super::{Action, Fleet, Position, Standing, Trial};
+use super::{Action, Fleet, Position, ServerId, Standing, Trial};
 use crate::protocol::Moment;
 use crate::protocol::message::Demand;
 
@@ -77,6 +77,13 @@ impl Fleet {
         let sleepers = self.positions.iter_mut().filter(|position| position.is_asleep);
         sleepers.take(missing).for_each(|position| position.begin_waking(now));
         self.orders.look_at = shrinks.then_some(now);
+    }
+
+    /// This server is about to work. If it is the first of a new version and the pool sleeps, it gets the next Hit without resting.
+    /// Otherwise that Hit would wake the old version.
+    pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
+        let is_first = self.has_fallback(id) && self.twin.is_starting(id) && !self.latest.has_worked;
+        self.twin.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
     }
 
     /// Whether a sleeping position may start a server now.

@@ -147,3 +147,18 @@ fn a_trial_sleeps_with_its_pool_and_gets_the_next_request() {
         assert_eq!([answers(&mut world, 1), answers(&mut world, 1)].concat(), expected);
     }
 }
+
+#[test]
+fn the_first_request_after_the_reload_of_a_sleeping_pool_gets_the_new_release() {
+    let shrinking = Some(Shrinking {
+        minimum: 0,
+        after: Duration::from_secs(1),
+    });
+    let mut world = World::new(0, 1);
+    for milliseconds in [5000, 400] {
+        world.reload(Release::Good, Policy { shrinking, ..FRESH });
+        world.run(milliseconds);
+    }
+    assert_eq!(world.fleet.renewal(), Outcome::OnTrial);
+    assert_eq!(answers(&mut world, 1), [1]);
+}
