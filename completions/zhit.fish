@@ -28,7 +28,7 @@ end
 
 complete -c zhit -n "__fish_zhit_needs_command" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_needs_command" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_needs_command" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_needs_command" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_needs_command" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_needs_command" -s V -l version -d 'Print version'
@@ -38,23 +38,23 @@ complete -c zhit -n "__fish_zhit_needs_command" -f -a "client" -d 'Send requests
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "broadcast" -d 'Send a request to every worker of a pool'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "ping" -d 'Show the broker, workers and slots'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "status" -d 'Show the broker, workers and slots'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "serve" -d 'Run your server, and a socket for the pages that call it'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "serve" -d 'Run your server and create a socket for its callers'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "listen" -d 'Create a socket that opens a Hit for each connection'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "reload" -d 'Make hosts read the layout again, and replace their servers'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "drain" -d 'Give a host no new Hits, and wait for the running ones'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "resume" -d 'Give a drained host new Hits again'
-complete -c zhit -n "__fish_zhit_needs_command" -f -a "check" -d 'Check a layout file, and show what it would change'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "reload" -d 'Make hosts reread the layout and replace their servers'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "drain" -d 'Stop sending new Hits to a host and wait for running ones'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "resume" -d 'Return a drained host to service'
+complete -c zhit -n "__fish_zhit_needs_command" -f -a "check" -d 'Check a layout file and show what it would change'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "completions" -d 'Print the completion script for bash, zsh or fish'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
@@ -65,10 +65,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand broker" -s h -l help -d 'Print
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -d 'Pool that this worker joins [default: default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use a server that already runs: the path of its Unix socket, or HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use an already running server: the path of its Unix socket, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l builtin -d 'Serve with a builtin instead of a program [default: the pool\'s handler in the layout, or hello]' -r -f -a "hello\t'replies World'
 echo\t'replies with the request'
 whoami\t'replies with the names of its slot and thread'
@@ -89,7 +89,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Sh
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, which share the slots [default slots: N]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes: end a process after this time without a Hit [default: 5m]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process that has more resident memory, such as 500MiB' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
@@ -98,33 +98,33 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record t
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-max -d 'Largest document that a record keeps whole [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server, and open a connection to it for each Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l preload -d 'Load the code once, and fork each process from it'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'Stop the old server before starting a new one, for when two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-raised -d 'With --record-failed, also keep Hits in which a method has raised an error'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-raised -d 'With --record-failed, also keep Hits in which a method raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l sandbox -d 'Run the program without your files, variables and network'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, also to reach this host'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l ignore-chmod -d 'Let changes of modes, owners and times in the sandbox report success, and do nothing'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, including connections to this host'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Repeat a Hit that zhit worker --record has recorded, and compare the replies' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Replay a Hit recorded by zhit worker --record and compare the replies' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -d 'Pool that serves the requests [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -d 'Run the Hit on this host [default: any host with a free slot]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
@@ -152,7 +152,7 @@ u32\t'the length as 4 bytes (big endian), then the bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if it allocates more memory, such as 2GiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
@@ -160,7 +160,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-list -d 'For 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hit -d 'Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the Hit with this KEY, or with the ID that zhit ping --hits shows' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
@@ -168,15 +168,15 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l sandbox -d 'Run the program without your files, variables and network'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, also to reach this host'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Let changes of modes, owners and times in the sandbox report success, and do nothing'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, including connections to this host'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hold -d 'Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l open -d 'Open a Hit for other commands, and print its KEY'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -d 'Ask only these workers, such as \'alpha/*\', \'alpha/w[1-8,12],beta\' or @TAG' -r
@@ -193,7 +193,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l progress -d 'Whe
 always\t'on a terminal at once, elsewhere as a line each second'
 never\t'no progress bar'"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l joblog -d 'Write a log with the same columns as GNU parallel\'s --joblog' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
@@ -206,10 +206,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s h -l help -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l interval -d 'Time between two pings [default: 1s, or none with --hops]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l interval -d 'Time between pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l workers -d 'With --wait-ready: wait for N workers, on all hosts together or on TARGET' -r
@@ -218,18 +218,18 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'With --hops:
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hits -d 'List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom'
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l vote -d 'Show which workers of this host think that the broker hangs'
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hits -d 'List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom'
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l vote -d 'Show which workers of this host consider the broker hung'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l interval -d 'Time between two pings [default: 1s, or none with --hops]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l interval -d 'Time between pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l workers -d 'With --wait-ready: wait for N workers, on all hosts together or on TARGET' -r
@@ -238,42 +238,42 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'With --hop
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l hits -d 'List the Hits of all hosts or of TARGET: what each one does, for how long, and for whom'
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l vote -d 'Show which workers of this host think that the broker hangs'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l hits -d 'List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l vote -d 'Show which workers of this host consider the broker hung'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for the pages, or HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for callers, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, and also watch this file or directory' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use a server that already runs, instead of CMD: its Unix socket, or HOST:PORT' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'What the sockets of the server and the pages carry [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use an already running server instead of CMD: its Unix socket, or HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'Protocol that the server and its callers speak [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a page waits while no server runs, and one wakes' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long a page waits for a slot [default: the layout\'s, or 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Number of Hits at the same time; further clients wait [default: no limit]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM form' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The key of the certificate' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs the certificates of the clients' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Number of pages to serve at the same time, each on its own thread [default: one for each process]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The certificate\'s private key' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs client certificates' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Number of Hits to serve at the same time, each on its own thread [default: one for each process]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes: end a process after this time without a Hit [default: 5m]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process that has more resident memory, such as 500MiB' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
@@ -282,13 +282,13 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record -d 'Record th
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-max -d 'Largest document that a record keeps whole [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-read -d 'Let the sandbox read and run this file, or all below this directory' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
@@ -296,22 +296,22 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kept -d 'For the kee
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server without a limit, because you debug it'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l preload -d 'Load the code once, and fork each process from it'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'End the old server before a new one starts, because two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'Stop the old server before starting a new one, for when two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-raised -d 'With --record-failed, also keep Hits in which a method has raised an error'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-raised -d 'With --record-failed, also keep Hits in which a method raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l sandbox -d 'Run the program without your files, variables and network'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, also to reach this host'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ignore-chmod -d 'Let changes of modes, owners and times in the sandbox report success, and do nothing'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, including connections to this host'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that pages can use [default: they can choose one]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l framing -d 'What the socket carries [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that callers can use [default: they can choose one]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l framing -d 'Protocol of the socket [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
@@ -320,11 +320,11 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l label -d 'Name for 
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Number of Hits at the same time; further clients wait [default: no limit]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM form' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-key -d 'The key of the certificate' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs the certificates of the clients' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between two heartbeats [default: the layout\'s, or 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-key -d 'The certificate\'s private key' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs client certificates' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
@@ -333,49 +333,49 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand top" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -d 'Show only this pool [default: all pools]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand top" -l interval -d 'Time between two views [default: 1s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand top" -l count -d 'Without a terminal: number of views [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l interval -d 'Time between updates [default: 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l count -d 'Without a terminal: number of updates [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l wait -d 'How long to wait for each answer [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l wait -d 'How long to wait for the broker [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand reload" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l except -d 'With --all: skip this host, for example because it is down (repeatable)' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l pool -d 'Reload only the workers and listeners of this pool [default: all, and the broker]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l wait -d 'How long to wait for each host [default: 1m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
-complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts, each after the trials of the one before have ended'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts in turn, waiting for each host\'s trials to end'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout-only -d 'Reread the layout, but replace only servers whose settings have changed'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand drain" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l wait -d 'How long to wait for the running Hits [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
-complete -c zhit -n "__fish_zhit_using_subcommand drain" -l force -d 'Drain the host even if a pool then has no slots left'
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l force -d 'Drain the host even if that leaves a pool without slots'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand resume" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
@@ -384,7 +384,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand resume" -s h -l help -d 'Print
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
@@ -393,7 +393,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand check" -s h -l help -d 'Print 
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l out -d 'File for the secret key [default: ~/.config/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s y -d 'Print the public half of the key that you already have'
@@ -401,7 +401,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s h -l help -d 'Print
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand completions" -l key -d 'File with the secret key, for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand completions" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s V -l version -d 'Print version'
@@ -410,14 +410,14 @@ complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subc
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "client" -d 'Send requests to a slot and print the replies'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "broadcast" -d 'Send a request to every worker of a pool'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "ping" -d 'Show the broker, workers and slots'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "serve" -d 'Run your server, and a socket for the pages that call it'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "listen" -d 'Create a socket for pages, and open a Hit for each connection'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "serve" -d 'Run your server and create a socket for its callers'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "listen" -d 'Create a socket that opens a Hit for each connection'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "top" -d 'Show pools, hosts, long requests and waiting clients, live'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "metrics" -d 'Serve metrics and the health of this host over HTTP'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "reload" -d 'Make hosts read the layout again, and replace their servers'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "drain" -d 'Give a host no new Hits, and wait for the running ones'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "resume" -d 'Give a drained host new Hits again'
-complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "check" -d 'Check a layout file, and show what it would change'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "reload" -d 'Make hosts reread the layout and replace their servers'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "drain" -d 'Stop sending new Hits to a host and wait for running ones'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "resume" -d 'Return a drained host to service'
+complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "check" -d 'Check a layout file and show what it would change'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "keygen" -d 'Create a key for this host or user, and print its public half'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "completions" -d 'Print the completion script for bash, zsh or fish'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
