@@ -238,8 +238,7 @@ mod tests {
         assert_eq!(
             changes(&guest, &layout("")),
             [
-                "guest web1 is removed: Hits that it has opened with its key end, and pages that are connected with its \
-                 certificate finish"
+                "guest web1 is removed: Hits opened with its key end, and callers connected with its certificate may finish"
             ]
         );
     }
