@@ -52,7 +52,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
-NEAR_OBJECTS = 24  # After a partial collection, this many objects of a state are checked for survival.
+NEAR_OBJECTS = 64  # The same limit with a frozen heap, where collecting a larger state is cheaper than searching it.
 SURVIVORS = 500  # If more objects than this survive a partial collection, they are frozen too.
 FULL_COLLECTION_SHARE = 0.03  # The share of the CPU time that goes into finding garbage among frozen objects.
 FULL_COLLECTION_GROWTH = 1.25  # That search also runs when the process has grown by this factor.
@@ -1426,11 +1426,11 @@ def _release(states: list[Any], resource: object) -> bool:
     if states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
         return False
-    if _collector.marker:
-        _collector.collect_new(states, resource)
-    elif sys.getrefcount(states[0]) > 2:  # The list, and the argument.
+    if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
+    if _collector.marker:
+        _collector.collect_new(states, resource)
     objects, parts = _graph(states, resource, STATE_OBJECTS)
     if _leaves_garbage(states, objects, parts):
         return True
@@ -1464,7 +1464,10 @@ class _Collector:
 
     def collect_new(self, states: list[Any], resource: object) -> None:
         """Replaces the state with those of its nearest objects that are frozen or survive. The caller must search them for cycles."""
-        near = _graph(states, resource, NEAR_OBJECTS)[0]
+        near, parts = _graph(states, resource, NEAR_OBJECTS)
+        if len(parts) == len(near) and not _leaves_garbage(states, near, parts):
+            states.clear()
+            return
         del near[id(states)]
         new = set(near).intersection(map(id, _unfrozen()))
         frozen = [item for key, item in near.items() if key not in new]

@@ -96,7 +96,7 @@ def test_only_the_first_cycle_costs_a_full_collection(books):
     equal(list(books.pool.map("get", ["len(alive), setattr(self, 'sheet', Cycle('sheet', self))"] * 20)), [(0, None)] * 20)
     books.run(f"{CYCLE}; cache.append(self)")
     equal(books.get("alive, visits"), ({"sheet"}, []))
-    books.run("cache.clear()")
+    books.run(f"{CYCLE}; cache.clear()")
     equal(books.get("alive, visits"), (set(), []))
 
 
