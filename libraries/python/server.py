@@ -1453,10 +1453,10 @@ class _Collector:
 
     def collect_all(self, states: list[Any], then_freeze: bool) -> None:
         self._thaw()
-        began_at = time.thread_time()
+        began_at = time.process_time()
         self._collect(states, [])
         self.has_found_garbage = False
-        self._due_at = time.process_time() + (time.thread_time() - began_at) / FULL_COLLECTION_SHARE
+        self._due_at = time.process_time() + (time.process_time() - began_at) / FULL_COLLECTION_SHARE
         self.may_freeze = self.may_freeze and gc.get_freeze_count() < IMMORTAL_OBJECTS
         if self.may_freeze and then_freeze:
             self._due_pages = _resident_pages() * FULL_COLLECTION_GROWTH
