@@ -15,7 +15,7 @@ def benches(monkeypatch):
     return ratios, rounds
 
 
-def race(benches, seed, factor, noise):
+def race(benches, seed, factor, noise, **limits):
     """The machine's speed drifts, and now and then something disturbs a turn. Returns the ratio and the number of rounds."""
     (ratios, rounds), chance, speed = benches, random.Random(seed), 1.0
 
@@ -24,7 +24,7 @@ def race(benches, seed, factor, noise):
         speed *= chance.lognormvariate(0, noise / 2)
         return speed * chance.lognormvariate(0, noise) * (factor if subject == "ours" else 1) * (2 if chance.random() < noise else 1)
 
-    figures = rounds.Plan("", rounds.MOST_ROUNDS, 1).medians("", ("ours", "theirs"), turn, [("ours", "theirs")])
+    figures = rounds.Plan("", rounds.MOST_ROUNDS, 1, **limits).medians("", ("ours", "theirs"), turn, [("ours", "theirs")])
     return ratios.Ratio.of(figures["ours"], figures["theirs"]), len(figures["ours"].rounds)
 
 
@@ -34,14 +34,13 @@ def test_a_tenth_is_told_from_noise(benches):
     assert sum(ratio.low > 1 for ratio in found[1.1]) >= 90
 
 
-def test_rounds_go_on_until_the_ratio_is_narrow_or_the_limit_is_reached(benches, monkeypatch):
+def test_rounds_go_on_until_the_ratio_is_narrow_or_the_limit_is_reached(benches):
     ratios, rounds = benches
     (calm, few), (usual, more), (wild, most) = (race(benches, 1, 2, noise) for noise in (0.001, 0.06, 0.5))
     assert ratios.LEAST_ROUNDS == few < more < most == rounds.MOST_ROUNDS
     assert max(calm.spread, usual.spread) <= ratios.NARROW < wild.spread
     assert str(calm) == "2.00 ± 0 %"
-    monkeypatch.setattr(rounds, "ROW_SECONDS", -1)
-    assert race(benches, 1, 2, 0.5)[1] == ratios.LEAST_ROUNDS
+    assert race(benches, 1, 2, 0.5, row_seconds=-1)[1] == ratios.LEAST_ROUNDS
 
 
 def test_too_few_rounds_claim_no_spread(benches):
