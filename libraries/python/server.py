@@ -43,6 +43,7 @@ PIECE = 1 << 16  # Large requests are read in pieces of so many bytes, and small
 FRAME_BYTES = 1 << 22  # The longest frame that this server sends.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
+REQUESTS_AHEAD = PIECE  # The input buffer holds fewer requests than this, so a C frame for a later one is ignored.
 TEXT_MAX = 16_000  # Characters of an error or of a report of progress. The rest is cut off.
 FLUSH_SECONDS = 0.01  # Small pieces of a reply that follow each other within this time are sent together.
 RETRY_SECONDS = 0.1  # The pause after the server has run out of files or threads.
@@ -682,7 +683,7 @@ class _Connection:
         self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
         self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
-        self._cancelled = -1  # The number in the last C frame.
+        self._cancelled: set[int] = set()  # The numbers in C frames. After several deadlines, those of later requests have arrived too.
         self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
         self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
         self._flush_at = 0.0
@@ -785,7 +786,7 @@ class _Connection:
                 self._receive_arrived()
             finally:
                 self._reading.release()
-        return self._has_left or self._cancelled == self.request
+        return self._has_left or self.request in self._cancelled
 
     def _receive_arrived(self) -> None:
         poll = select.poll()
@@ -797,6 +798,7 @@ class _Connection:
             self._receive()
 
     def begin_request(self) -> None:
+        self._cancelled.discard(self.request)
         self.request, self.is_answering, self._flush_at = self.request + 1, True, 0.0
         self.may_be_cut = False
 
@@ -831,7 +833,9 @@ class _Connection:
             if kind == b"C" and size == 8:
                 if len(self._input) < start + size:
                     return
-                self._cancelled = int.from_bytes(self._input[start : start + size], "big")
+                number = int.from_bytes(self._input[start : start + size], "big")
+                if self.request <= number <= self.request + REQUESTS_AHEAD:
+                    self._cancelled.add(number)
             self._scanned = start + size
 
 
