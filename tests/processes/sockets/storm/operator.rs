@@ -12,6 +12,9 @@ const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];
 /// The longest `--wait` of a command. It prints nothing meanwhile.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// `zhit ping` prints this if a trial has failed, and must wait a grace for its next Hit.
+const TRIAL_WAITS: &str = "and served none, so it gets one page every";
+
 pub(super) struct Operator {
     /// The names of the hosts.
     names: &'static [&'static str],
@@ -74,8 +77,21 @@ impl Operator {
             wait_for_end(desk.zhit(&["reload", "--all", "--wait", "60s"]).start()).code(0);
         }
         eventually("hosts without trouble", || {
+            if self.is_strict {
+                self.repeat_failed_trials(desk);
+            }
             (desk.zhit(&["ping"]).run().code == 0).then_some(())
         });
+    }
+
+    /// Some pages fail on purpose. If a trial gets one of them, it never gets another, because the calm storm's grace is endless.
+    fn repeat_failed_trials(&self, desk: &Host) {
+        for host in self.names {
+            if desk.zhit(&["ping", host]).run().text().contains(TRIAL_WAITS) {
+                eprintln!("reloading {host} again, because its trial has failed");
+                wait_for_end(desk.zhit(&["reload", host, "--wait", "60s"]).start()).code(0);
+            }
+        }
     }
 
     fn wait_for_command(&mut self) {
