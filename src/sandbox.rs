@@ -259,10 +259,8 @@ impl Sandbox {
             let link = home.path.join(&name);
             link.parent().map_or(Ok(()), fs::create_dir_all)?;
             let path = std::path::absolute(dir.join(name))?;
-            symlink(
-                resolved.and_then(|resolved| resolved.target_of(&path)).unwrap_or(&path),
-                link,
-            )?;
+            let pinned = resolved.and_then(|resolved| resolved.target_of(&path, &self.system));
+            symlink(pinned.unwrap_or(&path), link)?;
         }
         Ok(Arc::new(home))
     }

@@ -40,12 +40,13 @@ impl Resolved {
     }
 
     /// Where this path led, if it is one of the allowed paths and nothing else grants its target. If something does, such as a folder
-    /// of releases, the link can move within the template's rules, so copies follow it.
-    pub(super) fn target_of(&self, path: &Path) -> Option<&PathBuf> {
-        let (_, target, _) = self.targets.iter().find(|(allowed, ..)| allowed == path)?;
+    /// of releases or a readable `system` path, the link can move within the template's rules, so copies follow it.
+    pub(super) fn target_of(&self, path: &Path, system: &[PathBuf]) -> Option<&PathBuf> {
+        let (_, target, grant) = self.targets.iter().find(|(allowed, ..)| allowed == path)?;
         let mut others = self.targets.iter().filter(|(allowed, ..)| allowed != path);
         let is_covered = others.any(|(_, other, grant)| !matches!(grant, Grant::List) && target.starts_with(other));
-        (!is_covered).then_some(target)
+        let is_in_system = !matches!(grant, Grant::Write) && system.iter().any(|dir| target.starts_with(dir));
+        (!is_covered && !is_in_system).then_some(target)
     }
 
     /// Where another path leads now. See [`paths::resolve`].

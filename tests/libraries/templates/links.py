@@ -33,3 +33,13 @@ with Site() as site:
     today.symlink_to("days/tuesday")
     equal(served("open('today').read()"), "tuesday")
     served.stop()
+
+    # Every sandbox may read the system's paths, so the same holds for them.
+    today.unlink()
+    today.symlink_to("/proc/sys/kernel/osrelease")
+    served = Served(site, "", *SANDBOX, "--allow-read", "today", "--processes", "1")
+    equal(served("open('today').read().strip()"), today.read_text().strip())
+    today.unlink()
+    today.symlink_to("/proc/sys/kernel/ostype")
+    equal(served("open('today').read().strip()"), "Linux")
+    served.stop()
