@@ -52,7 +52,7 @@ pub(super) struct BroadcastArgs {
     stream: bool,
     /// Cancel the broadcast with this id, which zhit ping shows
     ///
-    /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, the workers of all pools are told.
+    /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, this applies to every pool.
     #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "stop_after", "expect"])]
     cancel: Option<BroadcastId>,
     /// Ask this many workers at a time, such as 4 or 25%

@@ -130,7 +130,7 @@ struct HitUseArgs {
     hit: Option<HitName>,
     /// End the Hit with this KEY, or with the ID that zhit ping --hits shows
     ///
-    /// With an ID, the Hit ends even if its client is using it, and the client is told who ended it. On a cluster with keys,
+    /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster with keys,
     /// a guest can end only its own Hits, while an operator can end any.
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local"])]
     close: Option<HitToClose>,

@@ -37,7 +37,7 @@ impl Refusal {
             Self::UnknownKey => {
                 format!(
                     "{host} does not know your key{key}; add it to the layout on {host} (a guest's key under access, a host's under hosts), \
-                     and send SIGHUP to the broker there"
+                     and run zhit reload there"
                 )
             }
             Self::OtherKey => format!(

@@ -358,7 +358,7 @@ impl Mesh {
         let here = &config.host;
         let note = match self.links.get_mut(&host) {
             None => format!(
-                "the layout on {here} has no address for {host}; add it under hosts, and send SIGHUP to the broker on {here}"
+                "the layout on {here} has no address for {host}; add it under hosts, and run zhit reload --layout-only on {here}"
             ),
             Some(link) if !link.is_unreachable(now, config) => {
                 if link.is_up
