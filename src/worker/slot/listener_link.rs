@@ -25,6 +25,8 @@ pub(super) struct ListenerLink {
     process: Option<WatchedProcess>,
     /// The next offer to this process.
     pub(super) offering: Offering,
+    /// The last leased Hit, and the process that opened it. Its page may have to go back before that process is [kept](Self::remember).
+    pub(super) leased: Option<(HitKey, u32)>,
     /// The directory with the sockets of all listeners.
     members: PathBuf,
     sender: ListenerSender,
@@ -42,6 +44,7 @@ impl ListenerLink {
         Self {
             process: None,
             offering: Offering::No,
+            leased: None,
             members: socket.parent().unwrap_or(socket).to_owned(),
             sender: ListenerSender::default(),
             untold: Vec::new(),
@@ -139,9 +142,11 @@ impl ListenerLink {
 
     /// Hands a page's connection back, with all that was read from it. Returns whether the listener has got it.
     pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
-        let hand_back =
-            |process: &WatchedProcess| handover::hand_back(&self.members, process.pid(), connection, hit, read).is_ok();
-        self.process.as_ref().is_some_and(hand_back)
+        let listener = match self.leased {
+            Some((leased, opener)) if leased == hit => Some(opener),
+            _ => self.process.as_ref().map(WatchedProcess::pid),
+        };
+        listener.is_some_and(|pid| handover::hand_back(&self.members, pid, connection, hit, read).is_ok())
     }
 }
 

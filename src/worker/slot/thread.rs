@@ -317,6 +317,7 @@ impl SlotThread {
             .take_if_it_is(&process)
             .or_else(|| WatchedProcess::of(&process).ok());
         if self.opener.is_some() {
+            self.io.listener.leased = self.slot.hit().map(|hit| (hit.key(), process.pid));
             self.slot.hit().map(Hit::on_process_watched);
         } else if has_ended(&process) {
             // The process has ended while its Hit waited for this slot.

@@ -5,9 +5,11 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
 use rustix::process::Signal;
+use zhit::os::clock;
+use zhit_core::protocol::limits::PASSED_WITHIN;
 
 use crate::support::cluster::{short_patience, short_silence};
-use crate::support::host::{AMPLE, Host, assert_sleeping, eventually, wait_until_asleep};
+use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, signal, wait_until_asleep};
 use crate::support::site::{Client, Reply, Site, text};
 
 const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
@@ -28,6 +30,33 @@ fn a_listener_sleeps_after_it_has_ended_the_page_of_a_stopped_worker() {
     });
     assert_sleeping(&[site.listener.pid()]);
     site.host.worker().signal(Signal::CONT);
+    site.stop();
+}
+
+/// The slot gives up on a slow listener, but its Hit lasts until the server has closed the unused connection.
+#[test(wide("real time"))]
+fn a_page_that_arrives_while_its_expired_hit_ends_gets_another_one() {
+    let mut site = Site::new(1, &["--grace", NEVER], &[]);
+    let server = eventually("the server's pid", || {
+        let pid = site.host.pong_now()?.workers.first()?.processes.list.first()?.pid;
+        (pid != 0).then_some(pid)
+    });
+    site.host.worker().signal(Signal::STOP);
+    let mut page = site.connect();
+    page.send(b"t");
+    site.host.wait_for("the lease", |pong| pong.workers[0].busy == 1);
+    site.listener.signal(Signal::STOP);
+    signal(server, Signal::STOP);
+    site.host.worker().signal(Signal::CONT);
+    let expired_at = clock::now() + PASSED_WITHIN * 2;
+    eventually("the end of the slot's wait", || {
+        (clock::now() >= expired_at).then_some(())
+    });
+    site.listener.signal(Signal::CONT);
+    wait_until_asleep(&[site.listener.pid(), site.host.worker().pid()]);
+    signal(server, Signal::CONT);
+    text(page.reply());
+    drop(page);
     site.stop();
 }
 
