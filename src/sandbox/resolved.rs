@@ -39,14 +39,19 @@ impl Resolved {
         self.targets.iter().map(|(_, target, grant)| (target.clone(), *grant))
     }
 
-    /// Where this path led, if it is one of the allowed paths and nothing else grants its target. If something does, such as a folder
-    /// of releases or a readable `system` path, the link can move within the template's rules, so copies follow it.
+    /// Where this path led, if it is one of the allowed paths and nothing else grants its old or its current target. If something does,
+    /// such as a folder of releases or a readable `system` path, the link moves within the template's rules, so copies follow it.
     pub(super) fn target_of(&self, path: &Path, system: &[PathBuf]) -> Option<&PathBuf> {
         let (_, target, grant) = self.targets.iter().find(|(allowed, ..)| allowed == path)?;
-        let mut others = self.targets.iter().filter(|(allowed, ..)| allowed != path);
-        let is_covered = others.any(|(_, other, grant)| !matches!(grant, Grant::List) && target.starts_with(other));
-        let is_in_system = !matches!(grant, Grant::Write) && system.iter().any(|dir| target.starts_with(dir));
-        (!is_covered && !is_in_system).then_some(target)
+        let system = if matches!(grant, Grant::Write) { &[] } else { system };
+        let is_covered = |target: &Path| {
+            let others = self.targets.iter();
+            let others = others.filter(|(allowed, _, grant)| allowed != path && !matches!(grant, Grant::List));
+            let mut granted = others.map(|(_, other, _)| other).chain(system);
+            granted.any(|other| target.starts_with(other))
+        };
+        let follows = is_covered(target) || self.resolve(path).is_some_and(|current| is_covered(&current));
+        (!follows).then_some(target)
     }
 
     /// Where another path leads now. See [`paths::resolve`].

@@ -43,3 +43,13 @@ with Site() as site:
     today.symlink_to("/proc/sys/kernel/ostype")
     equal(served("open('today').read().strip()"), "Linux")
     served.stop()
+
+    # If only the new target is allowed anyway, the next copy follows the link.
+    today.unlink()
+    today.symlink_to("days/monday")
+    served = Served(site, "", *SANDBOX, "--allow-read", "today", "--processes", "1", "--max-hits", "1")
+    equal(served("open('today').read()"), "monday")
+    today.unlink()
+    today.symlink_to("/proc/sys/kernel/ostype")
+    eventually("a copy follows the link", lambda: served("open('today').read().strip()") == "Linux")
+    served.stop()
