@@ -200,7 +200,8 @@ def serve(
     require_real_threads()
     library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
     if not _takes_nothing(open) or (teardown and not _takes_nothing(teardown)):
-        import inspect  # noqa: F401 - `_with_resource` needs it, and `setup` may drop the right to read it
+        with contextlib.suppress(ImportError, PermissionError):
+            import inspect  # noqa: F401 - `_with_resource` needs it, and `setup` may drop the right to read it
     control = os.environ.pop("ZHIT_TEMPLATE", None)
     with forked(int(control)) if control else contextlib.nullcontext():
         _serve(library, address)
@@ -579,9 +580,11 @@ def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[
     """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
     if _takes_nothing(function):
         return function  # So most servers need not import `inspect`, which is slow.
-    import inspect
-
     is_passed = resource is not None
+    try:
+        import inspect
+    except (ImportError, PermissionError):  # The program dropped its privileges before it called `serve`.
+        return functools.partial(function, resource) if is_passed else function
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):  # An annotation may name a class that only type checkers import.
         import annotationlib

@@ -219,6 +219,13 @@ def test_a_server_may_lose_the_standard_library_in_its_setup(site):
     equal(site.run("zhit", "client", "--wait", "60s", "x"), "ok\n")
 
 
+@pytest.mark.parametrize("arguments", ["list, lambda *_: b'ok'", "lambda secret: secret, lambda secret, _: secret, setup=lambda: b'ok'"])
+def test_a_server_may_lose_the_standard_library_before_it_serves(site, arguments):
+    source = f"import sys, zhit.server\nsys.meta_path.clear()\nzhit.serve({arguments})"
+    site.worker("--server", "--", sys.executable, site.write("drops.py", source), env={"PYTHONPATH": str(ROOT / "python")})
+    equal(site.run("zhit", "client", "--wait", "60s", "x"), "ok\n")
+
+
 def test_an_exception_arrives_without_a_free_file_descriptor(site):
     source = f"""
 import resource, zhit
