@@ -5,7 +5,6 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
 use rustix::process::Signal;
-use zhit::os::clock;
 use zhit_core::protocol::limits::PASSED_WITHIN;
 
 use crate::support::cluster::{short_patience, short_silence};
@@ -48,9 +47,10 @@ fn a_page_that_arrives_while_its_expired_hit_ends_gets_another_one() {
     site.listener.signal(Signal::STOP);
     signal(server, Signal::STOP);
     site.host.worker().signal(Signal::CONT);
-    let expired_at = clock::now() + PASSED_WITHIN * 2;
     eventually("the end of the slot's wait", || {
-        (clock::now() >= expired_at).then_some(())
+        let hits = site.host.zhit(&["ping", "--hits", "--json"]).run().text();
+        let hit: serde_json::Value = serde_json::from_str(hits.lines().next()?).ok()?;
+        (u128::from(hit["held_ms"].as_u64()?) > PASSED_WITHIN.as_millis()).then_some(())
     });
     site.listener.signal(Signal::CONT);
     wait_until_asleep(&[site.listener.pid(), site.host.worker().pid()]);
