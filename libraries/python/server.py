@@ -686,7 +686,7 @@ class _Connection:
         self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
         self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
-        self._cancelled: set[int] = set()  # The numbers in C frames. After several deadlines, those of later requests have arrived too.
+        self._cancelled: set[int] = set()  # The numbers of cancelled requests. Missed deadlines can queue several.
         self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
         self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
         self._flush_at = 0.0
