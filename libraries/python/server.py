@@ -27,7 +27,6 @@ import time
 import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, compress
 from operator import methodcaller
 from types import FunctionType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar, Union, cast, overload
@@ -53,11 +52,6 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
-NEAR_OBJECTS = 64  # The same limit with a frozen heap, where collecting a larger state is cheaper than searching it.
-SURVIVORS = 500  # If more objects than this survive a partial collection, they are frozen too.
-FULL_COLLECTION_SHARE = 0.03  # The share of the CPU time that goes into finding garbage among frozen objects.
-FULL_COLLECTION_GROWTH = 1.25  # That search also runs when the process has grown by this factor.
-IMMORTAL_OBJECTS = 1000  # Python 3.12 counts a few hundred built-in objects as frozen. A real heap is several times as large.
 ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
 STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
@@ -215,7 +209,6 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     server.owes_ready = bool(inherited) and "ZHIT_READY" in os.environ
-    _collector.may_freeze = bool(inherited) and os.environ.get("ZHIT_SLOTS") == "1"
     _enlarge_stacks()
     _keep_freed_memory()
     server.run()
@@ -1420,159 +1413,31 @@ def _log(error: BaseException, heading: str = "") -> None:
 def _free(states: list[Any], resource: object = None) -> None:
     """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
     such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
-    if not states:  # A broadcast or a probe, whose thread must not collect anything.
-        return
-    if _release(states, resource):
-        _collector.collect_all(states, then_freeze=True)
-    elif _collector.is_due():
-        _collector.collect_all(states, then_freeze=_collector.has_found_garbage)
-
-
-def _release(states: list[Any], resource: object) -> bool:
-    """Empties the list, or returns true if it takes a full collection to free what is left in it."""
-    if states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
+    if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
-        return False
+        return
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
-    if _collector.marker:
-        _collector.collect_new(states, resource)
-    objects, parts = _graph(states, resource, STATE_OBJECTS)
-    if _leaves_garbage(states, objects, parts):
-        return True
-    may_have_missed = len(parts) < len(objects) and _collector.may_freeze and not _collector.marker and gc.isenabled()
-    objects.clear()
-    states.clear()
-    return may_have_missed and gc.collect(1) > STATE_OBJECTS  # A frozen heap frees such a large cycle faster than the search misses it.
-
-
-class _Collector:
-    """Freezes the survivors of a full collection, so that later collections visit only newer objects. It thaws them when a state's
-    cycle includes one, when the program calls `gc.collect()`, when the process has grown, and from time to time."""
-
-    def __init__(self) -> None:
-        self.may_freeze = False  # With several slots, this would freeze the states of the other Hits.
-        self.marker: list[None] | None = None  # Created after each freeze. If it is frozen too, the program has called `gc.freeze()`.
-        self.has_found_garbage = False  # Since the last full collection. If not, freezing no longer pays.
-        self._due_at = self._due_pages = 0.0  # The CPU time and the size at which the next full collection is due.
-        self._hook = _FullCollectionHook(self._on_full_collection)
-
-    def collect_all(self, states: list[Any], then_freeze: bool) -> None:
-        self._thaw()
-        began_at = time.process_time()
-        self._collect(states, [])
-        self.has_found_garbage = False
-        self._due_at = time.process_time() + (time.process_time() - began_at) / FULL_COLLECTION_SHARE
-        self.may_freeze = self.may_freeze and gc.get_freeze_count() < IMMORTAL_OBJECTS
-        if self.may_freeze and then_freeze:
-            self._due_pages = _resident_pages() * FULL_COLLECTION_GROWTH
-            self._freeze()
-
-    def collect_new(self, states: list[Any], resource: object) -> None:
-        """Replaces the state with those of its nearest objects that are frozen or survive. The caller must search them for cycles."""
-        near, parts = _graph(states, resource, NEAR_OBJECTS)
-        if len(parts) == len(near) and not _leaves_garbage(states, near, parts):
+    if not _leaves_garbage(states, resource):
+        states.clear()
+        return
+    with _freeing:
+        was_enabled = gc.isenabled()
+        gc.disable()  # Otherwise another thread could collect the state first.
+        try:
             states.clear()
-            return
-        del near[id(states)]
-        new = set(near).intersection(map(id, _unfrozen()))
-        frozen = [item for key, item in near.items() if key not in new]
-        near.clear()
-        objects: list[Any] = []
-        # These iterators run only after the collection. If they were created then, they could get the `id` of a freed object.
-        unfrozen, survivors = _unfrozen(), compress(objects, map(new.__contains__, map(id, objects)))
-        self._collect(states, frozen)
-        objects += unfrozen
-        states += survivors
-        del objects[:]
-        if len(remaining := list(map(id, _unfrozen()))) > SURVIVORS and id(self.marker) in remaining:
-            self._freeze()
-
-    def is_due(self) -> bool:
-        return bool(self.marker) and (time.process_time() > self._due_at or _resident_pages() > self._due_pages)
-
-    def _collect(self, states: list[Any], kept: list[Any]) -> None:
-        with _freeing:
-            was_enabled = gc.isenabled()
-            gc.disable()  # Otherwise another thread could collect the state first.
-            try:
-                states[:] = kept
-                self._hook.arm(False)
-                collections = gc.get_stats()[-1]["collections"]
-                while not (found := gc.collect()) and gc.get_stats()[-1]["collections"] == collections:
-                    time.sleep(0.001)  # Another thread is still collecting.
-                self.has_found_garbage |= bool(found)
-            finally:
-                self._hook.arm(bool(self.marker))
-                if was_enabled:
-                    gc.enable()
-
-    def _freeze(self) -> None:
-        if self._hook.callback not in gc.callbacks:
-            gc.callbacks.append(self._hook.callback)
-            atexit.register(self._thaw)  # Otherwise the exit would skip the destructors of most globals.
-        gc.freeze()
-        self.marker = [None]
-        self._hook.arm(True)
-
-    def _thaw(self) -> None:
-        marker, self.marker = self.marker, None
-        self._hook.arm(False)
-        if marker and id(marker) in map(id, _unfrozen()):
-            gc.unfreeze()
-
-    def _on_full_collection(self) -> None:
-        """Automatic collections must not thaw the heap. They run on any thread, and in every large request, because the heap looks small."""
-        (young, _, old), (young_limit, _, old_limit) = gc.get_count(), gc.get_threshold()
-        if not (gc.isenabled() and young > young_limit > 0 and old > old_limit > 0):
-            self._thaw()
+            collections = gc.get_stats()[-1]["collections"]
+            while not gc.collect() and gc.get_stats()[-1]["collections"] == collections:  # Another thread is still collecting.
+                time.sleep(0.001)
+        finally:
+            if was_enabled:
+                gc.enable()
 
 
-def _unfrozen() -> Iterator[Any]:
-    """Consume this without running bytecode. Otherwise another thread could run, and a second reference breaks a tuple under construction."""
-    return chain.from_iterable(map(gc.get_objects, [None]))
-
-
-def _resident_pages() -> int:
-    """Returns 0 without /proc."""
-    try:
-        with open("/proc/self/statm", "rb", buffering=0) as file:
-            return int(file.read(io.DEFAULT_BUFFER_SIZE).split()[1])
-    except OSError as error:
-        if error.errno is None:  # A signal handler has raised it.
-            raise
-        return 0
-
-
-class _FullCollectionHook(dict[str, str]):
-    """While it is armed, `callback` calls a function at the start of each full collection.
-
-    An ordinary function in `gc.callbacks` would run the handler of any signal that arrived during a collection, and Python would discard
-    its exception, such as the timeout of `signal.alarm`. So `callback` runs no bytecode: it only looks up the event, such as "stop0"."""
-
-    __format__ = dict.__getitem__
-
-    def __init__(self, function: Callable[[], None]) -> None:
-        super().__init__((f"{phase}{generation}", "") for phase in ("start", "stop") for generation in range(3))
-        self._function = function
-        self.callback = functools.partial("{0:{1}{2[generation]:x}}".format, self)  # Decimal formatting would check for signals.
-
-    def arm(self, is_armed: bool) -> None:
-        self["start2"] = ""
-        if is_armed:
-            self.pop("start2", None)
-
-    def __missing__(self, _: str) -> str:
-        self._function()
-        return ""
-
-
-_collector = _Collector()
-
-
-def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, list[int]]) -> bool:
-    """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a full collection."""
+def _leaves_garbage(root: list[Any], resource: object) -> bool:
+    """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a run of the garbage collector."""
+    objects, parts = _graph(root, resource)
     if sum(map(len, parts.values())) < len(objects):  # Each object has one reference in the graph, so it is a tree.
         return False
     inner = Counter(part for keys in parts.values() for part in keys)
@@ -1592,15 +1457,15 @@ def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, l
     return any(count for key, count in inner.items() if key not in used)
 
 
-def _graph(root: Any, resource: object, limit: int) -> tuple[dict[int, Any], dict[int, list[int]]]:
+def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
     """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
     objects, keys = {id(root): root}, [id(root)]
     parts: dict[int, list[int]] = {}
     for key in keys:
         item = objects[key]
-        if len(keys) > limit:
+        if len(keys) > STATE_OBJECTS:
             break
-        if type(item) in (dict, list, set, tuple) and len(item) > limit:
+        if type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS:
             continue
         found = [item.__closure__, item.__defaults__] if type(item) is FunctionType else gc.get_referents(item)
         parts[key] = []

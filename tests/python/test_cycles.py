@@ -4,14 +4,13 @@ import importlib
 
 import pytest
 import zhit
-from support import equal, eventually
+from support import equal
 
 everywhere = pytest.mark.modes("program", "children", "python39", "python314")
 
 BOOKS = """
 import ctypes, functools, gc, os, signal, zhit.server
 
-zhit.server.FULL_COLLECTION_SHARE, zhit.server.FULL_COLLECTION_GROWTH = 1e-9, 1000
 LOADED, alive, cache, visits = [], set(), [], []
 
 class Cycle:
@@ -86,75 +85,8 @@ def books(here, request):
 
 
 @everywhere
-def test_only_the_first_cycle_costs_a_full_collection(books):
-    books.run("gc.callbacks.append(count_visit)", "self.rows = [[n] for n in range(900)], [[n] for n in range(900)]")
-    assert not books.get("is_frozen()")
-    books.run(CYCLE, "visits.clear()")
-    for source in CYCLE, f"{CYCLE}; self.rows = [[n] for n in range(400_000)]", "self.rows = nested(100, Cycle('deep'))":
-        books.run(source)
-        equal(books.get("alive, visits"), (set(), []))
-    equal(list(books.pool.map("get", ["len(alive), setattr(self, 'sheet', Cycle('sheet', self))"] * 20)), [(0, None)] * 20)
-    books.run(f"{CYCLE}; cache.append(self)")
-    equal(books.get("alive, visits"), ({"sheet"}, []))
+def test_a_dropped_cycle_is_freed_with_the_next_state(books):
+    books.run("gc.disable(); cache.append(Cycle('old'))", CYCLE, CYCLE)
+    equal(books.get("alive, is_frozen(), gc.callbacks"), ({"old"}, False, []))
     books.run(f"{CYCLE}; cache.clear()")
-    equal(books.get("alive, visits"), (set(), []))
-
-
-@everywhere
-def test_a_cycle_with_an_old_object_is_freed_before_the_next_hit(books):
-    for source in "self.old = cache.pop()", "cache[0].parts.append(self); self.old = nested(100, cache.pop())":
-        books.run("cache.append(Cycle('old')); gc.collect()", CYCLE)
-        equal(books.get("alive, is_frozen()"), ({"old"}, True))
-        books.run(f"{CYCLE}; {source}")
-        equal(books.get("alive"), set())
-
-
-@everywhere
-def test_the_program_can_collect_old_cycles(books):
-    books.run("cache.append(Cycle('model'))", CYCLE)
-    equal(books.get("is_frozen(), cache.clear(), len(alive), gc.collect() > 0, len(alive)"), (True, None, 1, True, 0))
-
-
-def test_a_growing_process_collects_old_garbage(books):
-    books.run("zhit.server.FULL_COLLECTION_GROWTH = 1.25; cache.append(Cycle('old'))", CYCLE, "cache[0] = Cycle('new', b'x' * 100_000_000)")
-    equal(books.get("alive"), {"new"})
-
-
-def test_a_broadcast_frees_old_garbage_only_if_it_collects(books):
-    books.run("cache.append(Cycle('model'))", CYCLE, "cache.clear()")
-    with books.pool.open() as book:
-        book.run("zhit.server._collector._due_at = 0")
-        for source, alive in ("[[n] for n in range(400_000)]", {"model"}), ("0", {"model"}), ("gc.collect()", set()):
-            books.pool.ask_all("ask", source)
-            equal(book.get("alive"), alive)
-
-
-def test_old_garbage_does_not_pile_up(books):
-    books.run("zhit.server.FULL_COLLECTION_SHARE = 0.1; gc.disable(); cache.append(Cycle('model'))", CYCLE, "cache.clear()")
-    eventually("the old cycle is freed", lambda: not books.get("sum(range(1_000_000)) and alive"))
-
-
-@everywhere
-@pytest.mark.parametrize("before", ["pass", CYCLE])
-def test_a_heap_that_the_program_froze_stays_frozen(books, before):
-    books.run(before, "gc.freeze()", f"{CYCLE}; cache.extend([n] for n in range(5000))", "gc.collect()", CYCLE, "gc.collect()")
-    equal(books.get("alive, is_frozen()"), (set(), True))
-
-
-@pytest.mark.parametrize("books", [{"slots": 2}], indirect=True)
-def test_several_slots_freeze_nothing(books):
-    books.run(CYCLE)
-    eventually("the cycle is freed", lambda: not books.get("alive"))
-    assert not books.get("is_frozen()")
-
-
-@everywhere
-def test_a_collection_does_not_swallow_the_exception_of_a_signal(books):
-    books.run(CYCLE)
-    equal(books.get("(is_frozen(), *map(is_interrupted, range(3)))"), (True,) * 4)
-
-
-def test_the_exit_runs_the_destructors_of_frozen_objects(books, here):
-    books.run("gc.disable(); cache.append(Farewell('farewell'))", CYCLE, "cache.clear()")
-    books.pool.close()
-    assert (here.folder / "farewell").exists()
+    equal(books.get("alive"), set())

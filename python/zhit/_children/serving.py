@@ -62,7 +62,6 @@ def main() -> None:
     nesting.note_server(plan["recipe"]["name"])
     _prepare_output(plan["lends_stdout"])
     server._retirement = threading.Event()
-    server._collector.may_freeze = True
 
     def report(error: BaseException) -> None:
         pages.send(b"E", messages.joined(failures.pack_error(error, may_pickle=True)))
