@@ -10,7 +10,7 @@ from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
-from pool import CALLS, PROCESSES, THREADS
+from pool import CALLS, PROCESSES, THREADS, recovery
 from pool import measure as pool
 from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, Figure, Ratio
 from real import measure as real
@@ -25,6 +25,8 @@ NAMES = {
     c.THREADS: f"zhit `{c.THREADS}`",
     c.PROCESSES: f"zhit `{c.PROCESSES}`",
     "zhit": "`zhit.Pool`",
+    recovery.PRELOADED: "`zhit.Pool` with `preload`",
+    real.FROZEN: "`zhit.Pool` with `gc.freeze()`",
     "zhit.Executor": "`zhit.Executor`",
     "lock": "a lock",
 }
@@ -71,8 +73,8 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
 
     yield paragraph(
         f"Both the client and the server use `zhit.h`. A page connects, makes {c.CALLS} calls and disconnects. Each side has its own "
-        f"core unless the row says otherwise, and HAProxy runs in `mode tcp`. The ratio compares `{c.PROCESSES}` with HAProxy; lower "
-        "is better."
+        "core unless the row says otherwise, while zhit and HAProxy may use both. A call uses an open connection, but a large body "
+        f"opens its own. HAProxy runs in `mode tcp`. The ratio compares `{c.PROCESSES}` with HAProxy; lower is better."
     )
     lines = [line(name, figures, duration, ratio(figures[c.PROCESSES], figures[c.HAPROXY])) for name, figures in results.times.items()]
     lines += [line("memory, idle", results.idle, megabytes), line("memory, peak with large bodies", results.peak, megabytes)]
@@ -82,7 +84,8 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
         lines.append(line(f"other pages lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
     yield table([*(NAMES.get(subject, subject) for subject in c.SUBJECTS), "ratio"], lines)
     yield paragraph(
-        f"The memory rows show resident memory, not counting your server. With `--slots {sizes.many_slots}`, zhit uses "
+        "The memory rows add up the resident memory of zhit's or HAProxy's processes, not counting your server. "
+        f"With `--slots {sizes.many_slots}`, zhit uses "
         f"{megabytes(results.idle_with_many_slots)}."
     )
     yield paragraph(
@@ -96,16 +99,13 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
         times = (duration(results.speed[name][peer]) for name in ("call", "page", "reply", "large"))
         return [NAMES.get(peer, peer), *times, f"{results.speed['pdfium'][peer]:.0f}"]
 
-    def robustness(peer: str) -> list[str]:
-        outcomes = (results.recoveries[fault].get(peer, "–") for fault in FAULTS)
-        recoveries = (outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)
-        return [NAMES.get(peer, peer), megabytes(max(results.memory[peer].values())), *recoveries]
-
     yield paragraph(
         f"A page creates an object, makes {CALLS} calls and closes it. Each pool has {PROCESSES} processes. pebble and "
-        "ProcessPoolExecutor run the whole page as a single job. *Pinned pebble* gives the same guarantee as zhit: a page reserves a "
+        "ProcessPoolExecutor run the whole page as a single job, and a lone call as a job without an object. "
+        "*Pinned pebble* gives the same guarantee as zhit: a page reserves a "
         "process, keeps its object there, and sends each step as a job. `multiprocessing.managers` and Pyro5 use one process with a "
-        "lock, and RPyC forks for each page. *A lock* means that the class runs inside the web server."
+        "lock, and RPyC forks for each page. *A lock* means that the class runs inside the web server. Pyro5 uses its `marshal` "
+        "serializer. The times are for one calling thread."
     )
     columns = {
         "call": "call",
@@ -117,7 +117,8 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     ratios = [f"zhit / {pool.PINNED}", *(ratio(results.speed[name]["zhit"], results.speed[name][pool.PINNED]) for name in columns)]
     yield table(columns.values(), [*map(speed, pool.PEERS), ratios])
     yield paragraph(
-        f"In the last column, where higher is better, {THREADS} threads open PDF files with pypdfium2 and render each file {CALLS} times."
+        f"In the last column, where higher is better, {THREADS} threads open one-page PDF files with pypdfium2 and render each "
+        f"file {CALLS} times."
     )
     kinds = {
         "rows": f"{sizes.rows:,} rows",
@@ -131,10 +132,26 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
         "Each of these pages fetches one precomputed result: a list of dicts with four keys, a DataFrame with four columns, or one "
         "large dict."
     )
-    yield table(("memory for a large body", *(f"recovery from a {fault}" for fault in FAULTS)), map(robustness, pool.PEERS))
+    peaks = ([NAMES.get(peer, peer), megabytes(max(results.memory[peer].values()))] for peer in pool.PEERS)
+    yield table(["memory for a large body"], peaks)
+    yield paragraph("The table shows the largest increase in any one process's peak memory. The caller counts too, with its argument.")
+
+
+def recovery_section(results: recovery.Results, sizes: Sizes) -> Iterator[str]:
+    def line(peer: str) -> list[str]:
+        outcomes = (results[fault].get(peer, "–") for fault in FAULTS)
+        return [NAMES.get(peer, peer), *(outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)]
+
     yield paragraph(
-        f"The memory column shows the process that grew the most. To simulate a hang, {PROCESSES} calls never return. If a pool does "
-        f"not recover within {sizes.fault_seconds} s, the cell says what happens instead."
+        "The peers and the class are the same as [above](#a-class-in-python), but each pool has a single process, so only a replacement "
+        "can answer. As soon as the faulty call has failed, the caller sends a new request, and checks that the reply comes from a new "
+        f"process. Lower is better. If a pool does not recover within {sizes.fault_seconds} s, the cell says what happens instead."
+    )
+    yield table((f"recovery from a {fault}" for fault in FAULTS), map(line, recovery.PEERS))
+    yield paragraph(
+        "By default, zhit starts a new interpreter, which has to import zhit and pypdfium2. With [`preload`](preload.md) it forks a "
+        "process that has already imported them, as pebble and RPyC do. RPyC forks for every request anyway, and never stops the hung "
+        "process."
     )
 
 
@@ -150,9 +167,14 @@ def real_section(rows: dict[real.Load, Figures]) -> Iterator[str]:
         "Every result is checked against a direct call. The small matplotlib figure has no axes."
     )
     yield paragraph(
+        "By default, `zhit.Pool` runs a full garbage collection to free an instance with "
+        "[reference cycles](python-reference.md#reference-cycles). The column with `gc.freeze()` serves the same class, but calls that "
+        "function in `setup`, so the collection skips the imported libraries."
+    )
+    yield paragraph(
         f"The requests come from {THREADS} threads and run on {PROCESSES} warm processes. The table shows wall time divided by the "
         f"number of requests, so lower is better, and the ratios compare zhit with {real.STANDARD}. *The work alone* runs on one "
-        f"thread without a pool, so a pool can beat it. These rows stop adding rounds after {real.ROW_SECONDS} s."
+        f"thread without a pool, so a pool can beat it. These rows stop adding rounds after at most {real.ROW_SECONDS} s."
     )
     yield table(
         [*others, *(title for peer in real.OURS for title in (NAMES[peer], "ratio"))], (line(load, times) for load, times in rows.items())
@@ -167,7 +189,7 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
         f"Throughput is in pages per second, so higher is better. The pool has {PROCESSES} processes with one slot each, and every "
         "call uses the stated amount of CPU time. No program is pinned to a core."
     )
-    yield "In C, against HAProxy with a queue and `maxconn 1`:"
+    yield "In C, against HAProxy with one thread, a queue and `maxconn 1`:"
     yield table(("zhit", "HAProxy", "ratio"), ([str(load), *rates(one["zhit"].rate, one[c.HAPROXY].rate)] for load, one in in_c.items()))
     yield "The overhead per page, not counting the client and the server:"
     yield table(
@@ -235,12 +257,16 @@ def preload_section(results: starts.Preloaded, sizes: Sizes) -> Iterator[str]:
     yield table(
         ("with `preload`", "without it"),
         [
-            ["the delay of the first page after a crash, with pandas", *(duration(crash[subject]) for subject in subjects)],
+            ["extra time for the first request after a crash, if it needs pandas", *(duration(crash[subject]) for subject in subjects)],
             [
                 f"the memory of eight servers with an array of {megabytes(sizes.model_bytes)}",
                 *(megabytes(memory[subject]) if subject in memory else "–" for subject in subjects),
             ],
         ],
+    )
+    yield paragraph(
+        "The extra time is relative to a request to a warm server, in a pool with one process. The memory is the proportional set size "
+        "of the servers and their template, and does not include zhit's own processes."
     )
 
 
@@ -260,8 +286,10 @@ def roundtrip_section(rows: dict[str, Figures]) -> Iterator[str]:
 
 def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
     yield paragraph(
-        "zhit forwards the traffic with `--framing raw --connect`. The Redis rows show wall time per request from `redis-benchmark` "
-        f"with {forwarded.CLIENTS} clients. With TLS, both sides verify certificates. Lower is better."
+        "In the first three rows, zhit forwards the traffic with `--framing raw --connect`. The Redis rows show wall time per `GET` from "
+        f"`redis-benchmark` with {forwarded.CLIENTS} clients; *Redis connection* opens a new connection for each. In the last two rows, "
+        "`zhit serve` listens on the port and runs the C server itself, whereas HAProxy forwards to that server. With TLS, both sides "
+        "verify certificates. Lower is better."
     )
     yield times_table(forwarded.SUBJECTS, rows)
     yield "Each new connection reserves a slot, so keep connections open."
@@ -277,7 +305,8 @@ def rpc_section(results: rpc.Results) -> Iterator[str]:
         f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each page [reserves one of "
         "them](../benches/rpc/cpp/slots.hpp). All three servers keep their threads between pages; zhit's does so because it [sets "
         "`setup`](c.md#reuse-threads), which is not the default. A call passes three small arguments. A page creates an object, makes "
-        f"{rpc.CALLS} calls and closes it. The row with {rpc.PAGES} pages at a time shows wall time per page. Lower is better."
+        f"{rpc.CALLS} calls and closes it. The row with {rpc.PAGES} pages at a time shows wall time per page. "
+        "The records only travel to the caller, while the doubles go both ways. Lower is better."
     )
     yield f"![{chart.TITLE}]({chart.FILE})"
     yield f"From {rpc.PYTHON}:"
@@ -308,7 +337,10 @@ class Page:
 
     def blocks(self) -> Iterator[str]:
         yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
-        yield "All figures come from `benches/run.py PROGRAM`. The programs take turns over several rounds, and times are medians."
+        yield paragraph(
+            "All figures come from `benches/run.py PROGRAM`, and each section names the version that it measured. The programs take turns "
+            "over several rounds. Times and rates are the medians of these rounds, while memory is measured once."
+        )
         yield paragraph(
             f"Ratios compare measurements from the same round. Each row runs for {LEAST_ROUNDS} to {MOST_ROUNDS} rounds, and stops "
             f"once its ratios are within ± {100 * NARROW:.0f} % or {ROW_SECONDS} s have passed. The margin after a ratio covers the "
@@ -316,8 +348,8 @@ class Page:
         )
         yield paragraph(
             f"A [page](start.md#terms) stands for one web request, and uses one Hit. A *call* echoes {SMALL_BYTES} bytes, and a *large "
-            f"body* echoes {self.large}. *Recovery* is the time from a call that crashes or hangs until a new page gets its reply, "
-            f"with a {TIMEOUT_SECONDS} s deadline and core files disabled."
+            f"body* echoes {self.large}. *Recovery* is the time from a call that crashes or hangs until a replacement has served a new "
+            f"request, with a {TIMEOUT_SECONDS} s deadline and core files disabled."
         )
         yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.headings if heading in self.bodies)
         yield "## Why zhit is slower for short calls"

@@ -26,7 +26,6 @@ ROWS = [
     Row("time per web request with five calls, Python to C++", "Ice and gRPC", "page", "zhit"),
     Row("PDF web requests per second, Python", "A class in Python", "PDF requests a second", "`zhit.Pool`"),
     Row("jobs per second at 2 ms each, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
-    Row("time to recover from a crash, Python", "A class in Python", "recovery from a crash", "`zhit.Pool`"),
     Row("time to a new pool's first result, Python", "New processes", "first result", "`zhit.Executor`"),
     Row("PDF jobs per second, each in a new process", "New processes", "jobs a second", "zhit"),
 ]

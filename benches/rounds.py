@@ -61,6 +61,7 @@ class Sizes:
     slow_modules: tuple[str, ...] = ("pandas",)
     model_bytes: int = 500_000_000
     most_libraries: int | None = None  # How many real libraries to measure; None: all.
+    has_large_requests: bool = True  # Whether each real library also gets its large request.
     has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
 
 
@@ -73,7 +74,7 @@ TINY = Sizes(
     settle_seconds=0,
     beside_seconds=0.05,
     fault_seconds=2,
-    fault_peers=("zhit", "lock"),  # One recovers, and the other does not.
+    fault_peers=("zhit with preload", "lock"),  # One recovers, and the other does not.
     fault_flags="--grace 200ms",
     pdf_lines=1,
     pdf_curves=1,
@@ -83,6 +84,7 @@ TINY = Sizes(
     slow_modules=("colorsys",),
     model_bytes=1_000_000,
     most_libraries=1,
+    has_large_requests=False,
     has_all_starts=False,
 )
 

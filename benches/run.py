@@ -2,9 +2,11 @@
 """Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
 
 Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take 20 to 35 minutes, and need two cores
-without other work. The sections python, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python.
-The section rpc keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python, real and jobs need some of the
-Debian packages in benches/packages.txt. .ci/install installs these packages and the SDK.
+without other work. If you name sections, the others keep their figures, dates and versions.
+
+The sections python, recovery, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
+keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python, recovery, real and jobs need some of the Debian
+packages in benches/packages.txt. .ci/install installs these packages and the SDK.
 
 --smoke only tests that the sections work. It also accepts a debug build and a busy machine, and writes the page only if you pass --page.
 """
@@ -34,13 +36,37 @@ from sections import SECTIONS, Section, version
 ROOT = Path(__file__).resolve().parent.parent
 PAGE, README = ROOT / "docs/benchmarks.md", ROOT / "README.md"
 QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
+IDLE_SECONDS = 1  # How long to watch the machine before a section.
+LEAST_IDLE_SHARE = 0.8  # With less idle time, the page says that the machine was busy.
 
 
 def git(*words: str) -> str:
     return subprocess.run(["git", *words], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False).stdout.strip()
 
 
-def describe(plan: Plan, peers: list[str]) -> str:
+def idle_seconds() -> float:
+    """Returns how long our cores have been idle since the boot, on average."""
+    names = {f"cpu{core}" for core in cores()}
+    lines = [line.split() for line in Path("/proc/stat").read_text().splitlines()]
+    ticks = sum(int(words[4]) for words in lines if words[0] in names)
+    return ticks / os.sysconf("SC_CLK_TCK") / len(names)
+
+
+def is_machine_busy() -> bool:
+    before = idle_seconds()
+    time.sleep(IDLE_SECONDS)
+    return idle_seconds() - before < LEAST_IDLE_SHARE * IDLE_SECONDS
+
+
+def release(program: str) -> str:
+    """Between releases, the program still reports the number of the last one."""
+    number = version(program, "--version")
+    if "\n## Unreleased" in (ROOT / "CHANGELOG.md").read_text():
+        return f"{number} with unreleased changes"
+    return number
+
+
+def describe(plan: Plan, peers: list[str], was_busy: bool) -> str:
     """Returns the first paragraph of a section."""
     commit = git("rev-parse", "--short", "HEAD") or "unknown commit"
     if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg"):
@@ -50,7 +76,9 @@ def describe(plan: Plan, peers: list[str]) -> str:
     rounds = "" if plan.rounds > 1 else ", **a single short round, whose figures are not reliable**"
     if plan.row_seconds != ROW_SECONDS:
         rounds += f", with `--row-seconds {plan.row_seconds}`"
-    programs = ", ".join([f"zhit {version(plan.program, '--version')} ({commit})", *peers])
+    if was_busy:
+        rounds += ", **on a busy machine, so rely on the ratios rather than the times**"
+    programs = ", ".join([f"zhit {release(plan.program)} ({commit})", *peers])
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
     )
@@ -75,12 +103,13 @@ def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
     headings = [section.heading for section in SECTIONS.values()]
     result, start = page.Page(file.read_text() if file and file.is_file() else "", headings, plan.sizes), time.monotonic()
     for section in sections:
+        was_busy = plan.sizes is not TINY and is_machine_busy()
         section_start = time.monotonic()
         try:
             report = section.measure(plan)
         except (Exited, subprocess.SubprocessError) as error:
             sys.exit(str(error))
-        result.replace(section.heading, [describe(plan, report.peers), *report.blocks])
+        result.replace(section.heading, [describe(plan, report.peers, was_busy), *report.blocks])
         text = result.text()
         if file:
             file.write_text(text)

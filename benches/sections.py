@@ -1,4 +1,8 @@
-"""The sections of docs/benchmarks.md: what each one needs and measures, and its aims. To add one, add an entry to `SECTIONS`."""
+"""The sections of docs/benchmarks.md: what each one needs and measures, and its aims.
+
+To add one, add an entry to `SECTIONS` and run `benches/run.py PROGRAM NAME`. A section is measured as a whole and names its own date and
+versions, so rows that you want to measure separately belong in a section of their own.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,7 @@ from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
 from pool import measure as pool
+from pool import recovery
 from ratios import Ratio
 from real import measure as real
 from rounds import TIMEOUT_SECONDS, Plan
@@ -102,6 +107,13 @@ def report_python(plan: Plan) -> Report:
     aims.append(aim("largest peak of a process / body", peak / plan.sizes.large_bytes, "at most", 2))
     peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
     return Report(peers, page.python_section(results, plan.sizes), aims)
+
+
+def report_recovery(plan: Plan) -> Report:
+    python = pool.install()
+    results = recovery.measure(plan, python)
+    peers = python_peers(python, "Pebble", "pypdfium2", "Pyro5", "rpyc")
+    return Report(peers, page.recovery_section(results, plan.sizes), [])
 
 
 def report_real(plan: Plan) -> Report:
@@ -210,6 +222,7 @@ SECTIONS = {
         report_rpc,
     ),
     "python": Section("A class in Python", "Python", (), (), report_python),
+    "recovery": Section("Recovery in Python", "Recovery", (), (), report_recovery),
     "real": Section("Real libraries", "Libraries", (), (), report_real),
     "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
     "jobs": Section("Jobs", "Jobs", (), (), report_jobs),

@@ -41,6 +41,9 @@ class Library:
         page.close()
         return pixels
 
+    def pid(self, _: None) -> int:
+        return os.getpid()
+
     def crash(self, _: None) -> None:
         os.abort()
 
@@ -72,6 +75,10 @@ class Locked:
     def render(self, scale: float) -> bytes:
         with self.lock:
             return self.library.render(scale)
+
+    def pid(self, nothing: None) -> int:
+        with self.lock:
+            return self.library.pid(nothing)
 
     def crash(self, nothing: None) -> None:
         with self.lock:

@@ -7,21 +7,20 @@ import json
 import os
 import select
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from statistics import median
 from typing import Any
 
 import processes
-from rounds import CACHE, FAULTS, MEDIUM_BYTES, PATIENCE_SECONDS, TIMEOUT_SECONDS, Figures, Plan
+from rounds import CACHE, MEDIUM_BYTES, PATIENCE_SECONDS, Figures, Plan
+
+from . import PROCESSES
 
 HERE = Path(__file__).resolve().parent
 REQUIREMENTS = HERE / "requirements.txt"
@@ -40,7 +39,6 @@ class Results:
     speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has requests a second.
     fetches: dict[str, Figures]  # For each kind of large result.
     memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
-    recoveries: dict[str, dict[str, float | str]]  # For each fault: the time until pages work again, or what happens instead.
 
 
 class Exited(Exception):
@@ -79,18 +77,11 @@ class Pages:
             raise Exited(f"cannot measure: the pages of a peer have exited\n{self.log.read_text()}")
         return json.loads(line)
 
-    def recover(self, fault: str, seconds: float) -> float | str:
-        try:
-            outcome: float | str = self.ask("fault", fault, seconds)
-        except Exited:
-            if self.process.wait() != -signal.SIGABRT:
-                raise
-            return "the web server dies"
-        return outcome
 
-
-def started(peer: str, python: Path, program: str, timeout: float | None = None) -> contextlib.AbstractContextManager[Pages]:
-    return running(python, program, "pool.pages", peer, json.dumps(timeout))
+def started(
+    peer: str, python: Path, program: str, size: int = PROCESSES, timeout: float | None = None
+) -> contextlib.AbstractContextManager[Pages]:
+    return running(python, program, "pool.pages", peer, str(size), json.dumps(timeout))
 
 
 @contextlib.contextmanager
@@ -110,25 +101,6 @@ def running(python: Path, program: str, module: str, *arguments: str) -> Iterato
                 yield pages
             finally:
                 processes.kill(folder)
-
-
-def measure_recovery(plan: Plan, python: Path, fault: str) -> dict[str, float | str]:
-    """First, all peers get the fault at the same time, because the broken ones only wait. Those with a recovery then take turns."""
-    peers = plan.sizes.fault_peers or PEERS
-    with ThreadPoolExecutor(len(peers)) as threads, contextlib.ExitStack() as stack:
-        everyone = [stack.enter_context(started(peer, python, plan.program, TIMEOUT_SECONDS)) for peer in peers]
-        outcomes = dict(zip(peers, threads.map(lambda pages: pages.recover(fault, plan.sizes.fault_seconds), everyone)))
-
-    def turn(peer: str) -> float:
-        with started(peer, python, plan.program, TIMEOUT_SECONDS) as pages:
-            outcome = pages.recover(fault, plan.sizes.fault_seconds)
-        return float("inf") if isinstance(outcome, str) else outcome
-
-    recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
-    for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn).items():
-        failures = times.count(float("inf"))
-        outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else median(times)
-    return outcomes
 
 
 def measure_speed(plan: Plan, everyone: dict[str, Pages], row: str, *arguments: int) -> Figures:
@@ -160,4 +132,4 @@ def measure(plan: Plan, python: Path) -> Results:
         for kind, peer in fetches:
             everyone[peer].ask("fetch", 0, kind, sizes[kind])
         times = plan.table(dict(fetches), PAIR[1])
-    return Results(speed, times, memory, {fault: measure_recovery(plan, python, fault) for fault in FAULTS})
+    return Results(speed, times, memory)

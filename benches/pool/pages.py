@@ -1,4 +1,7 @@
-"""The web application of one peer: pages.py PEER TIMEOUT. Each line of stdin names a function of this file, and stdout gets its result."""
+"""The web application of one peer: pages.py PEER PROCESSES TIMEOUT.
+
+Each line of stdin names a function of this file, and stdout gets its result.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +18,14 @@ from typing import Any
 from processes import Peaks
 from rounds import LEAST_PAGES, SMALL_BYTES, rate
 
-from . import CALLS, PROCESSES, THREADS
+from . import CALLS, THREADS
+from .faults import fault
 from .library import document, job, result
 from .peers import PEERS, Peer
 
 SMALL = "x" * SMALL_BYTES
 SMALL_CALLS = [("echo", SMALL)] * CALLS
 RENDER_CALLS = [("render", 1.0)] * CALLS
-POLL_SECONDS = 0.01
 
 
 def check(got: object, expected: object) -> None:
@@ -124,47 +127,10 @@ def fetch(peer: Peer, seconds: float, kind: str, size: int) -> float:
     return time_of(work, length, seconds) if seconds else 1 / rate_of(work, length, 0, THREADS)
 
 
-class Attempt(threading.Thread):
-    """A page that may never end."""
-
-    def __init__(self, peer: Peer, method: str) -> None:
-        super().__init__(daemon=True)
-        self.peer, self.method = peer, method
-        self.outcome = "wait"
-        self.start()
-
-    def run(self) -> None:
-        try:
-            self.peer.page(b"", [(self.method, None)])
-            self.outcome = "work"
-        except Exception:  # noqa: BLE001
-            self.outcome = "fail"
-
-    def outcome_at(self, end: float) -> str:
-        self.join(max(0, end - time.monotonic()))
-        return self.outcome
-
-
-def fault(peer: Peer, method: str, seconds: float) -> float | str:
-    """Lets a page crash the library, or as many pages hang as a pool has processes.
-
-    Returns the time from then until a later page works, or what happens to later pages instead.
-    """
-    start = time.monotonic()
-    end = start + seconds
-    attempts = [Attempt(peer, method) for _ in range(PROCESSES if method == "hang" else 1)]
-    attempts[0].outcome_at(start + seconds / 2)
-    first = outcome = Attempt(peer, "echo").outcome_at(end)
-    while outcome != "work" and time.monotonic() < end:
-        time.sleep(POLL_SECONDS)
-        outcome = Attempt(peer, "echo").outcome_at(end)
-    return time.monotonic() - start if outcome == "work" else f"pages {first}"
-
-
 def main() -> None:
     results = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
-    peer = PEERS[sys.argv[1]](json.loads(sys.argv[2]))
+    peer = PEERS[sys.argv[1]](int(sys.argv[2]), json.loads(sys.argv[3]))
     peer.page(b"", SMALL_CALLS)
     functions: dict[str, Callable[..., Any]] = {
         "call": call,

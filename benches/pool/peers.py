@@ -23,15 +23,15 @@ from rounds import PATIENCE_SECONDS
 from rpyc.utils.factory import unix_connect
 from rpyc.utils.server import ForkingServer
 
-from . import PROCESSES
 from .library import Calls, Jobs, Library, Locked, Pinned, echo, image, job, work
 
 SOCKET = "peer.sock"
 
 
 class Peer(ABC):
-    def __init__(self, timeout: float | None) -> None:
-        """`timeout` limits each call, if the peer can do that."""
+    def __init__(self, processes: int, timeout: float | None) -> None:
+        """`processes` is the size of the pool and `timeout` limits each call, if the peer has such settings."""
+        self.processes = processes
         self.timeout = timeout
         self.start()
 
@@ -59,8 +59,10 @@ class Peer(ABC):
 
 
 class Zhit(Peer):
+    preload = False
+
     def start(self) -> None:
-        self.pool = zhit.Pool(Library, processes=PROCESSES, wait=PATIENCE_SECONDS, timeout=self.timeout)
+        self.pool = zhit.Pool(Library, processes=self.processes, wait=PATIENCE_SECONDS, timeout=self.timeout, preload=self.preload)
         self.pool.start()
 
     def open(self, data: bytes) -> AbstractContextManager[Any]:
@@ -71,7 +73,7 @@ class Zhit(Peer):
 
     @cached_property
     def jobs(self) -> zhit.Pool[[], Jobs]:
-        pool = zhit.Pool(Jobs, processes=PROCESSES)
+        pool = zhit.Pool(Jobs, processes=self.processes)
         pool.start()
         return pool
 
@@ -80,6 +82,10 @@ class Zhit(Peer):
 
     def map(self, items: list[float], chunksize: int) -> Iterator[float]:
         return self.jobs.map(Jobs.work, items, chunksize=chunksize)
+
+
+class PreloadedZhit(Zhit):
+    preload = True
 
 
 class JobPool(Peer):
@@ -98,7 +104,7 @@ class JobPool(Peer):
 
 class Pebble(JobPool):
     def start(self) -> None:
-        self.pool = pebble.ProcessPool(PROCESSES)
+        self.pool = pebble.ProcessPool(self.processes)
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.schedule(function, arguments, timeout=self.timeout).result()
@@ -117,7 +123,7 @@ class PinnedPebble(Peer):
 
     def start(self) -> None:
         self.idle: queue.SimpleQueue[pebble.ProcessPool] = queue.SimpleQueue()
-        for _ in range(PROCESSES):
+        for _ in range(self.processes):
             pool = pebble.ProcessPool(1)
             pool.schedule(Pinned.close).result()  # Starts its process.
             self.idle.put(pool)
@@ -159,7 +165,7 @@ class StandardExecutor(JobPool):
     pool: Executor
 
     def start(self) -> None:
-        self.pool = ProcessPoolExecutor(PROCESSES)
+        self.pool = ProcessPoolExecutor(self.processes)
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return self.pool.submit(function, *arguments).result(self.timeout)
@@ -173,7 +179,7 @@ class StandardExecutor(JobPool):
 
 class ZhitExecutor(StandardExecutor):
     def start(self) -> None:
-        self.pool = zhit.Executor(PROCESSES)
+        self.pool = zhit.Executor(self.processes)
 
 
 @contextlib.contextmanager
@@ -242,8 +248,9 @@ class Lock(Peer):
         return opened(Locked(), data)
 
 
-PEERS: dict[str, Callable[[float | None], Peer]] = {
+PEERS: dict[str, Callable[[int, float | None], Peer]] = {
     "zhit": Zhit,
+    "zhit with preload": PreloadedZhit,
     "zhit.Executor": ZhitExecutor,
     "pinned pebble": PinnedPebble,
     "pebble": Pebble,

@@ -25,8 +25,9 @@ from .job import job
 
 def start(peer: str, library: ModuleType) -> Callable[[object], object]:
     """Returns a function that makes one request. The pool runs until the benchmark kills it."""
-    if peer == "zhit":
-        pool = zhit.Pool(library.Document, processes=PROCESSES, wait=PATIENCE_SECONDS)
+    if peer in ("zhit", "zhit with gc.freeze"):
+        served = library.Document if peer == "zhit" else library.FrozenDocument
+        pool = zhit.Pool(served, processes=PROCESSES, wait=PATIENCE_SECONDS)
         pool.start()
 
         def request(source: object) -> object:

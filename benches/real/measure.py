@@ -8,17 +8,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from pool import PROCESSES, THREADS
+from pool import THREADS
 from pool import measure as pool
 from rounds import Figures, Plan
 
-OURS = ("zhit", "zhit.Executor")
+FROZEN = "zhit with gc.freeze"
+OURS = ("zhit", FROZEN, "zhit.Executor")
 STANDARD = "ProcessPoolExecutor"
 PEERS = (*OURS, STANDARD, "pebble")
 DIRECT = "the work alone"
 TURN_SECONDS = 0.35
 ROW_SECONDS = 12
-PROBES = 3  # Direct calls that estimate the duration of the work.
 
 
 class Library(NamedTuple):
@@ -45,23 +45,21 @@ LIBRARIES = (
 )
 
 
-def requests_for(caller: pool.Pages, size: int, seconds: float) -> int:
-    """Returns how many requests keep a pool busy for about this long."""
-    work: float = min(caller.ask(size, 1, False) for _ in range(PROBES))
-    return THREADS * math.ceil(seconds * PROCESSES / work / THREADS)
-
-
 def measure_row(plan: Plan, callers: dict[str, pool.Pages], load: Load) -> Figures:
-    requests = requests_for(callers[STANDARD], load.size, TURN_SECONDS * plan.scale)
-
-    def turn(subject: str) -> float:
+    def time_per_request(subject: str, requests: int) -> float:
         if subject == DIRECT:
-            return float(callers[STANDARD].ask(load.size, requests // THREADS, False))
+            return float(callers[STANDARD].ask(load.size, requests, False))
         return float(callers[subject].ask(load.size, requests, True))
 
-    for peer in PEERS:
-        turn(peer)  # Warms up.
-    return plan.medians(str(load), (*PEERS, DIRECT), turn, [(ours, STANDARD) for ours in OURS])
+    def requests_per_turn(subject: str) -> int:
+        """One subject can be ten times slower than another, so each gets its own number."""
+        time_per_request(subject, THREADS)  # Warms up.
+        estimate = time_per_request(subject, THREADS)
+        return THREADS * math.ceil(TURN_SECONDS * plan.scale / estimate / THREADS)
+
+    requests = {subject: requests_per_turn(subject) for subject in (*PEERS, DIRECT)}
+    pairs = [(ours, STANDARD) for ours in OURS]
+    return plan.medians(str(load), requests, lambda subject: time_per_request(subject, requests[subject]), pairs)
 
 
 def measure(plan: Plan, python: Path) -> dict[Load, Figures]:
@@ -69,6 +67,8 @@ def measure(plan: Plan, python: Path) -> dict[Load, Figures]:
     for library in LIBRARIES[: plan.sizes.most_libraries]:
         with contextlib.ExitStack() as stack:
             callers = {peer: stack.enter_context(pool.running(python, plan.program, "real.caller", peer, library.name)) for peer in PEERS}
-            for load in Load(library, library.small), Load(library, library.large):
+            sizes = [library.small, library.large] if plan.sizes.has_large_requests else [library.small]
+            for size in sizes:
+                load = Load(library, size)
                 rows[load] = measure_row(plan, callers, load)
     return rows

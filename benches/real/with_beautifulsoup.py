@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from importlib import import_module
 
+from .freezing import Freezing
+
 bs4 = import_module("bs4")
 
 
@@ -16,6 +18,10 @@ class Document:
 
     def links(self) -> list[str]:
         return [link["href"] for link in self.tree.find_all("a")]
+
+
+class FrozenDocument(Freezing, Document):
+    pass
 
 
 def source(links: int) -> str:

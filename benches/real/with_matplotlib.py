@@ -6,6 +6,8 @@ import io
 import math
 from importlib import import_module
 
+from .freezing import Freezing
+
 Figure = import_module("matplotlib.figure").Figure
 Line2D = import_module("matplotlib.lines").Line2D
 MOST_SPARKLINE_POINTS = 100
@@ -24,6 +26,10 @@ class Document:
         file = io.BytesIO()
         self.figure.savefig(file, format="png")
         return file.getvalue()
+
+
+class FrozenDocument(Freezing, Document):
+    pass
 
 
 def source(points: int) -> list[float]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from importlib import import_module
 
+from .freezing import Freezing
+
 openpyxl = import_module("openpyxl")
 
 
@@ -18,6 +20,10 @@ class Document:
 
     def total(self, column: str) -> float:
         return float(sum(cell.value for cell in self.workbook.active[column]))
+
+
+class FrozenDocument(Freezing, Document):
+    pass
 
 
 def source(rows: int) -> int:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import io
 from importlib import import_module
 
+from .freezing import Freezing
+
 pandas = import_module("pandas")
 
 
@@ -17,6 +19,10 @@ class Document:
 
     def totals(self, group: str) -> dict[str, float]:
         return dict(self.frame.groupby(group)["price"].sum().to_dict())
+
+
+class FrozenDocument(Freezing, Document):
+    pass
 
 
 def source(rows: int) -> bytes:

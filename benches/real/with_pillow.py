@@ -6,6 +6,8 @@ import io
 from importlib import import_module
 from typing import Any
 
+from .freezing import Freezing
+
 Image = import_module("PIL.Image")
 
 
@@ -21,6 +23,10 @@ class Document:
 
     def shrink(self, factor: int) -> bytes:
         return jpeg(self.image.resize((self.image.width // factor, self.image.height // factor)))
+
+
+class FrozenDocument(Freezing, Document):
+    pass
 
 
 def source(width: int) -> bytes:

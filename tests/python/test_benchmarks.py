@@ -1,5 +1,6 @@
-"""The statistics of the benchmarks, with simulated machines."""
+"""The statistics and the method of the benchmarks, with simulated machines and peers."""
 
+import importlib
 import random
 from pathlib import Path
 
@@ -47,3 +48,45 @@ def test_too_few_rounds_claim_no_spread(benches):
     ratios, _ = benches
     ratio = ratios.Ratio.of(ratios.Figure.of([3] * 5), ratios.Figure.of([2] * 5))
     assert (str(ratio), ratio.low < 1 < ratio.high) == ("1.50", True)
+
+
+@pytest.fixture
+def load(benches):
+    return importlib.import_module
+
+
+class ScriptedPeer:
+    """Gives these answers to its requests, in order, and then repeats the last one. None is a failure."""
+
+    def __init__(self, *answers, processes=1):
+        self.answers, self.processes = list(answers), processes
+
+    def page(self, data, calls):
+        answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
+        if answer is None:
+            raise ConnectionError
+        return [answer]
+
+
+def test_a_recovery_lasts_until_a_new_process_answers(load):
+    peer = ScriptedPeer(100, None, None, None, 101, "not asked")
+    assert isinstance(load("pool.faults").fault(peer, "crash", 60), float)
+    assert peer.answers == ["not asked"]
+
+
+def test_a_survivor_does_not_count_as_a_recovery(load):
+    fault = load("pool.faults").fault
+    with pytest.raises(SystemExit, match="a survivor would answer"):
+        fault(ScriptedPeer(100, None, 101, processes=2), "crash", 60)
+    with pytest.raises(SystemExit, match="the old process has answered"):
+        fault(ScriptedPeer(100, None, 100), "hang", 60)
+
+
+def test_measuring_one_section_keeps_the_figures_and_versions_of_the_others(load):
+    page, run = load("page"), load("run")
+    headings = [section.heading for section in load("sections").SECTIONS.values()]
+    before = run.PAGE.read_text()
+    result = page.Page(before, headings, load("rounds").Sizes())
+    assert result.text() == before
+    result.replace("Jobs", ["a new version", "new figures"])
+    assert page.sections_of(result.text()) == {**page.sections_of(before), "Jobs": "a new version\n\nnew figures"}
