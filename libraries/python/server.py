@@ -52,6 +52,9 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
+ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
+ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
 ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
 STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
 DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
@@ -103,6 +106,7 @@ _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A),
 _CO_VARARGS = 0x04  # As in `inspect`.
 _retirement: threading.Event | None = None  # Replaces that memory in the servers that a `Pool` starts without the program.
 _before_first_hit: list[Callable[[], None]] = []  # Only a copy of a template has such a step.
+_thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks the first.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
 
 
@@ -1423,6 +1427,7 @@ def _free(states: list[Any], resource: object = None) -> None:
         states.clear()
         return
     with _freeing:
+        began_at = _thread_time()
         was_enabled = gc.isenabled()
         gc.disable()  # Otherwise another thread could collect the state first.
         try:
@@ -1433,6 +1438,48 @@ def _free(states: list[Any], resource: object = None) -> None:
         finally:
             if was_enabled:
                 gc.enable()
+        _freeze_advice.count_collection(_thread_time() - began_at)
+
+
+class _FreezeAdvice:
+    """Logs once that `gc.freeze()` would help, if the full collections of `_free` take most of the CPU time. Use it under `_freeing`."""
+
+    def __init__(self) -> None:
+        self._is_logged = False
+        self._collections = 0
+        self._seconds = 0.0  # The CPU time of these collections.
+        self._began_at = 0.0  # The process's CPU time before the first of them.
+
+    def count_collection(self, seconds: float) -> None:
+        if self._is_logged:
+            return
+        if not self._collections:
+            self._began_at = time.process_time() - seconds
+        self._collections += 1
+        self._seconds += seconds
+        if self._collections == ADVICE_COLLECTIONS:
+            self._judge(time.process_time() - self._began_at)
+            self._collections = 0
+            self._seconds = 0.0
+
+    def _judge(self, total_seconds: float) -> None:
+        if not total_seconds or self._seconds <= total_seconds * ADVICE_SHARE:
+            return
+        # No bytecode may run while the list exists: its references would break a tuple that another thread is building.
+        survivors = next(map(len, map(gc.get_objects, [None])))
+        if survivors < ADVICE_OBJECTS:
+            return
+        self._is_logged = True
+        with contextlib.suppress(OSError, ValueError, AttributeError):  # The program may have no stderr.
+            sys.stderr.write(
+                f"zhit: freeing reference cycles took {self._seconds / total_seconds:.0%} of this server's recent CPU time, because each "
+                f"garbage collection scans {survivors:,} long-lived objects; to skip them, call gc.freeze() at the end of setup "
+                "(cycles that exist at that moment are never freed)\n"
+            )
+            sys.stderr.flush()
+
+
+_freeze_advice = _FreezeAdvice()
 
 
 def _leaves_garbage(root: list[Any], resource: object) -> bool:

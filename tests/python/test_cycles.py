@@ -1,92 +1,167 @@
-"""A server with one slot frees reference cycles without visiting its whole heap, and programs notice nothing but the time."""
+"""A server frees reference cycles on the thread of their Hit, and recommends `gc.freeze()` if that takes most of its time."""
 
 import importlib
+import random
 
 import pytest
 import zhit
-from support import equal
+from support import ROOT, equal
 
 everywhere = pytest.mark.modes("program", "children", "python39", "python314")
 
 BOOKS = """
-import ctypes, functools, gc, os, signal, zhit.server
+import gc, threading, time, zhit.server
 
-LOADED, alive, cache, visits = [], set(), [], []
+LOADED, alive, cache, deaths = [], set(), {}, {}
+hit = 0
 
-class Cycle:
+class Thing:
     def __init__(self, name, *parts):
-        self.name, self.me, self.parts = name, self, list(parts)
+        self.name, self.parts, self.thread = name, list(parts), threading.get_ident()
         alive.add(name)
     def __del__(self):
         alive.discard(self.name)
+        deaths[self.name] = hit, self.thread == threading.get_ident()
 
-class Farewell(Cycle):
-    def __del__(self, mkdir=os.mkdir):
-        mkdir(self.name)
+class Cycle(Thing):
+    def __init__(self, name, *parts):
+        super().__init__(name, self, *parts)
 
 def is_frozen():
     return not any(each is LOADED for each in gc.get_objects())
 
-def count_visit(phase, info):
-    if phase == "stop" and info["generation"] == 2 and not is_frozen():
-        visits.append(1)
-
-def nested(depth, item):
-    return [nested(depth - 1, item)] if depth else item
-
-class Alarm:
-    # The signal arrives during the collection, because this destructor runs no bytecode and does not check for signals.
-    __del__ = staticmethod(functools.partial(ctypes.CDLL(None)["raise"], int(signal.SIGALRM)))
-    def __init__(self):
-        self.me = self
-
-def is_interrupted(generation):
-    signal.signal(signal.SIGALRM, lambda *_: 1 / 0)
-    try:
-        Alarm()
-        gc.collect(generation)
-        is_frozen()
-    except ZeroDivisionError:
-        return True
+def spend(seconds):
+    end = time.process_time() + seconds
+    while time.process_time() < end:
+        pass
 
 class Book:
     @classmethod
+    def setup(cls, source):
+        exec(source, globals())
+    @classmethod
     def ask(cls, source):
-        eval(source)
+        return eval(source)
     def run(self, source):
         exec(source, globals(), {"self": self})
     def get(self, source):
         return eval(source)
 """
 
+REFERENCE_COMMIT = "cb570006"  # Release 0.8.0.
+USE_REFERENCE = "import reference_server; zhit.server._free = reference_server._free"
 CYCLE = "self.sheet = Cycle('sheet', self)"
-
-
-class Books:
-    def __init__(self, pool):
-        self.pool = pool
-
-    def run(self, *sources):
-        for source in sources:
-            with self.pool.open() as book:
-                book.run(source)
-
-    def get(self, source):
-        with self.pool.open() as book:
-            return book.get(source)
+ADVICE = "call gc.freeze() at the end of setup"
+FEW_COLLECTIONS = "zhit.server.ADVICE_COLLECTIONS = 10"
+LARGE_HEAP = "LOADED += [[number] for number in range(200_000)]"
 
 
 @pytest.fixture
-def books(here, request):
+def books(here):
+    """Returns a function that creates a pool whose `setup` runs some statements."""
     here.write("cyclic_books.py", BOOKS)
     importlib.invalidate_caches()
-    with zhit.Pool("cyclic_books:Book", wait=60, **getattr(request, "param", {})) as pool:
-        yield Books(pool)
+    return lambda *setup, **options: zhit.Pool("cyclic_books:Book", wait=60, setup_args=("\n".join(setup),), **options)
+
+
+def run(pool, *sources):
+    for source in sources:
+        with pool.open() as book:
+            book.run(source)
+
+
+def get(pool, source):
+    with pool.open() as book:
+        return book.get(source)
+
+
+def random_hit(rng, number):
+    """Returns statements that create, cache, link and drop objects. Each object's name is unique."""
+    statements = [f"global hit; hit = {number}"]
+    for step in range(rng.randrange(5)):
+        new = f"{rng.choice(['Thing', 'Cycle', 'Cycle'])}('{number}.{step}')"
+        key = rng.randrange(4)
+        choices = [
+            f"self.part{step} = {new}",
+            f"self.part{step} = Thing('{number}.{step}', self)",
+            f"cache[{key}] = {new}",
+            f"cache[{key}] = self.part{step} = {new}",
+            f"cache[{key}] = Cycle('{number}.{step}', cache.get({rng.randrange(4)}))",
+            f"self.part{step} = cache.get({key})",
+            f"self.part{step} = cache.pop({key}, None)",
+            f"cache.pop({key}, None)",
+            new,
+        ]
+        statements.append(rng.choice(choices))
+    return "\n".join(statements)
+
+
+def deaths_in(pool, seed):
+    """Maps the name of each freed object to the Hit that freed it, and to whether it died on the thread that created it."""
+    rng = random.Random(seed)
+    with pool:
+        for number in range(120):
+            run(pool, random_hit(rng, number))
+            if rng.random() < 0.1:  # Another thread collects whatever the end of this Hit has left behind.
+                get(pool, "None")
+                pool.ask_all("ask", "gc.collect()")
+        return get(pool, "deaths")
+
+
+@pytest.fixture
+def reference(here):
+    if not here.run("git", "-C", ROOT, "cat-file", "-t", REFERENCE_COMMIT, code=None):
+        pytest.skip("needs the history of the repository")
+    here.write("reference_server.py", here.run("git", "-C", ROOT, "show", f"{REFERENCE_COMMIT}:libraries/python/server.py"))
 
 
 @everywhere
-def test_a_dropped_cycle_is_freed_with_the_next_state(books):
-    books.run("gc.disable(); cache.append(Cycle('old'))", CYCLE, CYCLE)
-    equal(books.get("alive, is_frozen(), gc.callbacks"), ({"old"}, False, []))
-    books.run(f"{CYCLE}; cache.clear()")
-    equal(books.get("alive"), set())
+@pytest.mark.needs("git")
+@pytest.mark.usefixtures("reference")
+@pytest.mark.parametrize("seed", range(3))
+def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, seed):
+    manual = "gc.disable()"  # Automatic collections would make the two runs differ.
+    expected = deaths_in(books(manual, USE_REFERENCE), seed)
+    actual = deaths_in(books(manual), seed)
+    assert len(expected) > 100
+    for name, (hit, is_on_own_thread) in expected.items():
+        assert name in actual, f"{name} was never freed"
+        assert actual[name][0] <= hit, f"{name} was freed late"
+        assert actual[name][1] or not is_on_own_thread, f"{name} was freed on another thread"
+
+
+@everywhere
+def test_a_server_leaves_the_collector_as_it_is(books):
+    with books() as pool:
+        run(pool, CYCLE, CYCLE)
+        equal(get(pool, "alive, is_frozen(), gc.callbacks, gc.isenabled()"), (set(), False, [], True))
+
+
+@everywhere
+def test_freezing_in_setup_keeps_only_the_cycles_of_that_moment(books):
+    with books("cache[0] = Cycle('early')", "gc.freeze()") as pool:
+        run(pool, "cache[1] = Cycle('late')", CYCLE, f"{CYCLE}; cache.clear()")
+        equal(get(pool, "alive, is_frozen()"), ({"early"}, True))
+
+
+@pytest.mark.modes("program", "children", "python314")
+def test_costly_collections_are_logged_once(books, capfd, monkeypatch):
+    monkeypatch.setenv("PYTHONWARNINGS", "error")
+    with books(FEW_COLLECTIONS, LARGE_HEAP) as pool:
+        run(pool, *[CYCLE] * 35)
+    equal(capfd.readouterr().err.count(ADVICE), 1)
+
+
+@pytest.mark.parametrize(
+    ("setup", "source", "hits"),
+    [
+        pytest.param(LARGE_HEAP, CYCLE, 9, id="few Hits"),
+        pytest.param(LARGE_HEAP, "self.sheet = Thing('sheet')", 25, id="no cycle"),
+        pytest.param("", f"{CYCLE}; began = time.process_time(); gc.collect(); spend(3 * (time.process_time() - began))", 12, id="busy"),
+        pytest.param("zhit.server.ADVICE_SHARE = 0; gc.freeze()", CYCLE, 25, id="already frozen"),
+    ],
+)
+def test_there_is_no_advice_if_freezing_would_gain_little(books, capfd, setup, source, hits):
+    with books(FEW_COLLECTIONS, setup) as pool:
+        run(pool, *[source] * hits)
+    assert ADVICE not in capfd.readouterr().err
