@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
 from zhit import _warning, server
-from zhit._serve import databases, shared_memory, traces
+from zhit._serve import breakpoints, databases, shared_memory, traces
 from zhit._serve.ending import Ending
 from zhit._serve.session import Session, call_classmethod
 from zhit._wire import classes
@@ -104,5 +104,5 @@ def _reporting(report: Report) -> Iterator[None]:
     try:
         yield
     except BaseException as error:
-        report(error)
+        report(breakpoints.explained(error))
         raise

@@ -14,7 +14,7 @@ from types import GeneratorType, MemberDescriptorType
 from typing import Any, Literal, Union
 
 from zhit import _warning
-from zhit._serve import annotated, forwarding, functions, naming, refusals, traces
+from zhit._serve import annotated, breakpoints, forwarding, functions, naming, refusals, traces
 from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
@@ -181,6 +181,8 @@ class Session:
 
     def _error_reply(self, error: BaseException, request: Request | None = None) -> Packed:
         _exit_if_child(error)
+        if self._is_server:
+            error = breakpoints.explained(error)
         if not (is_ordinary := request and self._is_ordinary(error, request)):
             self._namer.raised(error)
         refusals.explain(error)
@@ -579,7 +581,7 @@ def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> byte
     except BaseException as error:  # noqa: BLE001 - the page gets it
         _exit_if_child(error)
         refusals.explain(error)
-        return to_base64(pack_error(error, may_pickle=form == _PICKLE))
+        return to_base64(pack_error(breakpoints.explained(error), may_pickle=form == _PICKLE))
 
 
 def _takes_plain_arrays(request: Request) -> bool:
