@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -277,6 +278,37 @@ def test_a_copy_that_the_worker_no_longer_needs_exits_silently(site, entries):
 
 
 # The remains of the imports
+
+
+SLOW_TEMPLATE = """
+import time
+
+def wait_for(name):
+    print(f"{os.getpid()} waits for {name}", file=sys.stderr, flush=True)
+    while not os.path.exists(name):
+        time.sleep(0.01)
+
+wait_for("may-load")
+os.register_at_fork(after_in_child=lambda: wait_for("may-serve"))
+"""
+SLOW_AFTER_S = 5  # The default of --patience.
+
+
+@pytest.mark.slow
+def test_the_time_that_a_template_takes_to_load_does_not_count_against_its_copy(site):
+    served = Served(site, SLOW_TEMPLATE, "--processes", "1")
+
+    def wait_until_called_slow(name):
+        pid = eventually(f"a process waits for {name}", lambda: re.search(rf"(\d+) waits for {name}", served.log()))[1]
+        eventually("that process is called slow", lambda: re.search(rf"WARN.*\(pid {pid}\).* still ", site.log(served.name, notes=True)))
+
+    wait_until_called_slow("may-load")
+    released_at = time.monotonic()
+    site.write("may-load", "")
+    wait_until_called_slow("may-serve")
+    assert time.monotonic() - released_at >= SLOW_AFTER_S  # A busy machine can only add to this time.
+    site.write("may-serve", "")
+    equal(served("TEMPLATE != os.getpid()"), True)
 
 
 def test_a_thread_causes_one_warning(site):

@@ -123,6 +123,11 @@ impl Probe {
         self
     }
 
+    /// Restarts the clock for a process that started after the probe was created, such as a copy that waited for its template.
+    pub(super) const fn on_process_started(&mut self, now: Moment) {
+        self.began_at = now;
+    }
+
     /// Call [`check`](Self::check) when this connection has input.
     pub(super) const fn awaited(&self) -> Option<&OwnedFd> {
         match &self.step {

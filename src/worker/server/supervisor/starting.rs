@@ -166,6 +166,9 @@ impl Supervisor {
         }
         let watched = self.watched.entry(id).or_default();
         (watched.process, watched.awaited) = (Some(process), None);
+        if let Some(probe) = &mut watched.probe {
+            probe.on_process_started(now);
+        }
     }
 
     /// Creates the socket of a server if it has none. Returns a connection to it.
