@@ -65,7 +65,7 @@ def main() -> None:
         recorder.move_to(_join(door)[0])
         ending.handle_signals()
         if is_sandboxed:
-            refusals.Process.home = os.getcwd()
+            refusals.on_copy()
         if plan["recipe"]["name"] == functions.NAME:
             functions.name_process()
 

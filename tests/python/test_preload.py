@@ -579,6 +579,20 @@ def test_a_copy_in_a_sandbox_has_its_own_folder_and_reads_that_of_the_template(h
     assert first[0] != second[0]
 
 
+@pytest.mark.parametrize(
+    "expression", ["open(f'{HOME}/new', 'w')", "open(f'{HOME}/model', 'a')", "open('new', 'w').close() or os.rename('new', f'{HOME}/new')"]
+)
+def test_a_note_explains_a_path_that_was_remembered_during_preload(here, expression):
+    with pool_with(PROBES, sandbox=True) as pool:
+        with pytest.raises(PermissionError) as remembered:
+            pool.call("run", expression)
+        with pytest.raises(PermissionError) as other:
+            pool.call("run", f"open({str(here.folder / 'new')!r}, 'w')")
+    notes, other_notes = str(remembered.value.__notes__), str(other.value.__notes__)
+    assert "remembered during preload" in notes and "write=" not in notes, notes
+    assert "preload" not in other_notes and "write=" in other_notes, other_notes
+
+
 def test_a_sandbox_with_more_slots_warns(site):
     user = User(site, "'lib:Lib', preload=True, sandbox=True, max_hits=1, slots=2")
     assert isinstance(user(), int)

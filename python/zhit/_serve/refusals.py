@@ -23,6 +23,10 @@ _OF_SHARED_MEMORY = ("multiprocessing.synchronize", "multiprocessing.shared_memo
 _NETWORK = "To allow IPv4 and IPv6, pass zhit.Sandbox(network=True)"
 _GROUPS = "It refuses new process groups and sessions, as with os.setpgrp or start_new_session; no argument allows them"
 _CHMOD = "Modes, owners and times cannot change. To let such calls report success, pass zhit.Sandbox(ignore_chmod=True)"
+_TEMPLATE = (
+    "This path is in the template's private directory, which its copies can only read, so it was remembered during preload. "
+    "Look up the temporary, home or working directory in setup or in the method instead"
+)
 
 
 class Process:
@@ -30,6 +34,7 @@ class Process:
     allowed: Mapping[str, Any] = {"read": [], "write": [], "network": False, "ignore_chmod": False, "user_home": ""}
     files: dict[str, tuple[int, int] | None] = {}  # noqa: RUF012  # By each allowed path, the file that got the kernel's rule.
     home = ""
+    template_home: str | None = None  # Set in a copy of a template.
     started = 0.0
 
 
@@ -37,6 +42,12 @@ def remember(allowed: Mapping[str, Any] | None) -> None:
     """Call this at the start of a server in a sandbox. The keeper of 0.7.0 does not tell what it allows."""
     Process.allowed, Process.home, Process.started = allowed or Process.allowed, os.getcwd(), time.time()
     Process.files = {path: _identity(path) for path in (*Process.allowed["read"], *Process.allowed["write"])}
+
+
+def on_copy() -> None:
+    """Call this in a new copy of a template, once it has entered its own private directory."""
+    Process.template_home = Process.home
+    Process.home = os.getcwd()
 
 
 def explain(error: BaseException, loaded: str | None = None) -> None:
@@ -113,13 +124,15 @@ def _for_refusal(error: PermissionError, path: str | None, module: str) -> str |
     if path is None:
         return "zhit.Sandbox allows files with read= and write="
     real = os.path.realpath(path)
+    paths = [real, *([os.fsdecode(error.filename2)] if isinstance(error.filename2, (str, bytes, os.PathLike)) else [])]
+    if module != "subprocess" and any(_belongs_to_template(each) for each in paths):
+        return _TEMPLATE
     if replaced := next((each for each, was in Process.files.items() if _is_below(real, [each]) and _identity(each) != was), None):
         return _replaced(replaced)
     if os.path.exists(real) and not _can_read(real):
         return _for_unreadable(real)
     if module == "subprocess":
         return "It may read this program. To run, it needs the mode x, a file system without noexec, and a readable interpreter"
-    paths = [real, *([os.fsdecode(error.filename2)] if isinstance(error.filename2, (str, bytes, os.PathLike)) else [])]
     if all(_is_below(each, [Process.home, *Process.allowed["write"]]) for each in paths):
         return "It may write to this path. Check the owner and the mode. To rename or remove a file, it must also have its folder in write="
     return "It may not write there. Use the working directory, or add a folder that holds only such files to zhit.Sandbox(write=[...])"
@@ -149,6 +162,10 @@ def _for_missing(path: str) -> str | None:
 def _replaced(path: str) -> str:
     remedy = ", or allow a folder that holds only this file" if os.path.isfile(path) and not path.startswith("/etc/") else ""
     return f"{path} was replaced after this server's start, and the sandbox allows only the old one. Restart the pool{remedy}"
+
+
+def _belongs_to_template(path: str) -> bool:
+    return Process.template_home is not None and _is_below(path, [Process.template_home])
 
 
 def _is_below(path: str, folders: Iterable[str]) -> bool:
