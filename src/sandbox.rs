@@ -4,11 +4,12 @@
 mod doubts;
 mod paths;
 mod resolved;
+mod sqlite;
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use tracing::warn;
 
 use self::paths::Link;
 use self::resolved::Resolved;
+use self::sqlite::ReservedNumber;
 use crate::layout::{Allowed, Handler, Place};
 use crate::os::confinement::{Confinement, Grant, Guards};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
@@ -51,6 +53,9 @@ pub struct Sandbox {
     /// Has the private directories.
     base: Mutex<Arc<TemporaryBase>>,
     homes: AtomicU64,
+    /// The number under which a template has its private directory open. `None` if the user passes on their own `SQLITE_TMPDIR`, or
+    /// if the limit of open files is too low.
+    home_fd: Option<ReservedNumber>,
     has_advised: Once,
 }
 
@@ -116,6 +121,12 @@ impl Sandbox {
             )
         })?;
         let base = Arc::new(base);
+        let passes_sqlite_dir = allowed.env.iter().any(|name| name == sqlite::VARIABLE);
+        let home_fd = if passes_sqlite_dir && std::env::var_os(sqlite::VARIABLE).is_some() {
+            None
+        } else {
+            ReservedNumber::new().ok()
+        };
         let sandbox = Self {
             allowed: allowed.clone(),
             guards,
@@ -125,6 +136,7 @@ impl Sandbox {
             parent,
             base: Mutex::new(Arc::clone(&base)),
             homes: AtomicU64::new(0),
+            home_fd,
             has_advised: Once::new(),
         };
         sandbox.check_links()?;
@@ -170,6 +182,9 @@ impl Sandbox {
         let mut enclose = || {
             let home = self.new_home(role)?;
             let mut cell = self.enclose_in(Arc::clone(&home), command, further(&home))?;
+            if let Some(number) = home.fd {
+                command.env(sqlite::VARIABLE, sqlite::path_of(number));
+            }
             if let Some(socket) = &self.allowed.keeper {
                 let keeper = rustix::io::fcntl_dupfd_cloexec(UnixStream::connect(socket)?, FIRST_OTHER_FD)?;
                 command.env(KEEPER_VARIABLE, keeper.as_raw_fd().to_string());
@@ -247,7 +262,10 @@ impl Sandbox {
         let mut home = Home::new(path, &base);
         match role {
             Role::Alone => {}
-            Role::Template => home.resolved = Some(self.resolve()?),
+            Role::Template => {
+                home.resolved = Some(self.resolve()?);
+                home.fd = self.home_fd.as_ref().map(ReservedNumber::get);
+            }
             Role::CopyOf(template) => {
                 (home.resolved, home.program) = (template.resolved.clone(), template.program.clone());
             }
@@ -339,6 +357,7 @@ pub struct Home {
     program: OnceLock<Option<PathBuf>>,
     /// Set for a template and its copies.
     resolved: Option<Arc<Resolved>>,
+    fd: Option<RawFd>,
 }
 
 impl Home {
@@ -349,12 +368,18 @@ impl Home {
             base,
             program,
             resolved: None,
+            fd: None,
         }
     }
 
     /// Its absolute path.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// For a template, the number under which it must have this directory open. Each copy gets its own directory under that number.
+    pub const fn fd(&self) -> Option<RawFd> {
+        self.fd
     }
 
     /// Whether no cleaner has removed the directory that has all private ones.

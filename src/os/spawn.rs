@@ -64,6 +64,8 @@ pub struct Outfit {
     /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`], [`KEEPER_VARIABLE`] and
     /// [`TEMPLATE_VARIABLE`] name.
     pub files: [OwnedFd; 4],
+    /// A number under which it opens its working directory. This process must hold the number with a file that the child does not need.
+    pub directory_fd: Option<RawFd>,
     /// Two words into which it writes its group and start time before exec. So its processes can be found even if this process dies at
     /// once (rule L21).
     pub group_record: Option<Words>,
@@ -79,6 +81,7 @@ impl Outfit {
     pub const fn of(files: [OwnedFd; 4]) -> Self {
         Self {
             files,
+            directory_fd: None,
             group_record: None,
             allows_debuggers: false,
             core_files: None,
@@ -116,6 +119,9 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         if let Some(dir) = &dir {
             chdir(dir.as_c_str())?;
         }
+        if let Some(number) = outfit.directory_fd {
+            open_working_directory(number)?;
+        }
         setpgid(None, None)?;
         if outfit.allows_debuggers {
             // Kernels without this rule refuse the call.
@@ -128,7 +134,7 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         restore_file_limit(file_limit);
         keep_no_files_from(FIRST_OTHER_FD);
         give_control(control.as_raw_fd())?;
-        for fd in inherited.into_iter().flatten() {
+        for fd in inherited.into_iter().flatten().chain(outfit.directory_fd) {
             // SAFETY: fcntl(2) takes numbers and touches no memory.
             unsafe { libc::fcntl(fd, libc::F_SETFD, 0) };
         }
@@ -228,6 +234,17 @@ fn restore_file_limit(original: Option<Rlimit>) {
         // The system always allows to lower a soft limit.
         let _ = setrlimit(Resource::Nofile, original);
     }
+}
+
+/// Runs in the child: replaces the descriptor `number` with one for the working directory.
+fn open_working_directory(number: RawFd) -> io::Result<()> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let directory = rustix::fs::open(c".", flags, Mode::empty())?;
+    // SAFETY: dup2(2) takes numbers and touches no memory. Nothing else in the child uses `number`; see `Outfit::directory_fd`.
+    if unsafe { libc::dup2(directory.as_raw_fd(), number) } < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(())
 }
 
 /// Runs in the child: moves its end of the control pipe to descriptor 3.

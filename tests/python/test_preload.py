@@ -1,6 +1,7 @@
 """`preload=`: each server is a copy of a template, and behaves like any other server. Where a plain fork goes wrong, a copy does not."""
 
 import ast
+import ctypes.util
 import gzip
 import os
 import re
@@ -12,6 +13,7 @@ import sys
 import time
 from pathlib import Path
 
+import fixtures
 import pytest
 import zhit
 from pools import IN_PROCESS, User, host, pool_of, status, wait_for_end
@@ -591,6 +593,103 @@ def test_a_note_explains_a_path_that_was_remembered_during_preload(here, express
     notes, other_notes = str(remembered.value.__notes__), str(other.value.__notes__)
     assert "remembered during preload" in notes and "write=" not in notes, notes
     assert "preload" not in other_notes and "write=" in other_notes, other_notes
+
+
+# SQLite's temporary files
+
+SORT = """
+def sort():
+    '''Sorts more rows than SQLite keeps in memory, and returns the directories of its temporary files.'''
+    import sqlite3
+    database = sqlite3.connect(":memory:")
+    database.execute("create table rows (number, text)")
+    database.executemany("insert into rows values (?, ?)", ((-number, "x" * 5000) for number in range(2000)))
+    open_cursor = database.execute("select * from rows order by number")
+    files = [os.path.realpath(f"/proc/self/fd/{number}") for number in range(100)]
+    database.close()
+    return {os.path.dirname(file) for file in files if "etilqs" in file}
+"""
+SORTS_AT_HOME = "sort() == {os.environ['HOME']}"
+READ_ONLY = "/usr/share"  # Only the sandbox keeps root from writing here, which SQLite cannot see in advance.
+
+SORTING_SERVER = r"""
+#include "zhit.h"
+
+/* Declared here, so that the test does not need SQLite's header. */
+typedef struct sqlite3 sqlite3;
+int sqlite3_initialize(void);
+int sqlite3_open(const char *path, sqlite3 **database);
+int sqlite3_exec(sqlite3 *database, const char *sql, int (*on_row)(void *, int, char **, char **), void *state, char **error);
+
+static const char SORT[] = "with recursive rows(n) as (select 1 union all select n + 1 from rows where n < 2000) "
+                           "select n, randomblob(5000) from rows order by -n";
+
+static void call(void *state, zhit_hit *hit) {
+    const char *directory = zhit_read_all(hit, NULL);
+    sqlite3 *database;
+    char *error = NULL;
+    if (!directory || chdir(directory) || sqlite3_open(":memory:", &database)) {
+        abort();
+    }
+    const char *reply = sqlite3_exec(database, SORT, NULL, NULL, &error) ? error : "sorted";
+    zhit_write(hit, reply, strlen(reply));
+}
+
+int main(void) {
+    zhit_server server = {.size = sizeof server, .call = call};
+    return sqlite3_initialize() || zhit_serve(&server, NULL);
+}
+"""
+
+
+@pytest.mark.parametrize(
+    "code",
+    ["import sqlite3", "", f"os.chdir({READ_ONLY!r}); assert {SORTS_AT_HOME}"],
+    ids=["imported by the template", "imported by the copy", "used by a template that changed its directory"],
+)
+def test_sqlite_sorts_in_the_private_directory_of_each_copy(here, code):
+    elsewhere = f"os.chdir({READ_ONLY!r}) or {SORTS_AT_HOME}"
+    equal(in_copies(SORT + code, SORTS_AT_HOME, elsewhere, sandbox=True), [True, True])
+
+
+def test_sqlite_sorts_in_the_child_of_a_copy(here):
+    program = f"import os{SORT}print({SORTS_AT_HOME})"
+    output = f"subprocess.check_output([sys.executable, '-c', {program!r}], cwd={READ_ONLY!r})"
+    equal(in_copies("import sqlite3", output, sandbox=True), [b"True\n"])
+
+
+@pytest.mark.parametrize("source", ["allowed variable", "template", "template, imported by the copy"])
+def test_sqlite_keeps_the_directory_that_the_user_chose(here, monkeypatch, source):
+    scratch = str(here.write("scratch/file", "").parent.resolve())
+    if source == "allowed variable":
+        monkeypatch.setenv("SQLITE_TMPDIR", scratch)
+        code = ""
+    else:
+        code = f"os.environ['SQLITE_TMPDIR'] = {scratch!r}\n"
+    if source != "template, imported by the copy":
+        code += "import sqlite3"
+    sandbox = zhit.Sandbox(write=[scratch], env=["SQLITE_TMPDIR"])
+    equal(in_copies(SORT + code, "sort()", sandbox=sandbox), [{scratch}])
+
+
+def test_a_template_may_reuse_the_descriptor_of_its_private_directory(here):
+    code = """
+NUMBER = int(os.path.basename(os.environ["SQLITE_TMPDIR"]))
+with open("model", "w") as file:
+    file.write("of the template")
+os.dup2(os.open("model", os.O_RDONLY), NUMBER)
+"""
+    equal(in_copies(code, "os.read(NUMBER, 100)", sandbox=True), [b"of the template"])
+
+
+@pytest.mark.needs("cc")
+def test_sqlite_sorts_in_the_copies_of_a_c_server(site):
+    if not (library := ctypes.util.find_library("sqlite3")):
+        pytest.skip("needs libsqlite3")
+    server = fixtures.c(SORTING_SERVER, f"-l:{library}", name="sorting.c")
+    site.worker("--sandbox", "--preload", "--processes", "1", "--max-hits", "1", "--server", "--", server)
+    for directory in ".", READ_ONLY:
+        equal(site.run("zhit", "client", "--wait", f"{PATIENCE}s", directory).strip(), "sorted")
 
 
 def test_a_sandbox_with_more_slots_warns(site):

@@ -165,6 +165,7 @@ impl Process {
         // Java's System.inheritedChannel() uses descriptor 0.
         let mut outfit = Outfit::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
         outfit.group_record = Some(equipment.group_record);
+        outfit.directory_fd = cell.as_ref().and_then(|cell| cell.home.fd());
         let program = Program::of(command);
         program.allow_reports(&mut outfit);
         let leader = Leader::start(command, outfit, cell)?;

@@ -23,6 +23,8 @@ pub(super) enum Substitute {
     Output,
     /// The same file, with its own position.
     Reopened,
+    /// The copy's private directory, in place of the template's.
+    Home,
 }
 
 pub(super) fn unreadable(error: &io::Error) -> String {
@@ -45,6 +47,7 @@ pub(super) fn descriptors(
         let target = Some(one.target.clone());
         let substitute = match one.usage {
             _ if target == listener => Substitute::Listener,
+            _ if is_home(process, &one) => Substitute::Home,
             Usage::Stateless => continue,
             _ if target == pipe || (is_sandboxed && outputs.contains(&target)) => Substitute::Output,
             Usage::Reads => Substitute::Reopened,
@@ -61,6 +64,12 @@ pub(super) fn descriptors(
         ));
     }
     Ok(replaced)
+}
+
+/// Whether this is the descriptor that the sandbox gave the template for its private directory. The program may have reused the number.
+fn is_home(process: &Process, one: &Descriptor) -> bool {
+    let home = process.leader.home();
+    home.is_some_and(|home| home.fd() == Some(one.number) && home.path() == one.target)
 }
 
 fn refusal(pid: u32, one: &Descriptor) -> String {

@@ -1,7 +1,8 @@
 //! The order for one copy, from the message to the template until the worker has adopted the copy.
 
+use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::process::Command;
 use std::sync::Arc;
 
@@ -94,6 +95,10 @@ impl Order {
                 // A thread of the template has closed it since.
                 Substitute::Reopened if !descriptor.is_open() => continue,
                 Substitute::Reopened => descriptor.open_again(),
+                Substitute::Home => match &cell {
+                    Some(cell) => File::open(cell.home.path()).map(OwnedFd::from),
+                    None => continue,
+                },
             };
             numbered.push((descriptor.number.to_string(), file?));
         }
