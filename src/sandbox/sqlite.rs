@@ -1,15 +1,15 @@
-//! Lets SQLite find the private directory of each copy of a template.
+//! Lets `SQLite` find the private directory of each copy of a template.
 //!
-//! Many versions of SQLite read `SQLITE_TMPDIR` and `TMPDIR` only once, so a copy would put its temporary files in the template's
+//! Many versions of `SQLite` read `SQLITE_TMPDIR` and `TMPDIR` only once, so a copy would put its temporary files in the template's
 //! directory, where it may not write. The template therefore gets a descriptor for its private directory, and `SQLITE_TMPDIR` names that
 //! descriptor in /proc. The worker replaces the descriptor in each copy. Unlike `.`, this path stays valid when a process changes its
-//! working directory, and SQLite falls back to `TMPDIR` in a process that has closed the descriptor.
+//! working directory, and `SQLite` falls back to `TMPDIR` in a process that has closed the descriptor.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
 
-/// SQLite prefers this variable to `TMPDIR`.
+/// `SQLite` prefers this variable to `TMPDIR`.
 pub(super) const VARIABLE: &str = "SQLITE_TMPDIR";
 
 /// The lowest number for the descriptor. A child process is unlikely to reuse it for another directory, and it still fits within a
