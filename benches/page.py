@@ -151,7 +151,7 @@ def recovery_section(results: recovery.Results, sizes: Sizes) -> Iterator[str]:
     yield paragraph(
         "By default, zhit starts a new interpreter, which has to import zhit and pypdfium2. With [`preload`](preload.md) it forks a "
         "process that has already imported them, as pebble and RPyC do. RPyC forks for every request anyway, and never stops the hung "
-        "process."
+        "process; its caller waits for a second deadline while closing the connection."
     )
 
 
@@ -169,7 +169,8 @@ def real_section(rows: dict[real.Load, Figures]) -> Iterator[str]:
     yield paragraph(
         "By default, `zhit.Pool` runs a full garbage collection to free an instance with "
         "[reference cycles](python-reference.md#reference-cycles). The column with `gc.freeze()` serves the same class, but calls that "
-        "function in `setup`, so the collection skips the imported libraries."
+        "function in `setup`, so the collection skips the imported libraries. zhit searches only part of a large instance for cycles, "
+        "so most large requests cause no such collection."
     )
     yield paragraph(
         f"The requests come from {THREADS} threads and run on {PROCESSES} warm processes. The table shows wall time divided by the "

@@ -9,6 +9,8 @@ import page
 
 BEGIN = "<!-- benches/run.py writes this table. -->\n"
 RIVALS_SHOWN = 2
+NO_RIVALS = ("ratio", "a lock", "the work alone")  # A rival runs the code in another process.
+POOL = "`zhit.Pool`"
 SECONDS = {"µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
@@ -18,16 +20,20 @@ class Row:
     section: str
     measure: str  # A row or a column of the section. The first table that has it counts.
     ours: str
+    option: str | None = None  # Also shows the figure of the subject "OURS with OPTION".
 
 
 ROWS = [
     Row("time per call, C to C", "A server in C", "call", "zhit `--processes 4`"),
     Row("time per call, Python to C++", "Ice and gRPC", "call", "zhit"),
-    Row("time per web request with five calls, Python to C++", "Ice and gRPC", "page", "zhit"),
-    Row("PDF web requests per second, Python", "A class in Python", "PDF requests a second", "`zhit.Pool`"),
-    Row("jobs per second at 2 ms each, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
-    Row("time to a new pool's first result, Python", "New processes", "first result", "`zhit.Executor`"),
-    Row("PDF jobs per second, each in a new process", "New processes", "jobs a second", "zhit"),
+    Row("time per web request with five calls, Python to C++ with `setup`", "Ice and gRPC", "page", "zhit"),
+    Row("time per web request with three trivial calls, Python", "A class in Python", "page", POOL),
+    Row("time per web request that fills a small openpyxl workbook", "Real libraries", "openpyxl, 160 rows", POOL, "`gc.freeze()`"),
+    Row("PDF web requests per second, Python", "A class in Python", "PDF requests a second", POOL),
+    Row("`Executor` jobs per second at 2 ms each, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
+    Row("time to replace a crashed process, Python", "Recovery in Python", "recovery from a crash", POOL, "`preload`"),
+    Row("time to a new `Executor`'s first result, Python", "New processes", "first result", "`zhit.Executor`"),
+    Row("PDF jobs per second, each in a new process, with `preload`", "New processes", "jobs a second", "zhit"),
 ]
 
 
@@ -54,12 +60,16 @@ def cost(cell: str) -> float | None:
 
 def line(row: Row, sections: dict[str, str]) -> list[str]:
     subjects = cells(sections[row.section], row.measure)
-    rivals = {name: cell for name, cell in subjects.items() if "zhit" not in name and name != "ratio"}
+    rivals = {name: cell for name, cell in subjects.items() if "zhit" not in name and name not in NO_RIVALS}
     ranked = sorted((score, name) for name, cell in rivals.items() if (score := cost(cell)) is not None)
     better = "lower" if subjects[row.ours].endswith(tuple(SECONDS)) else "higher"
+    ours = subjects[row.ours]
+    if row.option:
+        with_option = subjects[f"{row.ours} with {row.option}"]
+        ours += f", or {with_option} with {row.option}"
     return [
         f"{row.title} ({better} is better)",
-        subjects[row.ours],
+        ours,
         ", ".join(f"{name} {rivals[name]}" for _, name in ranked[:RIVALS_SHOWN]),
     ]
 
@@ -67,7 +77,7 @@ def line(row: Row, sections: dict[str, str]) -> list[str]:
 def with_table(readme: str, benchmarks: str) -> str:
     """Returns the README with the figures of this page."""
     sections = page.sections_of(benchmarks)
-    table = page.table(["zhit", "the fastest alternatives"], (line(row, sections) for row in ROWS))
+    table = page.table(["zhit", "the fastest alternatives that use another process"], (line(row, sections) for row in ROWS))
     before, _, rest = readme.partition(BEGIN)
     if not rest:
         raise LookupError(f"cannot find the table in the README; write this line before it: {BEGIN}")

@@ -77,7 +77,7 @@ def describe(plan: Plan, peers: list[str], was_busy: bool) -> str:
     if plan.row_seconds != ROW_SECONDS:
         rounds += f", with `--row-seconds {plan.row_seconds}`"
     if was_busy:
-        rounds += ", **on a busy machine, so rely on the ratios rather than the times**"
+        rounds += ", **on a busy machine, so the times are inflated and noisy**"
     programs = ", ".join([f"zhit {release(plan.program)} ({commit})", *peers])
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"

@@ -90,3 +90,11 @@ def test_measuring_one_section_keeps_the_figures_and_versions_of_the_others(load
     assert result.text() == before
     result.replace("Jobs", ["a new version", "new figures"])
     assert page.sections_of(result.text()) == {**page.sections_of(before), "Jobs": "a new version\n\nnew figures"}
+
+
+def test_the_readme_shows_a_figure_with_and_without_its_option_beside_other_processes(load):
+    readme, page = load("readme"), load("page")
+    figures = {"zhit": "567 ms", "zhit with `preload`": "35 ms", "a lock": "2 µs", "slow": "1.1 s", "broken": "fails", "fast": "82 ms"}
+    sections = {"Faults": page.table(["crash"], map(list, figures.items()))}
+    row = readme.Row("recovery", "Faults", "crash", "zhit", "`preload`")
+    assert readme.line(row, sections) == ["recovery (lower is better)", "567 ms, or 35 ms with `preload`", "fast 82 ms, slow 1.1 s"]
