@@ -1,4 +1,5 @@
 #!/usr/bin/env python3
+# In zhit's repository, edit the files in libraries/python/source/. libraries/join writes server.py from them.
 """The zhit server library for Python. `serve` runs your functions behind `zhit serve` and keeps each Hit on one thread.
 
 Install the zhit package and call `zhit.serve`, or copy this file into your project: it needs only the standard library. Running it as a
@@ -38,6 +39,8 @@ if sys.platform != "win32":  # The package imports this file on Windows, too.
 if TYPE_CHECKING:
     from typing_extensions import Buffer
 
+# Limits, error codes and fixed frames.
+
 PIECE = 1 << 16  # Large requests are read in pieces of so many bytes, and small pieces of a reply are sent together up to this size.
 FRAME_BYTES = 1 << 22  # The longest frame that this server sends.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body.
@@ -68,6 +71,9 @@ END = HEAD.pack(b"E", 0)  # The last frame of a reply.
 READY = HEAD.pack(b"Y", 0)  # Tells the worker that this server works.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
 PEEK_NOW = socket.MSG_PEEK | getattr(socket, "MSG_DONTWAIT", 0)
+
+
+# The types, exceptions and process-wide state that the rest of the server shares.
 
 State = TypeVar("State")  # Whatever your library keeps for one Hit.
 Resource = TypeVar("Resource")  # Whatever your library keeps for one thread: the result of `setup`.
@@ -108,6 +114,9 @@ _retirement: threading.Event | None = None  # Replaces that memory in the server
 _before_first_hit: list[Callable[[], None]] = []  # Only a copy of a template has such a step.
 _thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks the first.
 _freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
+
+
+# The entry point: `serve` prepares the process and runs a server.
 
 
 @overload
@@ -218,6 +227,39 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     server.run()
 
 
+class _Library(NamedTuple):
+    """The arguments of `serve` that describe the library."""
+
+    open: Callable[..., Any]
+    call: Callable[[Any, Any], Reply]
+    close: Callable[[Any], object] | None
+    broadcast: Callable[[bytes], Reply] | None
+    setup: Callable[[], object] | None
+    teardown: Callable[..., object] | None
+    stream: bool
+    finish_hits: bool
+
+
+def _enlarge_stacks() -> None:
+    """Gives new threads at least the stack of the main thread. Without a limit, glibc would give them only 2 MB."""
+    limit = getrlimit(RLIMIT_STACK)[0]
+    threading.stack_size(max(threading.stack_size(), UNLIMITED_STACK_BYTES if limit == RLIM_INFINITY else limit))
+
+
+def _keep_freed_memory() -> None:
+    """glibc returns freed memory to the kernel, and the next call then needs a page fault for each 4 KiB. After a large block is freed, it
+    keeps up to twice that size in each heap. Unlike `mallopt`, this still lets it adapt to larger blocks."""
+    from posix import environ  # A `Pool` notes each use of `os.environ`, and shares its servers only if callers agree in these variables.
+
+    is_tuned = any(name.startswith(b"MALLOC_") for name in environ) or b"glibc.malloc" in environ.get(b"GLIBC_TUNABLES", b"")
+    if environ.get(b"ZHIT_MEMORY_LIMIT") == b"0" and not is_tuned:
+        with contextlib.suppress(MemoryError):
+            bytes(KEPT_BYTES // 2)
+
+
+# The functions that user code calls to reach its caller or the worker.
+
+
 def progress(done: int, total: int = 0, text: str = "") -> None:
     """Reports the progress of the running request to the page. A `total` of 0 means unknown. Use this on the thread of `call`."""
     if not (0 <= done < 1 << 64 and 0 <= total < 1 << 64):
@@ -277,17 +319,7 @@ def _connection_of(function: str) -> _Connection:
     return thread.connection
 
 
-class _Library(NamedTuple):
-    """The arguments of `serve` that describe the library."""
-
-    open: Callable[..., Any]
-    call: Callable[[Any, Any], Reply]
-    close: Callable[[Any], object] | None
-    broadcast: Callable[[bytes], Reply] | None
-    setup: Callable[[], object] | None
-    teardown: Callable[..., object] | None
-    stream: bool
-    finish_hits: bool
+# The default server, which starts a thread for each connection.
 
 
 class _Server:
@@ -413,6 +445,39 @@ class _Server:
                 self._threads.discard(new)
                 print(f"cannot start a thread: {error}", file=sys.stderr)
                 time.sleep(RETRY_SECONDS)
+
+
+class _Bell:
+    """A pipe that wakes the threads that poll `file`."""
+
+    def __init__(self) -> None:
+        self.file, self._writer = os.pipe()
+        os.set_blocking(self.file, False)
+        os.set_blocking(self._writer, False)
+
+    def ring(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            os.write(self._writer, b"!")
+
+    def silence(self) -> None:
+        """Undoes one `ring`."""
+        with contextlib.suppress(BlockingIOError):
+            os.read(self.file, 1)
+
+
+def require_real_threads() -> None:
+    """Exits if greenlets have replaced threads. All Hits would then share one thread, and the state that a library keeps for it."""
+    for module, check, part in (("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")):
+        is_patched = getattr(sys.modules.get(module), check, None)
+        if is_patched and is_patched(part):
+            reason = f"cannot give each Hit its own thread: {module} has replaced threads by greenlets; remove the monkey patch"
+            if not _sockets:
+                sys.exit(reason)
+            print(reason, file=sys.stderr, flush=True)
+            os._exit(1)  # An orderly exit would wait for ever for a thread that began before the patch.
+
+
+# The server for `setup` and `teardown`, whose threads serve one Hit after another.
 
 
 class _LastingServer(_Server):
@@ -555,22 +620,7 @@ class _LastingServer(_Server):
             return None
 
 
-class _Bell:
-    """A pipe that wakes the threads that poll `file`."""
-
-    def __init__(self) -> None:
-        self.file, self._writer = os.pipe()
-        os.set_blocking(self.file, False)
-        os.set_blocking(self._writer, False)
-
-    def ring(self) -> None:
-        with contextlib.suppress(BlockingIOError):
-            os.write(self._writer, b"!")
-
-    def silence(self) -> None:
-        """Undoes one `ring`."""
-        with contextlib.suppress(BlockingIOError):
-            os.read(self.file, 1)
+# Calls the user's functions over the life of one Hit.
 
 
 def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
@@ -666,6 +716,9 @@ class _Hit:
         if self.states and self.library.close:
             _call_and_log(self.library.close, self.states[0])
         _free(self.states, self.resource)
+
+
+# Buffers a connection's input and output, and detects cancellations.
 
 
 class _Connection:
@@ -839,6 +892,9 @@ class _Connection:
             self._scanned = start + size
 
 
+# Handles the process's signals, forks and exits.
+
+
 def _exit_if_child(error: BaseException | None = None) -> None:
     """Ends a child that a function of the library has forked, when it returns or raises. It must not use the parent's connection."""
     if thread.owner is None or thread.owner == _process:
@@ -936,6 +992,9 @@ def _after_fork_in_child() -> None:
     if _Sigterm.is_installed():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
     _after_fork()
+
+
+# Preloading: the template forks a copy of itself for each server.
 
 
 @contextlib.contextmanager
@@ -1162,6 +1221,35 @@ class _ForkHooks:
             self._has_run = True
 
 
+def _pause_openmp() -> None:
+    """Ends the threads of each libgomp, or a copy would wait for them for ever. Wheels bundle it under names such as libgomp-a34b3233.so.1.
+    LLVM's runtime has its own fork hook."""
+    import ctypes
+
+    soft_pause, too_old, maps = 1, [], ""
+    with contextlib.suppress(OSError):  # A chroot may lack /proc.
+        maps = _mappings()
+    for path in sorted(set(re.findall(r" (/.*libgomp[^/\n]*)$", maps, re.MULTILINE))):
+        try:
+            ctypes.CDLL(path, os.RTLD_NOLOAD).omp_pause_resource_all(soft_pause)
+        except (OSError, AttributeError):
+            too_old.append(path)
+    for path in too_old if _status("Threads") != "1" else ():
+        fix = "upgrade it, or set OMP_NUM_THREADS=1"
+        print(f"cannot stop the template's OpenMP threads: {path} is too old, so a server may hang; {fix}", file=sys.stderr)
+
+
+def _name_threads() -> None:
+    """The worker's warning has the names that the kernel knows. Before Python 3.14, each is "python". A sandbox refuses the change."""
+    for other in threading.enumerate():
+        if other is not threading.main_thread():
+            with contextlib.suppress(OSError), open(f"/proc/self/task/{other.native_id}/comm", "wb") as name:
+                name.write(other.name.encode("ascii", "replace"))
+
+
+# Preloading: replaces or revokes what a copy inherits from its template.
+
+
 class _Descriptor(NamedTuple):
     """Identifies what a descriptor refers to."""
 
@@ -1279,37 +1367,7 @@ def _mappings() -> str:
         return os.fsdecode(file.read())
 
 
-def _pause_openmp() -> None:
-    """Ends the threads of each libgomp, or a copy would wait for them for ever. Wheels bundle it under names such as libgomp-a34b3233.so.1.
-    LLVM's runtime has its own fork hook."""
-    import ctypes
-
-    soft_pause, too_old, maps = 1, [], ""
-    with contextlib.suppress(OSError):  # A chroot may lack /proc.
-        maps = _mappings()
-    for path in sorted(set(re.findall(r" (/.*libgomp[^/\n]*)$", maps, re.MULTILINE))):
-        try:
-            ctypes.CDLL(path, os.RTLD_NOLOAD).omp_pause_resource_all(soft_pause)
-        except (OSError, AttributeError):
-            too_old.append(path)
-    for path in too_old if _status("Threads") != "1" else ():
-        fix = "upgrade it, or set OMP_NUM_THREADS=1"
-        print(f"cannot stop the template's OpenMP threads: {path} is too old, so a server may hang; {fix}", file=sys.stderr)
-
-
-def _log_handlers() -> list[Any]:
-    return [handler() for handler in getattr(sys.modules.get("logging"), "_handlerList", ())]
-
-
-def _reschedule_rotations() -> None:
-    """Once a copy has performed the template's timed rotation, sets the next one as a new handler would. Otherwise all would repeat it."""
-    timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
-    for handler in _log_handlers():
-        if isinstance(handler, timed):
-            with contextlib.suppress(Exception):  # A subclass may skip the base's constructor and keep its own schedule.
-                written_at = os.stat(handler.baseFilename).st_mtime if os.path.exists(handler.baseFilename) else time.time()
-                if handler.rolloverAt <= round(written_at):  # File times lag slightly behind the clock.
-                    handler.rolloverAt = handler.computeRollover(int(written_at))
+# Preloading: ends a copy without running the template's exit handlers.
 
 
 class _Copy:
@@ -1344,14 +1402,6 @@ class _Copy:
             os._exit(self.code & 0xFF)
 
 
-def _name_threads() -> None:
-    """The worker's warning has the names that the kernel knows. Before Python 3.14, each is "python". A sandbox refuses the change."""
-    for other in threading.enumerate():
-        if other is not threading.main_thread():
-            with contextlib.suppress(OSError), open(f"/proc/self/task/{other.native_id}/comm", "wb") as name:
-                name.write(other.name.encode("ascii", "replace"))
-
-
 def _writable_files() -> list[io.IOBase]:
     """In a copy, this finds none of the template's files, because these are frozen."""
     objects, found = gc.get_objects(), []
@@ -1370,21 +1420,7 @@ def _depth(file: io.IOBase) -> int:
     return 0 if isinstance(file, io.TextIOBase) else 4 if isinstance(file, io.FileIO) else 2
 
 
-def _enlarge_stacks() -> None:
-    """Gives new threads at least the stack of the main thread. Without a limit, glibc would give them only 2 MB."""
-    limit = getrlimit(RLIMIT_STACK)[0]
-    threading.stack_size(max(threading.stack_size(), UNLIMITED_STACK_BYTES if limit == RLIM_INFINITY else limit))
-
-
-def _keep_freed_memory() -> None:
-    """glibc returns freed memory to the kernel, and the next call then needs a page fault for each 4 KiB. After a large block is freed, it
-    keeps up to twice that size in each heap. Unlike `mallopt`, this still lets it adapt to larger blocks."""
-    from posix import environ  # A `Pool` notes each use of `os.environ`, and shares its servers only if callers agree in these variables.
-
-    is_tuned = any(name.startswith(b"MALLOC_") for name in environ) or b"glibc.malloc" in environ.get(b"GLIBC_TUNABLES", b"")
-    if environ.get(b"ZHIT_MEMORY_LIMIT") == b"0" and not is_tuned:
-        with contextlib.suppress(MemoryError):
-            bytes(KEPT_BYTES // 2)
+# Sends output to the worker's log, and keeps the program's log handlers working in a copy.
 
 
 def _prepare_log() -> None:
@@ -1412,6 +1448,24 @@ def _log(error: BaseException, heading: str = "") -> None:
     with contextlib.suppress(OSError, ValueError):
         sys.stderr.write(heading + "".join(traceback.format_exception(type(error), error, error.__traceback__)))
         sys.stderr.flush()
+
+
+def _log_handlers() -> list[Any]:
+    return [handler() for handler in getattr(sys.modules.get("logging"), "_handlerList", ())]
+
+
+def _reschedule_rotations() -> None:
+    """Once a copy has performed the template's timed rotation, sets the next one as a new handler would. Otherwise all would repeat it."""
+    timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
+    for handler in _log_handlers():
+        if isinstance(handler, timed):
+            with contextlib.suppress(Exception):  # A subclass may skip the base's constructor and keep its own schedule.
+                written_at = os.stat(handler.baseFilename).st_mtime if os.path.exists(handler.baseFilename) else time.time()
+                if handler.rolloverAt <= round(written_at):  # File times lag slightly behind the clock.
+                    handler.rolloverAt = handler.computeRollover(int(written_at))
+
+
+# Frees a Hit's state on its own thread, even if the state contains reference cycles.
 
 
 def _free(states: list[Any], resource: object = None) -> None:
@@ -1525,16 +1579,7 @@ def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[
     return objects, parts
 
 
-def require_real_threads() -> None:
-    """Exits if greenlets have replaced threads. All Hits would then share one thread, and the state that a library keeps for it."""
-    for module, check, part in (("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")):
-        is_patched = getattr(sys.modules.get(module), check, None)
-        if is_patched and is_patched(part):
-            reason = f"cannot give each Hit its own thread: {module} has replaced threads by greenlets; remove the monkey patch"
-            if not _sockets:
-                sys.exit(reason)
-            print(reason, file=sys.stderr, flush=True)
-            os._exit(1)  # An orderly exit would wait for ever for a thread that began before the patch.
+# Finds or opens the listening socket, and decides who may connect.
 
 
 def find_listener() -> socket.socket | None:
@@ -1616,6 +1661,9 @@ def user_of_client(connection: socket.socket) -> int | None:
                 if row[1:3] == ends and row[9] != "0":  # A closed socket has no inode, and the table may list root as its owner.
                     return int(row[7])
     return None
+
+
+# Reads a connection's options and requests from its frames.
 
 
 def read_options(connection: socket.socket) -> dict[str, str]:
@@ -1726,6 +1774,9 @@ def read_request(kind: bytes, piece: bytes, frames: Iterator[tuple[bytes, bytes]
     yield piece
 
 
+# Turns replies and errors into frames.
+
+
 def reply_frames(answer: Callable[[Iterator[bytes]], Reply], request: Iterator[bytes]) -> Iterator[bytes | memoryview]:
     """Yields the frames of the reply, or of the error if the function raises an exception."""
     try:
@@ -1823,6 +1874,9 @@ def frame(kind: bytes, payload: bytes | memoryview) -> bytes:
     return HEAD.pack(kind, len(payload)) + payload
 
 
+# Sends a broadcast by running the zhit program.
+
+
 def program() -> str:
     """Returns the path of the program `zhit`. If the Python package has not installed it, searches the PATH."""
     import shutil
@@ -1844,6 +1898,8 @@ def ask_all_servers(request: str | bytes) -> bytes:
     return subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
 
 
+# The steps that run when the server library is imported.
+
 if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)
 
@@ -1851,6 +1907,8 @@ if "ZHIT_SERVER_SOCKET" in os.environ or ("ZHIT_POOL" in os.environ and _is_list
     _prepare_log()  # Already now, because a library may print or crash while it loads.
     _find_memory()
 
+
+# The example server, which runs when server.py is started as a script.
 
 if __name__ == "__main__":
     sums: dict[int, int] = {}  # The sum of each Hit, by its thread.

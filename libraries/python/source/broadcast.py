@@ -1,0 +1,29 @@
+# Sends a broadcast by running the zhit program.
+
+from __future__ import annotations
+
+import os
+import sysconfig
+
+from .state import thread
+
+
+def program() -> str:
+    """Returns the path of the program `zhit`. If the Python package has not installed it, searches the PATH."""
+    import shutil
+
+    folders = [sysconfig.get_path("scripts"), sysconfig.get_path("scripts", f"{os.name}_user"), os.environ.get("PATH", os.defpath)]
+    path = shutil.which("zhit", path=os.pathsep.join(folders))
+    if not path:
+        raise FileNotFoundError("cannot find the program zhit: install it, or add its folder to the PATH")
+    return path
+
+
+def ask_all_servers(request: str | bytes) -> bytes:
+    """Sends a broadcast to the servers of all hosts, and returns lines such as "alpha/w1: 5 Hits". Use this only in `call`."""
+    import subprocess
+
+    if thread.is_broadcast:
+        raise ValueError("a function that answers broadcasts cannot start one: they could start each other for ever")
+    command = [program(), "broadcast", "--pool", os.environ.get("ZHIT_POOL", "default"), "--", request]
+    return subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout

@@ -1,0 +1,186 @@
+# Buffers a connection's input and output, and detects cancellations.
+
+from __future__ import annotations
+
+import contextlib
+import select
+import socket
+import threading
+import time
+from collections.abc import Iterator
+
+from .constants import FLUSH_SECONDS, HEAD, NO_SIGPIPE, OPTIONS_BYTES, PEEK_NOW, PIECE, REQUESTS_AHEAD
+from .process import _exit_if_child
+from .requests import _parse_options
+from .state import _process, _sockets
+
+
+class _Connection:
+    """A socket with buffers, which notices C frames before they are read. If the client has disconnected, writing does nothing.
+
+    Another thread may read a long request while the thread of the Hit writes the reply."""
+
+    def __init__(self, client: socket.socket) -> None:
+        self.socket, self.owner = client, _process
+        self.slot = "Hit"  # The name for its thread.
+        self.label = ""  # Of the page.
+        self.request = 0  # The number of the running request.
+        self.is_answering = False
+        self.is_ending = False  # Whether the server stops.
+        self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
+        self._input, self._output = bytearray(), bytearray()
+        self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
+        self._cancelled: set[int] = set()  # The numbers of cancelled requests. Missed deadlines can queue several.
+        self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
+        self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
+        self._flush_at = 0.0
+        self._reading, self._sending = threading.Lock(), threading.RLock()
+
+    def begins_hit(self) -> bool:
+        """Reads the options and returns true if the bytes that have arrived prove that this is a Hit. Otherwise reads nothing."""
+        try:
+            start = self.socket.recv(OPTIONS_BYTES, PEEK_NOW)
+            if not start.startswith((b"H", b"N")):
+                return bool(start)
+            end = HEAD.size + int.from_bytes(start[1 : HEAD.size], "big")
+            if len(start) < end or "broadcast" in (options := _parse_options(start[:1], start[HEAD.size : end])):
+                return False
+            self.socket.recv(end)
+            self._has_request = len(start) > end
+        except OSError:
+            return False
+        self.slot, self.label = options.get("slot", self.slot), options.get("label", "")
+        return True
+
+    def has_input(self) -> bool:
+        """Waits for the first byte, and leaves it in the socket. Returns false if the stream ends instead."""
+        try:
+            return self._has_request or bool(self.socket.recv(1, socket.MSG_PEEK))
+        except ConnectionError:
+            return False
+
+    def read(self, size: int) -> bytes:
+        """Returns fewer bytes only if the stream has ended."""
+        if not self._input and not self._output and self._scanned >= size == PIECE:  # The middle of a long frame needs no buffer.
+            if len(piece := self._recv(socket.MSG_WAITALL)) == size:
+                self._scanned -= size
+                return piece
+            self._add(piece)
+        while (len(self._input) < size or self._scanned < size) and not self._has_ended:
+            if self._output:  # The client may wait for the reply before it sends more.
+                self.flush()
+            self._receive()
+        result = bytes(self._input[:size])
+        del self._input[:size]
+        self._scanned -= len(result)
+        return result
+
+    def read_short(self) -> bytes | None:
+        """Returns the payload of the next frame if it is an E frame that arrives alone and in one piece. Otherwise `read` gets it."""
+        if self._input or self._output or self._has_ended:
+            return None
+        received = self._recv()
+        if len(received) >= HEAD.size and HEAD.unpack_from(received) == (b"E", len(received) - HEAD.size):
+            return received[HEAD.size :]
+        self._add(received)
+        return None
+
+    def in_turn(self, request: Iterator[bytes]) -> Iterator[bytes]:
+        """Yields the pieces of a long request. Several threads may each have such an iterator."""
+        while True:
+            with self._reading:
+                piece = next(request, None)
+            if piece is None:
+                return
+            yield piece
+
+    def write(self, data: bytes | memoryview) -> None:
+        if len(data) > PIECE:
+            self.flush()
+            self._send(data)
+            return
+        self._output += data
+        if len(self._output) >= PIECE:
+            self.flush()
+
+    def flush(self) -> None:
+        if self._output:
+            with self._sending:
+                self._send(data := bytes(self._output))
+                del self._output[: len(data)]  # `write` may have added more.
+
+    def _send(self, data: bytes | bytearray | memoryview) -> None:
+        if self.owner != _process:
+            _exit_if_child()
+        try:
+            self.socket.sendall(data, NO_SIGPIPE)
+        except OSError:
+            self._has_left = True
+
+    def should_stop(self) -> bool:
+        """Call this after each piece of a reply. From time to time, it sends the pieces, and returns whether the request is cancelled."""
+        if time.monotonic() < self._flush_at:
+            if self._reading.locked():  # The client may wait for this piece before it sends more.
+                self.flush()
+            return self._has_left
+        self.flush()
+        self._flush_at = time.monotonic() + FLUSH_SECONDS
+        return self.is_cancelled()
+
+    def is_cancelled(self) -> bool:
+        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reader notices it.
+            try:
+                self._receive_arrived()
+            finally:
+                self._reading.release()
+        return self._has_left or self.request in self._cancelled
+
+    def _receive_arrived(self) -> None:
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        while ready := poll.poll(0):
+            self._has_left |= bool(ready[0][1] & (select.POLLHUP | select.POLLERR))
+            if self._has_ended or len(self._input) >= 2 * PIECE:
+                break
+            self._receive()
+
+    def begin_request(self) -> None:
+        self._cancelled.discard(self.request)
+        self.request, self.is_answering, self._flush_at = self.request + 1, True, 0.0
+        self.may_be_cut = False
+
+    def end_after_request(self) -> None:
+        """Makes `answer_requests` return as soon as no request runs. Any thread may call this."""
+        self.is_ending = True
+        if not self.is_answering:
+            with contextlib.suppress(OSError):
+                self.socket.shutdown(socket.SHUT_RD)
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError):  # A child process may have a copy of the connection.
+            self.socket.shutdown(socket.SHUT_RDWR)
+        _sockets.discard(self.socket)
+        self.socket.close()
+
+    def _receive(self) -> None:
+        self._add(self._recv())
+
+    def _recv(self, flags: int = 0) -> bytes:
+        try:
+            received = self.socket.recv(PIECE, flags)
+        except OSError:
+            received, self._has_left = b"", True
+        self._has_ended = not received
+        return received
+
+    def _add(self, received: bytes) -> None:
+        self._input += received
+        while len(self._input) >= (start := self._scanned + HEAD.size):
+            kind, size = HEAD.unpack_from(self._input, self._scanned)
+            if kind == b"C" and size == 8:
+                if len(self._input) < start + size:
+                    return
+                number = int.from_bytes(self._input[start : start + size], "big")
+                if self.request <= number <= self.request + REQUESTS_AHEAD:
+                    self._cancelled.add(number)
+            self._scanned = start + size

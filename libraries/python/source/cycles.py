@@ -1,0 +1,125 @@
+# Frees a Hit's state on its own thread, even if the state contains reference cycles.
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import sys
+import time
+from collections import Counter
+from types import FunctionType, ModuleType
+from typing import Any
+
+from .constants import ADVICE_COLLECTIONS, ADVICE_OBJECTS, ADVICE_SHARE, STATE_OBJECTS
+from .state import _freeing, _thread_time
+
+
+def _free(states: list[Any], resource: object = None) -> None:
+    """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
+    such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
+    if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
+        states.clear()
+        return
+    if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
+        with _freeing:
+            gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
+    if not _leaves_garbage(states, resource):
+        states.clear()
+        return
+    with _freeing:
+        began_at = _thread_time()
+        was_enabled = gc.isenabled()
+        gc.disable()  # Otherwise another thread could collect the state first.
+        try:
+            states.clear()
+            collections = gc.get_stats()[-1]["collections"]
+            while not gc.collect() and gc.get_stats()[-1]["collections"] == collections:  # Another thread is still collecting.
+                time.sleep(0.001)
+        finally:
+            if was_enabled:
+                gc.enable()
+        _freeze_advice.count_collection(_thread_time() - began_at)
+
+
+class _FreezeAdvice:
+    """Logs once that `gc.freeze()` would help, if the full collections of `_free` take most of the CPU time. Use it under `_freeing`."""
+
+    def __init__(self) -> None:
+        self._is_logged = False
+        self._collections = 0
+        self._seconds = 0.0  # The CPU time of these collections.
+        self._began_at = 0.0  # The process's CPU time before the first of them.
+
+    def count_collection(self, seconds: float) -> None:
+        if self._is_logged:
+            return
+        if not self._collections:
+            self._began_at = time.process_time() - seconds
+        self._collections += 1
+        self._seconds += seconds
+        if self._collections == ADVICE_COLLECTIONS:
+            self._judge(time.process_time() - self._began_at)
+            self._collections = 0
+            self._seconds = 0.0
+
+    def _judge(self, total_seconds: float) -> None:
+        if not total_seconds or self._seconds <= total_seconds * ADVICE_SHARE:
+            return
+        # No bytecode may run while the list exists: its references would break a tuple that another thread is building.
+        survivors = next(map(len, map(gc.get_objects, [None])))
+        if survivors < ADVICE_OBJECTS:
+            return
+        self._is_logged = True
+        with contextlib.suppress(OSError, ValueError, AttributeError):  # The program may have no stderr.
+            sys.stderr.write(
+                f"zhit: freeing reference cycles took {self._seconds / total_seconds:.0%} of this server's recent CPU time, because each "
+                f"garbage collection scans {survivors:,} long-lived objects; to skip them, call gc.freeze() at the end of setup "
+                "(cycles that exist at that moment are never freed)\n"
+            )
+            sys.stderr.flush()
+
+
+_freeze_advice = _FreezeAdvice()
+
+
+def _leaves_garbage(root: list[Any], resource: object) -> bool:
+    """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a run of the garbage collector."""
+    objects, parts = _graph(root, resource)
+    if sum(map(len, parts.values())) < len(objects):  # Each object has one reference in the graph, so it is a tree.
+        return False
+    inner = Counter(part for keys in parts.values() for part in keys)
+    # An object stays in use if it has more references than those in the graph, in `objects` and in the argument. So do its parts.
+    pending = [key for key in inner if sys.getrefcount(objects[key]) > inner[key] + 2]
+    used = set()
+    while pending:
+        if (key := pending.pop()) not in used:
+            used.add(key)
+            pending += parts.get(key, ())
+    pending = [id(root)]
+    while pending:  # Count down, as Python will.
+        for key in parts.get(pending.pop(), ()):
+            inner[key] -= 1
+            if not inner[key] and key not in used:
+                pending.append(key)
+    return any(count for key, count in inner.items() if key not in used)
+
+
+def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
+    """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
+    objects, keys = {id(root): root}, [id(root)]
+    parts: dict[int, list[int]] = {}
+    for key in keys:
+        item = objects[key]
+        if len(keys) > STATE_OBJECTS:
+            break
+        if type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS:
+            continue
+        found = [item.__closure__, item.__defaults__] if type(item) is FunctionType else gc.get_referents(item)
+        parts[key] = []
+        for part in filter(gc.is_tracked, found):
+            if part is not resource and not issubclass(type(part), (type, ModuleType)):
+                parts[key].append(id(part))
+                if id(part) not in objects:
+                    objects[id(part)] = part
+                    keys.append(id(part))
+    return objects, parts

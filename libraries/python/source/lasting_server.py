@@ -1,0 +1,160 @@
+# The server for `setup` and `teardown`, whose threads serve one Hit after another.
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import socket
+import threading
+from collections import deque
+
+from .connection import _Connection
+from .constants import SIGNAL_SECONDS
+from .cycles import _free
+from .hit import _call_and_log, _Hit, _with_resource
+from .logs import _log
+from .process import _exit_if_child
+from .serve import _Library
+from .state import _process, thread
+from .threaded_server import _Bell, _Server
+
+
+class _LastingServer(_Server):
+    """Serves Hits on threads that live on.
+
+    Idle threads wait for `_events`. So the thread that notices a Hit also serves it, and wakes no other. Only while all are busy does the
+    standby thread wait for these events. Each probe and broadcast gets a new thread."""
+
+    def __init__(self, library: _Library, listener: socket.socket, is_private: bool) -> None:
+        super().__init__(library, listener, is_private)
+        slots = os.environ.get("ZHIT_SLOTS", "")
+        self._slots = int(slots) if slots.isdecimal() else 0  # 0: unknown, so the number of threads grows with the Hits.
+        self._idle = self._slots or 1
+        self._lock = threading.Lock()  # For `_idle`.
+        self._all_set_up = threading.Barrier(self._idle)
+        self._silent: dict[int, _Connection] = {}  # Connections that have sent nothing yet, by their file descriptor.
+        self._waiting: deque[_Connection] = deque()  # Hits that another thread has noticed.
+        self._handed_over = _Bell()
+        self._events, self._standby = select.epoll(), select.epoll()
+        self._once = select.EPOLLIN | select.EPOLLONESHOT  # Such an event wakes only one thread.
+        self._events.register(listener, self._once)
+        self._events.register(self._handed_over.file, select.EPOLLIN)
+        self._events.register(self._stopped.file, select.EPOLLIN)
+        self._standby.register(self._stopped.file, select.EPOLLIN)
+        self._standby.register(self._events, 0)
+
+    def _serve_until_stop(self) -> None:
+        if self._slots == 1:
+            self._start_thread(self._stand_by)
+            self._live()
+        else:
+            for _ in range(self._slots or 1):
+                self._start_thread(self._live)
+            self._stand_by()
+
+    def _live(self, first: _Connection | None = None) -> None:
+        """The life of a thread. A thread that is added later brings its first Hit."""
+        thread.owner = _process
+        resources = self._set_up()  # The only reference to the result, so that `_free` can free it on this thread.
+        if not resources:
+            return
+        try:
+            self._serve_hits(resources[0], first)
+        finally:
+            if self.library.teardown:
+                _call_and_log(_with_resource(self.library.teardown, resources[0]))
+            _free(resources)
+
+    def _set_up(self) -> list[object]:
+        """Returns a list with the result of `setup`. If that fails, stops the server, and returns an empty list."""
+        try:
+            resources = [self.library.setup() if self.library.setup else None]
+        except BaseException as error:  # noqa: BLE001 - it ends the process
+            _exit_if_child(error)
+            _log(error, "cannot serve: setup has failed\n")
+            self.has_failed = True
+            self.stop()
+            self._all_set_up.abort()
+            return []
+        _exit_if_child()
+        return resources
+
+    def _serve_hits(self, resource: object, first: _Connection | None) -> None:
+        open = _with_resource(self.library.open, resource)
+        if first:
+            self._serve_hit(first, _Hit(self.library, open, resource))
+        else:
+            with contextlib.suppress(threading.BrokenBarrierError):
+                self._all_set_up.wait()
+        while not self.is_stopping:
+            if connection := self._take_waiting() or self._next_hit(SIGNAL_SECONDS):
+                self._count_idle(-1)
+                self._serve_hit(connection, _Hit(self.library, open, resource))
+
+    def _serve_hit(self, connection: _Connection, hit: _Hit) -> None:
+        current = threading.current_thread()
+        is_main = current is threading.main_thread()
+        if not is_main:  # Some libraries recognize the main thread by its name.
+            current.name = connection.slot
+        try:
+            hit.serve(connection)
+        except BaseException as error:
+            if is_main and isinstance(error, (KeyboardInterrupt, SystemExit)):  # A signal handler has raised it.
+                raise
+            _log(error)
+        finally:
+            self._count_idle(+1)  # First, because the next Hit can arrive as soon as the connection is closed.
+            self._close(connection)
+
+    def _count_idle(self, change: int) -> None:
+        with self._lock:
+            self._idle += change
+            if self._idle in (0, change):  # It is 0, or it was.
+                self._standby.modify(self._events, 0 if self._idle else select.EPOLLIN)
+
+    def _stand_by(self) -> None:
+        while not self.is_stopping:
+            if self._standby.poll(SIGNAL_SECONDS) and (connection := self._next_hit(0)):
+                self._hand_over(connection)
+
+    def _next_hit(self, seconds: float) -> _Connection | None:
+        """Handles one event. Returns a connection if it is a Hit whose options have been read."""
+        for file, _ in self._events.poll(seconds, 1):
+            if connection := self._silent.pop(file, None):
+                if not self.is_private and connection.begins_hit():
+                    return connection
+                self._start_thread(self._greet, connection)
+            elif file == self._handed_over.file:
+                self._handed_over.silence()
+                return self._take_waiting()
+            elif file != self._stopped.file:
+                connection = self._accept()
+                self._events.modify(self.listener, self._once)
+                if not connection or (not self.is_private and connection.begins_hit()):  # Its first bytes have usually arrived.
+                    return connection
+                self._silent[connection.socket.fileno()] = connection
+                self._events.register(connection.socket, self._once)
+        return None
+
+    def _dispatch(self, connection: _Connection) -> None:
+        if thread.is_broadcast or not connection.has_input():
+            super()._dispatch(connection)
+        else:
+            connection.slot = threading.current_thread().name
+            self._hand_over(connection)
+
+    def _hand_over(self, connection: _Connection) -> None:
+        with self._lock:
+            if self._idle or self._slots:
+                self._waiting.append(connection)
+                if self._idle:  # Otherwise the first thread that becomes idle finds it.
+                    self._handed_over.ring()
+                return
+        self._start_thread(self._live, connection)
+
+    def _take_waiting(self) -> _Connection | None:
+        try:
+            return self._waiting.popleft() if self._waiting else None
+        except IndexError:  # Another thread was faster.
+            return None

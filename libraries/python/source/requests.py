@@ -1,0 +1,120 @@
+# Reads a connection's options and requests from its frames.
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Callable, Iterator
+
+from .connection import _Connection
+from .constants import BODY_FRAME_BYTES, HEAD, INVALID, NO_SIGPIPE, PAYLOAD_BYTES, PIECE
+from .replies import _end_frame, reply_frames
+from .state import Disconnected, Reply, thread
+
+
+def read_options(connection: socket.socket) -> dict[str, str]:
+    """Reads what zhit says about the connection, and nothing of the first request."""
+    thread.is_broadcast = False
+    if (kind := connection.recv(1, socket.MSG_PEEK)) in (b"H", b"N"):
+        size = int.from_bytes(_receive_exactly(connection, HEAD.size)[1:], "big")
+        if problem := _problem_of(kind, size):
+            connection.sendall(_end_frame(INVALID, 0, 0, problem), NO_SIGPIPE)
+            raise Disconnected(problem)
+        options = _parse_options(kind, _receive_exactly(connection, size))
+        thread.is_broadcast = "broadcast" in options
+        threading.current_thread().name = options.get("slot", "broadcast" if thread.is_broadcast else "Hit")  # py-spy shows it.
+        return options
+    return {}
+
+
+def _parse_options(kind: bytes, payload: bytes) -> dict[str, str]:
+    """Parses a first frame. With `--connect`, the worker sends no H, and so the label comes in an N frame."""
+    text = payload.decode(errors="replace")
+    return {"label": text} if kind == b"N" else dict(line.partition("=")[::2] for line in text.split("\n"))
+
+
+def _receive_exactly(connection: socket.socket, size: int) -> bytes:
+    result = bytearray()
+    while len(result) < size:
+        received = connection.recv(size - len(result))
+        if not received:
+            raise Disconnected("the client has disconnected before the end of its options")
+        result += received
+    return bytes(result)
+
+
+def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]], Reply]) -> None:
+    """Answers the requests of a connection until it ends."""
+    frames = read_frames(connection)
+    begun = answered = 0
+    try:
+        for kind, payload in frames:
+            if kind not in b"DE":
+                if kind == b"N":  # The next page of a session begins.
+                    connection.label = payload.decode(errors="replace")
+                continue
+            begun += 1
+            connection.begin_request()
+            request = iter((payload,)) if kind == b"E" else read_request(kind, payload, frames)
+            for frame in reply_frames(answer, request if kind == b"E" else connection.in_turn(request)):
+                connection.write(frame)
+            answered += 1
+            connection.is_answering = False
+            connection.flush()
+            if connection.is_ending:
+                return
+            for _ in () if kind == b"E" else connection.in_turn(request):  # `call` may have left a part of it.
+                pass
+    except _InvalidFrame as error:
+        connection.write(_end_frame(INVALID, answered, begun, str(error)))
+        connection.flush()
+    finally:
+        connection.is_answering = False
+
+
+class _InvalidFrame(Disconnected):
+    """The client has sent a frame after which the stream cannot be read."""
+
+
+def read_frames(connection: _Connection) -> Iterator[tuple[bytes, bytes]]:
+    """Yields the type and the payload of each frame. A long D or E frame comes in pieces."""
+    while True:
+        if (short := connection.read_short()) is not None:
+            yield b"E", short
+            continue
+        if len(head := connection.read(HEAD.size)) < HEAD.size:
+            return
+        kind, size = HEAD.unpack(head)
+        if (size > PAYLOAD_BYTES or kind == b"C") and (problem := _problem_of(kind, size)):
+            raise _InvalidFrame(problem)
+        while size > PIECE and kind in b"DE":
+            piece = connection.read(PIECE)
+            if len(piece) < PIECE:
+                return
+            yield b"D", piece
+            size -= PIECE
+        payload = connection.read(size)
+        if len(payload) < size:
+            return
+        yield kind, payload
+
+
+def _problem_of(kind: bytes, size: int) -> str | None:
+    """Returns why a frame with this head is invalid."""
+    limit = BODY_FRAME_BYTES if kind in b"DE" else PAYLOAD_BYTES
+    if size > limit:
+        return f"cannot read a frame of type {kind.decode('latin-1')!r}: it has {size} bytes, and the limit is {limit}"
+    if kind == b"C" and size != 8:
+        return f"cannot read a frame of type 'C': it has {size} bytes instead of 8"
+    return None
+
+
+def read_request(kind: bytes, piece: bytes, frames: Iterator[tuple[bytes, bytes]]) -> Iterator[bytes]:
+    """Yields the pieces of the request that begins with this frame. An incomplete request must not run, so it ends with an exception."""
+    while kind != b"E":
+        if kind == b"D":
+            yield piece
+        kind, piece = next(frames, (b"", b""))
+        if not kind:
+            raise Disconnected("the client has disconnected before the end of its request")
+    yield piece
