@@ -1,5 +1,6 @@
 """Debuggers and coverage tools in servers."""
 
+import bdb
 import importlib
 import re
 import sys
@@ -56,6 +57,12 @@ def test_a_breakpoint_in_setup_or_in_a_job_names_in_process(prices):
         pool.call("run", "pass")
     with zhit.Executor(1) as executor, pytest.raises(RuntimeError, match=ADVICE):
         executor.submit(exec, "breakpoint(); pass", {}).result()
+
+
+def test_quitting_a_debugger_with_its_own_input_gives_no_advice(prices):
+    remote = "import io; pdb.Pdb(stdin=io.StringIO('quit'), stdout=io.StringIO()).set_trace()\npass"
+    with zhit.Pool(prices, wait=60) as pool, pytest.raises(bdb.BdbQuit):
+        pool.call("run", remote)
 
 
 def test_a_disabled_breakpoint_does_nothing(prices, monkeypatch):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import traceback
 
 _ADVICE = (
@@ -19,7 +20,13 @@ def explained(error: BaseException) -> BaseException:
 
 
 def _is_from_quitting(error: BaseException) -> bool:
-    if not isinstance(error, SystemExit):
-        return (type(error).__module__, type(error).__name__) == ("bdb", "BdbQuit")
-    modules = [frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__)]
-    return modules[-1:] == ["pdb"]  # Since Python 3.14, pdb calls `sys.exit` instead.
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    if not frames:
+        return False
+    origin = frames[-1]
+    if isinstance(error, SystemExit):  # Since Python 3.14, pdb calls `sys.exit` instead of raising `BdbQuit`.
+        is_debugger = origin.f_globals.get("__name__") == "pdb"
+    else:
+        is_debugger = (type(error).__module__, type(error).__name__) == ("bdb", "BdbQuit")
+    # A remote debugger has its own input, so its user has chosen to quit.
+    return is_debugger and getattr(origin.f_locals.get("self"), "stdin", None) is sys.stdin
