@@ -672,6 +672,26 @@ def test_sqlite_keeps_the_directory_that_the_user_chose(here, monkeypatch, sourc
     equal(in_copies(SORT + code, "sort()", sandbox=sandbox), [{scratch}])
 
 
+@pytest.mark.parametrize(
+    ("in_template", "in_copy"),
+    [
+        pytest.param("os.environ.update(TMPDIR=SCRATCH, HOME=SCRATCH); import sqlite3", "None", id="TMPDIR in the template"),
+        pytest.param("", "os.environ.update(TMPDIR=SCRATCH)", id="TMPDIR in the copy"),
+        pytest.param("", "os.environ.setdefault('SQLITE_TMPDIR', SCRATCH)", id="a default in the copy"),
+    ],
+)
+def test_sqlite_follows_a_program_that_sets_its_own_temporary_directory(here, in_template, in_copy):
+    scratch = str(here.write("scratch/file", "").parent.resolve())
+    code = f"{SORT}SCRATCH = {scratch!r}\n{in_template}"
+    equal(in_copies(code, f"({in_copy}, sort())[1]", sandbox=zhit.Sandbox(write=[scratch])), [{scratch}])
+
+
+@pytest.mark.parametrize("directory", [repr(READ_ONLY), "tempfile.mkdtemp()"])
+def test_sqlite_ignores_a_temporary_directory_that_a_copy_cannot_write_to(here, directory):
+    code = f"import tempfile; os.environ['TMPDIR'] = {directory}; import sqlite3"
+    equal(in_copies(SORT + code, SORTS_AT_HOME, sandbox=True), [True])
+
+
 def test_a_template_may_reuse_the_descriptor_of_its_private_directory(here):
     code = """
 NUMBER = int(os.path.basename(os.environ["SQLITE_TMPDIR"]))

@@ -133,6 +133,7 @@ class _Template:
             self._control.close()
             entries, granted = os.fsdecode(order).split("\0")[:-1], set(map(_Descriptor.of, files))
             link = files.pop(0)
+            own_tmpdir = _own_tmpdir()
             try:
                 for entry in entries:
                     self._apply(entry, files)
@@ -152,6 +153,7 @@ class _Template:
             os.close(link)
             if outside is not None:
                 _revoke_descriptors(outside, granted)
+                _restore_sqlite_directory(own_tmpdir)
             self._check(self._prctl(self._PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
             if os.getppid() != int(os.environ["ZHIT_PARENT"]):
                 os._exit(1)
@@ -248,6 +250,30 @@ class _ForkHooks:
         if first := self._pending.pop(threading.get_ident(), None):
             first()
             self._has_run = True
+
+
+def _own_tmpdir() -> str | None:
+    """Returns the `TMPDIR` that a sandboxed program has chosen instead of its private directory."""
+    with contextlib.suppress(KeyError, OSError):
+        if not os.path.samefile(os.environ["TMPDIR"], os.environ["SQLITE_TMPDIR"]):
+            return os.environ["TMPDIR"]
+    return None
+
+
+def _restore_sqlite_directory(own_tmpdir: str | None) -> None:
+    """Keeps the worker's `SQLITE_TMPDIR`, which names a descriptor, from overriding the program's choice. Runs in a sandboxed copy."""
+    descriptor = re.fullmatch(r"/proc/self/fd/(\d+)", os.environ.get("SQLITE_TMPDIR", ""))
+    with contextlib.suppress(OSError):
+        if not descriptor or not os.path.samefile(descriptor[0], "."):
+            return
+        del os.environ["SQLITE_TMPDIR"]  # If the template has loaded SQLite, it remembers this path. Otherwise `TMPDIR` will do.
+        if own_tmpdir:
+            import tempfile
+
+            tempfile.TemporaryFile(dir=own_tmpdir).close()  # Fails unless the sandbox may write there.
+            directory = os.open(own_tmpdir, os.O_PATH)
+            os.dup2(directory, int(descriptor[1]))
+            os.close(directory)
 
 
 def _pause_openmp() -> None:
