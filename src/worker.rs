@@ -5,6 +5,7 @@
 
 mod broadcast_runner;
 mod control;
+mod crashes;
 mod foreground;
 pub mod handler;
 mod journal;

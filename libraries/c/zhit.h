@@ -2190,7 +2190,7 @@ static inline int zhit_retire(zhit_hit *hit) {
 
 /*
  * The memory in which a server names its methods to the worker. It lies behind the pages of the slots, and
- * src/worker/server/calls.rs has the same layout.
+ * src/worker/server/hit/calls.rs has the same layout.
  */
 
 #define ZHIT_COUNTED_ 1024  /* so many methods are counted separately */

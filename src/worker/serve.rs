@@ -10,11 +10,11 @@ use tracing::{error, info, warn};
 use zhit_core::text::human::count;
 
 use super::control::Control;
+use super::crashes::{self, CrashReports};
 use super::journal::Journals;
 use super::kept;
 use super::program::Program;
-use super::server::crashes::CrashReports;
-use super::server::{Servers, crashes};
+use super::server::Servers;
 use super::shared::{HostDrain, Order, Worker};
 use super::slot::SlotThread;
 use crate::layout::{Handler, Place};

@@ -1,6 +1,6 @@
 /*
  * The memory in which a server names its methods to the worker. It lies behind the pages of the slots, and
- * src/worker/server/calls.rs has the same layout.
+ * src/worker/server/hit/calls.rs has the same layout.
  */
 
 #define ZHIT_COUNTED_ 1024  /* so many methods are counted separately */

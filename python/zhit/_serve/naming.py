@@ -1,6 +1,6 @@
 """Names the method of each request and its exception to the worker, for reports, logs and metrics.
 
-src/worker/server/calls.rs has the layout of the shared memory. A server that was started by hand sends frames instead."""
+src/worker/server/hit/calls.rs has the layout of the shared memory. A server that was started by hand sends frames instead."""
 
 from __future__ import annotations
 

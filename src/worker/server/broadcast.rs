@@ -21,16 +21,16 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::{End, Next, Reply};
 
-use super::claim::Claim;
-use super::connection::ServerConnection;
-use super::info::ProcessInfo;
-use super::servers::Servers;
 use crate::net::Poll;
 use crate::os::family;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::kept;
 use crate::worker::scratch::Scratch;
+use crate::worker::server::hit::claim::Claim;
+use crate::worker::server::hit::connection::ServerConnection;
+use crate::worker::server::shared::info::ProcessInfo;
+use crate::worker::server::shared::servers::Servers;
 
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -9,11 +9,16 @@
 //! | `memory` | measures them for `--max-memory` |
 //! | `exits` | ends them, and reports how they have ended |
 
+mod channel;
 mod exits;
 mod memory;
+mod output;
 mod preload;
+pub(super) mod probe;
 mod probes;
+mod process;
 mod starting;
+mod template;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,16 +29,16 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
 use zhit_core::protocol::message::{Processes, ServerProcess};
 
-use super::history;
-use super::probe::Probe;
-use super::process::Process;
-use super::registry::Registry;
-use super::servers::Servers;
-use super::template::{Awaited, Template};
+use self::probe::Probe;
+use self::process::Process;
+use self::template::{Awaited, Template};
 use crate::net::{Interest, Poll};
 use crate::os::{clock, start_dir};
 use crate::runtime::state::WorkerFile;
 use crate::worker::handler;
+use crate::worker::server::shared::history;
+use crate::worker::server::shared::registry::Registry;
+use crate::worker::server::shared::servers::Servers;
 
 /// Shortest time between two looks at the watched files, unless a Hit comes or a server starts.
 const FILES_EVERY: Duration = Duration::from_millis(200);

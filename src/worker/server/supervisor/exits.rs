@@ -14,9 +14,9 @@ use zhit_core::protocol::Moment;
 use super::{Supervisor, Watched};
 use crate::os::{Debugged, clock, is_dumping_core};
 use crate::sandbox::explain;
+use crate::worker::crashes::{Ending, cause_of_kill, signal_name};
 use crate::worker::handler;
-use crate::worker::server::crashes::{Ending, cause_of_kill, signal_name};
-use crate::worker::server::process::Process;
+use crate::worker::server::supervisor::process::Process;
 
 /// Shortest time between two looks at the program and the directory of a working process, for its crash report.
 const PATHS_EVERY: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! Carries out the fleet's actions for [templates](crate::worker::server::template), and reports what the templates do.
+//! Carries out the fleet's actions for [templates](crate::worker::server::supervisor::template), and reports what the templates do.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use super::{Supervisor, Watched};
 use crate::layout::{Server, ServerSource};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock};
+use crate::worker::crashes::Ending;
 use crate::worker::kept;
-use crate::worker::server::crashes::Ending;
-use crate::worker::server::process::{Process, StartError};
-use crate::worker::server::template::{Awaited, Order, Template};
+use crate::worker::server::supervisor::process::{Process, StartError};
+use crate::worker::server::supervisor::template::{Awaited, Order, Template};
 
 /// Ends the message about the loss of an old template.
 const IRREPLACEABLE: &str = "no more servers of its version can start, because a new template would load the new files";

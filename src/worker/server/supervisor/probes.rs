@@ -14,13 +14,13 @@ use super::memory::note_oversize;
 use super::{Supervisor, processes};
 use crate::layout::ServerAddress;
 use crate::os::Debugged;
-use crate::worker::server::crashes::Ending;
-use crate::worker::server::debugger::LOOK_EVERY;
-use crate::worker::server::dial;
-use crate::worker::server::loan::Memory;
-use crate::worker::server::probe::{Finding, Probe};
-use crate::worker::server::process::Process;
-use crate::worker::server::socket::ServerSocket;
+use crate::worker::crashes::Ending;
+use crate::worker::server::hit::loan::Memory;
+use crate::worker::server::shared::debugger::LOOK_EVERY;
+use crate::worker::server::shared::dial;
+use crate::worker::server::shared::socket::ServerSocket;
+use crate::worker::server::supervisor::probe::{Finding, Probe};
+use crate::worker::server::supervisor::process::Process;
 
 /// How long an unused connection to an address waits for a Hit. Some servers have few places.
 const SPARE_MAX: Duration = Duration::from_secs(10);

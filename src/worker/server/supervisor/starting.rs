@@ -14,14 +14,14 @@ use super::Supervisor;
 use crate::layout::{Handler, ServerSource, Upkeep};
 use crate::os::{Words, clock};
 use crate::worker::handler;
-use crate::worker::server::entry::Entry;
-use crate::worker::server::loan::Memory;
-use crate::worker::server::probe::Probe;
-use crate::worker::server::process::{Equipment, Process, StartError};
-use crate::worker::server::restart::SETTLED_AFTER;
-use crate::worker::server::silence::Silence;
-use crate::worker::server::socket::ServerSocket;
-use crate::worker::server::template::Awaited;
+use crate::worker::server::hit::loan::Memory;
+use crate::worker::server::shared::entry::Entry;
+use crate::worker::server::shared::restart::SETTLED_AFTER;
+use crate::worker::server::shared::silence::Silence;
+use crate::worker::server::shared::socket::ServerSocket;
+use crate::worker::server::supervisor::probe::Probe;
+use crate::worker::server::supervisor::process::{Equipment, Process, StartError};
+use crate::worker::server::supervisor::template::Awaited;
 
 impl Supervisor {
     /// Starts a server, or connects to its address, and begins to probe it.

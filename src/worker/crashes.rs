@@ -1,0 +1,539 @@
+//! Reports about servers that have crashed or hang, for the authors of their libraries: the stacks of all threads, and the
+//! Hits that the server served.
+//!
+//! | module | task |
+//! |---|---|
+//! | `core_file` | allows core files, and finds the one of a crashed process |
+//! | `culprit` | marks the Hit that has crashed the server |
+//! | `head` | describes the end of the server, and its Hits |
+//! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
+//!
+//! A thread writes each report, so no loop waits for a debugger or a disk. A new server can start meanwhile.
+
+mod core_file;
+mod culprit;
+mod head;
+mod stacks;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use rustix::process::{Pid, Resource, prlimit};
+use tracing::warn;
+use zhit_core::protocol::limits::SEQ_UNKNOWN;
+use zhit_core::protocol::{HitId, Moment, SlotId, WorkerId};
+use zhit_core::text::one_line;
+
+pub(crate) use self::head::{cause_of_kill, signal_name};
+use self::head::{describe, is_crash, why_no_stacks};
+use self::stacks::Subject;
+use crate::os::spawn::Outfit;
+use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
+use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
+use crate::sandbox::{Home, Sandbox};
+use crate::sockets::keep_tail;
+use crate::term::shell;
+use crate::worker::handler::{Excess, Exit};
+use crate::worker::journal::recorder::Recorder;
+use crate::worker::kept;
+use crate::worker::server::ProcessInfo;
+
+/// A server that crashes at each start must not fill the disk.
+const LIMITS: ArchiveLimits = ArchiveLimits {
+    files: 100,
+    bytes: 64 * 1024 * 1024,
+    age: Duration::from_secs(90 * 24 * 3600),
+};
+
+/// Longest report. A server with a thousand threads needs about 1 MiB.
+const REPORT_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// How long a hung server may wait for its report. A disk can hang, too.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+
+/// A server that still hangs is not stopped again within this time, to read the same stacks.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+/// The report about a crash also names the Hits that ended within this time before. The crash can be in the function that frees
+/// their state.
+const JUST_ENDED: Duration = Duration::from_secs(1);
+
+/// How much of a server's last output a report has. `AddressSanitizer` writes about 5 KB.
+const OUTPUT_BYTES_MAX: usize = 16 * 1024;
+
+/// The program of a server, its working directory and its last output. After a crash, the kernel does not tell them any more.
+#[derive(Clone, Debug)]
+pub(crate) struct Program {
+    file: PathBuf,
+    dir: PathBuf,
+    output: BytesMut,
+    /// Its sandbox and its private directory, in which the debugger runs, too.
+    pub(crate) sandbox: Option<(Arc<Sandbox>, Arc<Home>)>,
+}
+
+impl Program {
+    /// The program of a command that will start a server.
+    pub(crate) fn of(command: &Command) -> Self {
+        let dir = command.get_current_dir().unwrap_or(Path::new(".")).to_owned();
+        Self {
+            file: dir.join(command.get_program()),
+            dir,
+            output: BytesMut::new(),
+            sandbox: None,
+        }
+    }
+
+    /// Allows zhit to read the server's stacks.
+    pub(crate) fn allow_reports(&self, outfit: &mut Outfit) {
+        outfit.allows_debuggers = true;
+        outfit.core_files = core_file::limit(&self.dir);
+    }
+
+    /// A copy has inherited the limit for core files from its template. Since then, a file of the user may have taken their name.
+    pub(crate) fn protect_from_core_file(&self, copy: Pid) {
+        if let Some(limit) = core_file::own_if_forbidden(&self.dir) {
+            // This fails if the copy has ended.
+            let _ = prlimit(Some(copy), Resource::Core, limit);
+        }
+    }
+
+    /// The server has printed this line.
+    pub(crate) fn on_line(&mut self, line: &str) {
+        let line = format!("{}\n", one_line(line));
+        keep_tail(&mut self.output, line.as_bytes(), OUTPUT_BYTES_MAX);
+    }
+
+    /// Reads this while the process runs. A start script may have replaced itself by the server.
+    pub(crate) fn update(&mut self, pid: u32) {
+        let read = |name| fs::read_link(format!("/proc/{pid}/{name}"));
+        if let (Ok(file), Ok(dir)) = (read("exe"), read("cwd")) {
+            self.file = file;
+            // A server in a sandbox must not choose where zhit renames or removes a core file.
+            if self.sandbox.is_none() {
+                self.dir = dir;
+            }
+        }
+    }
+}
+
+/// How far zhit has gone to end a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    No,
+    /// It got SIGTERM. If it is a wrapper, the rest of its group may end later.
+    Asked,
+    /// It got SIGABRT, because it did not end its Hit.
+    Aborted,
+    Killed,
+    /// It got SIGKILL, because it exceeded `--kill-memory`.
+    TooLarge(Excess),
+}
+
+impl Ending {
+    /// The state after the next signal. An aborted process keeps this cause of its end.
+    pub(crate) fn then(self, next: Self) -> Self {
+        if self == Self::Aborted { self } else { next }
+    }
+}
+
+/// The reports of a worker.
+pub struct CrashReports {
+    archive: Archive,
+    worker: WorkerId,
+    /// Names the Hits of each slot.
+    file: WorkerFile,
+    /// Where Hits are recorded.
+    records: Option<Arc<Recorder>>,
+    /// Wakes the thread that ends servers.
+    waker: Waker,
+    /// There is a second reference while a core file is read. A server that crashes at each start must not occupy all processors
+    /// with debuggers.
+    core_file: Arc<()>,
+    /// How many reports still lack their head, and a signal for each change.
+    headless: (Mutex<usize>, Condvar),
+}
+
+/// The archive of reports in this directory.
+pub(in crate::worker) fn archive(dir: PathBuf) -> Archive {
+    Archive::new(dir, ".zhit.txt", LIMITS)
+}
+
+impl CrashReports {
+    /// Reports about the servers of this worker. `waker` wakes the thread that ends them.
+    pub(in crate::worker) fn new(
+        archive: Archive,
+        worker: WorkerId,
+        file: WorkerFile,
+        records: Option<Arc<Recorder>>,
+        waker: Waker,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            archive,
+            worker,
+            file,
+            records,
+            waker,
+            core_file: Arc::default(),
+            headless: Default::default(),
+        })
+    }
+
+    /// Waits until each report has its head, or for `longest`. Returns whether all have. An exiting worker calls this, because clients
+    /// have already got the paths. It does not wait for the stacks.
+    pub(in crate::worker) fn wait_for_heads(&self, longest: Duration) -> bool {
+        let (count, changed) = &self.headless;
+        let count = count.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = changed.wait_timeout_while(count, longest, |count| *count > 0);
+        *waited.unwrap_or_else(PoisonError::into_inner).0 == 0
+    }
+
+    fn count_headless(&self, change: isize) {
+        let (count, changed) = &self.headless;
+        let mut count = count.lock().unwrap_or_else(PoisonError::into_inner);
+        *count = count.saturating_add_signed(change);
+        changed.notify_all();
+    }
+
+    /// A server has ended. If it has crashed, or has left Hits without being asked to exit, this begins a report and returns its
+    /// path. `cause`: why it was probably killed.
+    pub(crate) fn on_end(
+        self: &Arc<Self>,
+        process: &Arc<ProcessInfo>,
+        exit: Exit,
+        program: &Program,
+        ending: Ending,
+        cause: Option<&str>,
+    ) -> Option<PathBuf> {
+        let (pid, is_crash) = (process.pid, is_crash(exit.status));
+        let mut hits = self.hits_of(process);
+        let asked = matches!(ending, Ending::Asked | Ending::Killed);
+        if !exit.status.is_ok() {
+            let ended = self.file.just_ended(pid, JUST_ENDED);
+            for (number, hit) in ended.filter(|(_, hit)| !is_listed(&process.left(), hit.hit)) {
+                // The slot may have ended this Hit since its record was read above.
+                hits.retain(|(_, served)| served.hit != hit.hit);
+                hits.push((self.slot(number), hit));
+            }
+        }
+        if !is_crash && (asked || hits.is_empty()) {
+            return None;
+        }
+        let end = Some(exit.status).filter(|_| ending != Ending::Aborted);
+        let excess = match ending {
+            Ending::TooLarge(excess) => Some(excess),
+            _ => None,
+        };
+        let mut rest = end.map_or_else(|| hang_hint(process), |_| String::new());
+        if !program.output.is_empty() {
+            let output = String::from_utf8_lossy(&program.output);
+            let _ = writeln!(rest, "Last output of the server:\n{output}");
+        }
+        if let Some(cause) = cause {
+            let _ = writeln!(rest, "SIGKILL leaves no stacks. zhit has not sent it: {cause}.");
+        } else if excess.is_some() {
+            rest += "SIGKILL leaves no stacks.\n";
+        } else if !is_crash && !process.debugger.has_aborted() {
+            rest += &why_no_stacks(exit.status, process.debugger.has_children());
+        }
+        let records = self.records.clone();
+        let head = move || describe(pid, end, excess, &hits, records.as_deref()) + &rest;
+        // This comes before the next server starts, because the core file of its crash would replace this one.
+        let core = is_crash.then(|| self.find_core_file(pid, program, exit));
+        let (program, sandbox) = (program.file.clone(), program.sandbox.clone());
+        self.write(process, head, move |mut report| {
+            let Some(core) = core else { return Ok(()) };
+            let (file, _reading) = core?;
+            // Otherwise the core file ends with the private directory.
+            if sandbox.is_none() {
+                let (program, file) = (shell::quote(&program), shell::quote(&file));
+                let _ = writeln!(report, "Core file, until the next crash: gdb {program} {file}\n");
+            }
+            stacks::read(&Subject::Core { program, file }, sandbox.as_ref(), report)
+        })
+    }
+
+    /// Finds the core file of a server that has just crashed. It is not replaced while the second value exists.
+    fn find_core_file(&self, pid: u32, program: &Program, exit: Exit) -> Result<(PathBuf, Arc<()>), String> {
+        if Arc::strong_count(&self.core_file) > 1 {
+            return Err("zhit was still reading the core file of an earlier crash".to_owned());
+        }
+        let reading = Arc::clone(&self.core_file);
+        let file = core_file::find(pid, &program.dir, self.worker, exit.has_core_file)?;
+        Ok((file, reading))
+    }
+
+    /// A server hangs. Begins a report, unless there is a new one, and returns its path.
+    pub(crate) fn on_hang(self: &Arc<Self>, process: &Arc<ProcessInfo>) -> Option<PathBuf> {
+        let ProcessInfo { pid, start_ticks, .. } = **process;
+        if !begin_reading(&mut process.read_until(), clock::now()) {
+            return Some(self.path_of(pid));
+        }
+        let head = describe(pid, None, None, &self.hits_of(process), self.records.as_deref()) + &hang_hint(process);
+        let is_sandboxed = process.is_sandboxed;
+        let add_stacks = move |mut report: &File| {
+            if is_sandboxed {
+                let _ = writeln!(
+                    report,
+                    "The server runs in a sandbox, so its stacks follow when zhit ends it.\n"
+                );
+                return Ok(());
+            }
+            stacks::read(&Subject::Process { pid, start_ticks }, None, report)
+        };
+        self.write(process, || head, add_stacks)
+    }
+
+    fn stop_reading(&self, process: &ProcessInfo) {
+        *process.read_until() = Some(clock::now());
+        self.waker.wake();
+    }
+
+    fn name_of(&self, pid: u32) -> String {
+        format!("{}-{pid}", self.worker)
+    }
+
+    fn path_of(&self, pid: u32) -> PathBuf {
+        self.archive.path_of(&self.name_of(pid))
+    }
+
+    /// A slot gives up its Hit, which the process has not ended. Keeps the Hit for a report, and returns its id.
+    pub(crate) fn on_left(&self, process: &ProcessInfo, slot: u32) -> Option<HitId> {
+        let hit = with_thread(process, slot, self.file.slot(slot).newest()?);
+        let (id, mut left) = (hit.hit, process.left());
+        if !is_listed(&left, id) {
+            left.push((slot, hit));
+        }
+        Some(id)
+    }
+
+    /// The slot of a process that belongs to its Hit.
+    pub(crate) fn slot_of(&self, process: &ProcessInfo) -> Option<SlotId> {
+        self.hits_of(process).first().map(|(slot, _)| *slot)
+    }
+
+    /// The Hits that a process serves now. A slot writes into the file only after its Hit has moved there.
+    fn hits_of(&self, process: &ProcessInfo) -> Vec<(SlotId, ServedHit)> {
+        let (slots, mut hits) = (process.slots().clone(), process.left().clone());
+        for (number, hit) in self.file.served() {
+            if (hit.group == process.pid || slots.contains(&number)) && !is_listed(&hits, hit.hit) {
+                hits.push((number, with_thread(process, number, hit)));
+            }
+        }
+        hits.into_iter().map(|(number, hit)| (self.slot(number), hit)).collect()
+    }
+
+    const fn slot(&self, number: u32) -> SlotId {
+        SlotId {
+            worker: self.worker,
+            number,
+        }
+    }
+
+    /// Writes a report on a thread, and returns its path. `add_stacks` returns the reason if there are none.
+    fn write(
+        self: &Arc<Self>,
+        process: &Arc<ProcessInfo>,
+        head: impl FnOnce() -> String + Send + 'static,
+        add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
+    ) -> Option<PathBuf> {
+        let pid = process.pid;
+        let (reports, info, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
+        let write = move || {
+            let head = head();
+            let begun = reports.archive.append(&name).and_then(|mut report| {
+                // The file can have earlier reports about this process.
+                let start = report.metadata()?.len();
+                report.write_all(head.as_bytes())?;
+                Ok((report, start))
+            });
+            reports.count_headless(-1);
+            let written = begun.and_then(|(mut report, start)| {
+                if let Err(why) = add_stacks(&report) {
+                    warn!("stacks of the server (pid {pid}) are missing: {why}");
+                    writeln!(report, "Stacks are missing: {why}")?;
+                }
+                let length = report.metadata()?.len();
+                report.set_len(length.min(start + REPORT_BYTES_MAX))?;
+                mark_culprit(&report, &reports.archive.path_of(&name), start, &head)
+            });
+            if let Err(error) = written {
+                let path = reports.archive.path_of(&name);
+                let remedy = kept::wording("; choose another directory with --crashes.", ".");
+                warn!("cannot write {}: {error}{remedy} The report begins:", path.display());
+                // The output of the server follows, which the log has already.
+                let hits = head.lines().take_while(|line| !line.is_empty());
+                hits.for_each(|line| warn!("{line}"));
+            }
+            reports.stop_reading(&info);
+            reports.archive.prune(&BTreeSet::new());
+        };
+        self.count_headless(1);
+        match signals::spawn("crash report", write) {
+            Ok(_) => Some(self.path_of(pid)),
+            Err(error) => {
+                warn!("cannot write a report about the server (pid {pid}): {error}");
+                self.count_headless(-1);
+                self.stop_reading(process);
+                None
+            }
+        }
+    }
+}
+
+/// A paragraph for the report about a hang; empty: zhit knows no possible cause.
+fn hang_hint(process: &ProcessInfo) -> String {
+    let hint = process.hang_hint.get();
+    hint.map(|hint| format!("A possible cause: {hint}.\n\n"))
+        .unwrap_or_default()
+}
+
+fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {
+    hits.iter().any(|(_, hit)| hit.hit == id)
+}
+
+/// Adds what only the process knows about the Hit of a slot: its thread, its method, and the request on a lent connection.
+fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHit {
+    let Some(memory) = &process.memory else { return hit };
+    hit.thread = memory.thread_of(slot);
+    hit.method = memory.calls.of_slot(slot).running();
+    if hit.request == SEQ_UNKNOWN {
+        let (request, is_running) = memory.request_of(slot);
+        hit.request = request;
+        hit.stage = if is_running { HitStage::Runs } else { HitStage::Waits };
+    }
+    hit
+}
+
+/// Writes the report that begins at `start` again, if its stacks show which Hit has crashed. Its head must not wait for the debugger.
+fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::Result<()> {
+    // Someone may have moved the file.
+    let all = fs::read(path).unwrap_or_default();
+    let stacks = all.get(start as usize + head.len()..).unwrap_or_default();
+    let Some(head) = culprit::mark(head, &String::from_utf8_lossy(stacks)) else {
+        return Ok(());
+    };
+    report.set_len(start)?;
+    report.write_all(&[head.as_bytes(), stacks].concat())
+}
+
+/// Whether the stacks of this hung server must be read now. Then they count as being read.
+fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
+    let must_read = until.is_none_or(|read_at| now.since(read_at) >= REPORT_EVERY);
+    if must_read {
+        *until = Some(now + WAIT_MAX);
+    }
+    must_read
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::{Attach, HitKey, Incarnation, Status};
+    use zhit_core::state::Step;
+
+    use super::*;
+    use crate::runtime::state::WorkerInfo;
+
+    fn file(slots: u32) -> WorkerFile {
+        let info = WorkerInfo {
+            slots,
+            pool: String::new(),
+            votes: true,
+        };
+        WorkerFile::in_memory(Incarnation(1), &info)
+    }
+
+    fn reports(dir: &Path, file: WorkerFile) -> Arc<CrashReports> {
+        let waker = Waker::new().unwrap();
+        CrashReports::new(archive(dir.into()), WorkerId(1), file, None, waker)
+    }
+
+    #[test]
+    fn an_exiting_worker_can_wait_for_the_head_of_a_report() {
+        let dir = tempfile::tempdir().unwrap();
+        let reports = reports(dir.path(), file(1));
+        let (send_head, head) = std::sync::mpsc::channel();
+        let process = Arc::new(ProcessInfo::new(4711, None));
+        let path = reports.write(&process, move || head.recv().unwrap(), |_| Ok(()));
+        assert!(!reports.wait_for_heads(Duration::ZERO));
+        send_head.send("the head\n".to_owned()).unwrap();
+        assert!(reports.wait_for_heads(Duration::from_secs(60)));
+        assert_eq!(fs::read_to_string(path.unwrap()).unwrap(), "the head\n");
+    }
+
+    /// Each crash can give the waiting connections of several pages to the next process.
+    #[test]
+    fn a_report_has_the_hits_that_have_moved_to_its_process_and_none_of_other_dead_ones() {
+        let (dir, own) = (tempfile::tempdir().unwrap(), std::process::id());
+        let file = file(4);
+        let mut ended = Command::new("true").spawn().unwrap();
+        ended.wait().unwrap();
+        for (number, group) in [(1, 4711), (2, own), (3, ended.id()), (4, ended.id())] {
+            let slot = file.slot(number);
+            slot.set_group(group, 0);
+            slot.write(Step::Leased {
+                key: HitKey::from_bytes([number as u8; 16]),
+                ttl: Duration::ZERO,
+                attach: Attach(1),
+            });
+        }
+        let reports = reports(dir.path(), file);
+        let process = ProcessInfo::new(4711, None);
+        process.slots().insert(3);
+        let slots = reports.hits_of(&process).into_iter().map(|(slot, _)| slot.number);
+        assert_eq!(slots.collect::<Vec<_>>(), [1, 3]);
+    }
+
+    /// Otherwise the first report would have the stacks of the second crash.
+    #[test]
+    fn a_core_file_is_not_replaced_while_it_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let reports = reports(dir.path(), file(1));
+        for name in ["core", "core.w1"] {
+            fs::write(dir.path().join(name), name).unwrap();
+        }
+        let program = Program {
+            file: "server".into(),
+            dir: dir.path().into(),
+            output: BytesMut::new(),
+            sandbox: None,
+        };
+        let exit = Exit {
+            status: Status::Signal(6),
+            has_core_file: true,
+        };
+        let reading = Arc::clone(&reports.core_file);
+        let process = |pid| Arc::new(ProcessInfo::new(pid, None));
+        let report = reports
+            .on_end(&process(4711), exit, &program, Ending::No, None)
+            .unwrap();
+        while !fs::read_to_string(&report).is_ok_and(|text| text.contains("Stacks are missing")) {
+            std::thread::yield_now();
+        }
+        drop(reading);
+        assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core.w1");
+        // Where the kernel leaves core files, the next one has its own name before another server can crash.
+        let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
+        if is_left && core_file::limit(&dir.path().join("unused")).is_some() {
+            reports
+                .on_end(&process(4712), exit, &program, Ending::No, None)
+                .unwrap();
+            assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core");
+        }
+    }
+
+    #[test]
+    fn a_server_that_hangs_again_later_gets_another_report() {
+        let (mut until, mut now) = (None, Moment::from_micros(1));
+        assert!(begin_reading(&mut until, now));
+        now += WAIT_MAX;
+        assert!(!begin_reading(&mut until, now));
+        assert!(begin_reading(&mut until, now + REPORT_EVERY));
+    }
+}

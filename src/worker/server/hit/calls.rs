@@ -1,0 +1,157 @@
+//! The part of the shared memory in which a server names its methods. `zhit.h` and `python/zhit/_serve/naming.py` have the same layout.
+//!
+//! Each slot has its last calls. The *stamp* of a call is the sum of its request's number and a number that the worker chooses for each Hit.
+//! So no Hit gets the names of an earlier one. Rule C4: the server can write anything here.
+
+use zhit_core::protocol::limits::METHOD_BYTES_MAX;
+use zhit_core::protocol::message::MethodWork;
+use zhit_core::text::one_line;
+
+use crate::os::Words;
+
+const METHOD_WORDS: usize = 16;
+const RAISED_WORDS: usize = 8;
+
+/// The totals of the calls over lent connections: the number of rows, then the calls, microseconds and errors of each, then their names.
+const USED: usize = 0;
+const ROWS_MAX: usize = 1024;
+const ROW_WORDS: usize = 3;
+const NAMES: usize = 1 + ROWS_MAX * ROW_WORDS;
+const TOTALS_WORDS: usize = NAMES + ROWS_MAX * METHOD_WORDS;
+
+/// The part of a slot: the stamp before its Hit's first request, the stamp of the call that runs, and the last calls.
+const FIRST: usize = 0;
+const RUNNING: usize = 1;
+const LAST: usize = 2;
+const CALLS_KEPT: usize = 64;
+const CALL_WORDS: usize = 1 + METHOD_WORDS + RAISED_WORDS;
+const SLOT_WORDS: usize = LAST + CALLS_KEPT * CALL_WORDS;
+
+/// The difference between the stamps of two Hits. The first stamp stays below 2^63, so Python can add to it.
+const HIT_STAMPS: u64 = 1 << 37;
+
+/// The facts that a server has given about a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Call {
+    /// Its method, such as `Doc.render`; empty: unknown.
+    pub method: String,
+    /// The error that the method has raised; empty: none.
+    pub raised: String,
+}
+
+/// A name from a server, as text that is safe on each screen.
+pub(crate) fn name(bytes: &[u8]) -> String {
+    let mut name = one_line(&String::from_utf8_lossy(bytes)).into_owned();
+    name.truncate(name.floor_char_boundary(METHOD_BYTES_MAX));
+    name
+}
+
+/// The calls of one process.
+#[derive(Debug)]
+pub(crate) struct Calls(pub(crate) Words);
+
+impl Calls {
+    /// The size for this many slots. Their numbers begin with 1.
+    pub(crate) const fn words_for(slots: u32) -> usize {
+        TOTALS_WORDS + (slots as usize + 1) * SLOT_WORDS
+    }
+
+    pub(crate) fn of_slot(&self, slot: u32) -> SlotCalls {
+        SlotCalls(self.0.part(TOTALS_WORDS + slot as usize * SLOT_WORDS, SLOT_WORDS))
+    }
+
+    /// The calls that any thread has answered over a lent connection, since any slot has last asked.
+    pub(crate) fn take_totals(&self) -> Vec<MethodWork> {
+        let rows = 0..self.0.load(USED).min(ROWS_MAX as u64) as usize;
+        let take = |row| {
+            let [calls, micros, raised] = [1, 2, 3].map(|index| self.0.take(row * ROW_WORDS + index));
+            MethodWork {
+                name: name(&self.0.until_zero(NAMES + row * METHOD_WORDS, METHOD_WORDS)),
+                calls,
+                micros,
+                raised,
+                ..MethodWork::default()
+            }
+        };
+        rows.filter(|row| self.0.load(row * ROW_WORDS + 1) > 0)
+            .map(take)
+            .collect()
+    }
+}
+
+/// The calls of one slot.
+#[derive(Debug)]
+pub(crate) struct SlotCalls(Words);
+
+impl SlotCalls {
+    /// Call this before the server learns of the Hit.
+    pub(crate) fn begin_hit(&self) {
+        self.0.store(RUNNING, 0);
+        self.0
+            .store(FIRST, self.0.load(FIRST).wrapping_add(HIT_STAMPS) % (1 << 63));
+    }
+
+    /// The reply to this request has ended. Only a server that takes loans must say so itself.
+    pub(crate) fn on_reply(&self, request: u64) {
+        self.0.replace(RUNNING, self.0.load(FIRST).wrapping_add(request), 0);
+    }
+
+    /// The call of one of the Hit's last requests.
+    pub(crate) fn of_request(&self, request: u64) -> Call {
+        self.read(self.0.load(FIRST).wrapping_add(request)).unwrap_or_default()
+    }
+
+    /// The method that runs now, or ran when the process ended; empty: none.
+    pub(crate) fn running(&self) -> String {
+        let stamp = Some(self.0.load(RUNNING)).filter(|stamp| *stamp > self.0.load(FIRST));
+        stamp.and_then(|stamp| self.read(stamp)).unwrap_or_default().method
+    }
+
+    fn read(&self, stamp: u64) -> Option<Call> {
+        let at = LAST + (stamp % CALLS_KEPT as u64) as usize * CALL_WORDS;
+        let call = (self.0.load(at) == stamp).then(|| Call {
+            method: name(&self.0.until_zero(at + 1, METHOD_WORDS)),
+            raised: name(&self.0.until_zero(at + 1 + METHOD_WORDS, RAISED_WORDS)),
+        });
+        // A later call may have taken its place meanwhile.
+        call.filter(|_| self.0.load(at) == stamp)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(word: u64) -> Calls {
+        Calls((0..Calls::words_for(1)).map(|_| word).collect())
+    }
+
+    #[test]
+    fn a_hit_never_gets_the_names_of_an_earlier_one() {
+        let slot = filled(0).of_slot(1);
+        slot.begin_hit();
+        let stamp = slot.0.load(FIRST) + 1;
+        slot.0.store(LAST + CALL_WORDS, stamp);
+        slot.0.store(LAST + CALL_WORDS + 1, u64::from_ne_bytes(*b"render\0\0"));
+        slot.0.store(RUNNING, stamp);
+        assert_eq!([slot.running(), slot.of_request(1).method], ["render"; 2]);
+        assert_eq!(slot.of_request(65), Call::default());
+        slot.begin_hit();
+        // The thread of the earlier Hit goes on.
+        slot.0.store(RUNNING, stamp);
+        assert_eq!([slot.running(), slot.of_request(1).method], [""; 2]);
+    }
+
+    #[test]
+    fn damaged_memory_gives_short_and_harmless_names() {
+        let calls = filled(u64::from_ne_bytes(*b"\x1b[2J\n\xff\xff\xff"));
+        let totals = calls.take_totals();
+        assert_eq!(totals.len(), ROWS_MAX);
+        let name = &totals[0].name;
+        assert!(
+            name.len() <= METHOD_BYTES_MAX && !name.contains(char::is_control),
+            "{name}"
+        );
+        assert_eq!(calls.take_totals(), [], "each call counts once");
+    }
+}

@@ -1,0 +1,440 @@
+//! The share of a Hit in a server, and its connection.
+
+use std::cell::Cell;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use rustix::net::Shutdown;
+use rustix::process::Signal;
+use zhit_core::diagnosis::{self, Symptom};
+use zhit_core::fleet::{Event, ServerId};
+use zhit_core::protocol::limits::KILL_AFTER;
+use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
+
+use super::calls::SlotCalls;
+use super::loan::Memory;
+#[cfg(test)]
+use crate::layout::Handler;
+use crate::layout::{Server, ServerAddress};
+use crate::os::{Debugged, Stat, clock, signal_process};
+use crate::sockets::Stream;
+use crate::worker::server::shared::debugger::Debugger;
+use crate::worker::server::shared::dial;
+use crate::worker::server::shared::info::ProcessInfo;
+use crate::worker::server::shared::registry::Registry;
+use crate::worker::server::shared::silence::Asker;
+use crate::worker::server::supervisor::probe;
+
+/// A connection of a Hit to its server, which may not stand yet.
+pub struct Connecting {
+    connection: OwnedFd,
+    claim: Claim,
+    give_up_at: Moment,
+    /// Whether it is known that the connection stands.
+    stands: bool,
+}
+
+impl Connecting {
+    /// Begins to connect a Hit to a server; `None`: no server has a place. `left`: the server that the Hit leaves.
+    pub(crate) fn begin(servers: &Arc<Registry>, slot: u32, left: Option<ServerId>) -> Option<Self> {
+        servers.check_retirements();
+        let mut guard = servers.lock_for_hit(left);
+        let state = &mut *guard;
+        let now = clock::now();
+        state.free_places(now);
+        if left.is_some() {
+            state.fleet.wake_if_all_sleep(now, &mut state.actions);
+        }
+        let entry = state.entries.get_mut(&state.fleet.vacant(left)?)?;
+        let due_at = state.fleet.next_deadline();
+        let id = state.fleet.claim(now, left, &mut state.actions)?;
+        if !state.actions.is_empty() || state.fleet.next_deadline() != due_at {
+            servers.waker.wake();
+        }
+        let spare = entry.spare.take().map(|(connection, _)| connection);
+        let to_process = entry.address().is_none().then(|| entry.connect());
+        // Only TCP needs time to connect.
+        let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
+        let kill_after = entry.server.upkeep().kill_after.unwrap_or(KILL_AFTER);
+        entry
+            .process
+            .iter()
+            .for_each(|process| _ = process.slots().insert(slot));
+        let claim = Claim {
+            servers: Some(Arc::clone(servers)),
+            id,
+            slot: Some(slot),
+            connection: entry.connected,
+            server: Arc::clone(&entry.server),
+            kill_after: state.fleet.policy().belongs_to_hit.then_some(kill_after),
+            silence: entry.silence.asker(),
+            has_lost: Cell::new(false),
+            info: entry.process.clone(),
+        };
+        // Dropping the claim locks the state again.
+        drop(guard);
+        claim.calls().inspect(SlotCalls::begin_hit);
+        let to_address = || {
+            let connect = |address| dial::connect(address, servers.context.wait_max());
+            let begun = claim.server.address().map_or(Ok(None), connect)?;
+            begun.ok_or_else(|| probe::timed_out(false))
+        };
+        let unused = spare.filter(|spare| dial::is_open(spare)).map(Ok);
+        match to_process.unwrap_or_else(|| unused.unwrap_or_else(to_address)) {
+            Ok(connection) => Some(Self {
+                connection,
+                claim,
+                give_up_at: now + probe::CONNECT_MAX,
+                stands,
+            }),
+            Err(error) => {
+                claim.report_unreachable(&error);
+                None
+            }
+        }
+    }
+
+    /// Whether the connection stands; `None`: it has failed.
+    pub fn is_established(&self, now: Moment) -> Option<bool> {
+        if self.stands {
+            return Some(true);
+        }
+        let error = match dial::is_established(&self.connection) {
+            Ok(false) if now >= self.give_up_at => probe::timed_out(true),
+            Ok(is_established) => return Some(is_established),
+            Err(error) => error,
+        };
+        self.claim.report_unreachable(&error);
+        None
+    }
+
+    /// The established connection, and the claim that it needs.
+    pub(crate) fn into_parts(self) -> (Stream, Claim) {
+        (Stream::new(self.connection), self.claim)
+    }
+
+    /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
+    pub fn process(&self) -> (u32, u64) {
+        self.claim.process()
+    }
+
+    /// When to call [`is_established`](Self::is_established) at the latest.
+    pub const fn give_up_at(&self) -> Moment {
+        self.give_up_at
+    }
+}
+
+impl AsFd for Connecting {
+    /// Writable once the connection stands, or has failed.
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.connection.as_fd()
+    }
+}
+
+/// The share of a Hit or broadcast in a server. Drop it after the connection.
+pub struct Claim {
+    /// `None` in tests.
+    servers: Option<Arc<Registry>>,
+    pub(crate) id: ServerId,
+    /// The slot of its Hit; `None`: it belongs to a broadcast, which says nothing about how the server serves Hits.
+    slot: Option<u32>,
+    /// Number of the Hit's connection.
+    connection: u64,
+    pub(crate) server: Arc<Server>,
+    /// If the process belongs to this Hit: how long a call may go on after its deadline.
+    pub(crate) kill_after: Option<Duration>,
+    silence: Asker,
+    /// Whether the server has lost its request.
+    pub(crate) has_lost: Cell<bool>,
+    /// The process that has the connection; `None`: the server is not a process of this worker.
+    pub(crate) info: Option<Arc<ProcessInfo>>,
+}
+
+impl Claim {
+    /// Begins a broadcast, with a claim on each process that it must reach.
+    pub(crate) fn for_broadcast(servers: &Arc<Registry>) -> Vec<Self> {
+        let mut state = servers.lock();
+        let ids = state.fleet.begin_broadcast().into_iter();
+        let claim = |id| {
+            let entry = state.entries.get(&id)?;
+            let mut claim = Self::without_hit(id, Arc::clone(&entry.server));
+            (claim.servers, claim.info) = (Some(Arc::clone(servers)), entry.process.clone());
+            Some(claim)
+        };
+        ids.filter_map(claim).collect()
+    }
+
+    fn without_hit(id: ServerId, server: Arc<Server>) -> Self {
+        Self {
+            servers: None,
+            id,
+            slot: None,
+            connection: 0,
+            server,
+            kill_after: None,
+            silence: Asker::default(),
+            has_lost: Cell::new(false),
+            info: None,
+        }
+    }
+
+    /// A claim on a server that this worker does not know, for tests.
+    #[cfg(test)]
+    pub fn elsewhere(address: ServerAddress) -> Self {
+        let Handler::Server(server) = Handler::connected(address) else {
+            unreachable!("a connected handler is a server");
+        };
+        Self::without_hit(0, Arc::new(server))
+    }
+
+    /// The servers, if this claim belongs to a Hit.
+    fn of_hit(&self) -> Option<&Registry> {
+        self.slot.and(self.servers.as_deref())
+    }
+
+    /// Whether the server is a process of this worker.
+    pub fn is_of_process(&self) -> bool {
+        self.server.address().is_none()
+    }
+
+    /// Whether the server runs in a sandbox.
+    pub fn is_sandboxed(&self) -> bool {
+        self.info.as_ref().is_some_and(|process| process.is_sandboxed)
+    }
+
+    /// Name of the server, for people.
+    pub fn name(&self) -> String {
+        diagnosis::name(self.server.address(), self.process().0)
+    }
+
+    /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
+    pub fn process(&self) -> (u32, u64) {
+        self.info
+            .as_ref()
+            .map_or((0, 0), |process| (process.pid, process.start_ticks))
+    }
+
+    /// What debuggers do with the server; `None`: it is not a process of this worker.
+    fn debugger(&self) -> Option<&Debugger> {
+        Some(&self.info.as_ref()?.debugger)
+    }
+
+    /// When a debugger last held the server; `None`: never, or the worker exits and waits for no debugger. This takes
+    /// milliseconds, so call it only when a time is over.
+    pub fn held_at(&self, now: Moment) -> Option<Moment> {
+        let servers = self.servers.as_ref().filter(|servers| !servers.is_exiting())?;
+        if servers.context.has_no_deadlines {
+            return Some(now);
+        }
+        self.debugger()?.held_at(now)
+    }
+
+    /// Whether a debugger holds the server now. With `--no-deadlines`, zhit assumes this if a request `is_overdue`.
+    pub fn is_held(&self, is_overdue: bool) -> bool {
+        if self
+            .servers
+            .as_ref()
+            .is_some_and(|servers| servers.context.has_no_deadlines)
+        {
+            return is_overdue;
+        }
+        let debugger = self.debugger();
+        debugger.is_some_and(|debugger| debugger.look(clock::now()) == Debugged::Held)
+    }
+
+    /// The server's process and thread that serve this slot, if the server names its threads after slots, as `zhit.h` does.
+    pub fn thread_of(&self, slot: SlotId) -> Option<(u32, u32)> {
+        self.debugger()?.thread_named(&slot.to_string())
+    }
+
+    /// The memory for lending connections to the server; `None`: it is not a process of this worker.
+    pub fn memory(&self) -> Option<&Memory> {
+        self.info.as_ref()?.memory.as_ref()
+    }
+
+    /// The memory in which the server names the methods of this Hit.
+    pub(crate) fn calls(&self) -> Option<SlotCalls> {
+        Some(self.memory()?.calls.of_slot(self.slot?))
+    }
+
+    /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. It gets no other Hit in its place until
+    /// it closes the connection. If a process has not done so `until` this time, another one replaces it.
+    pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
+        // With `raw`, a server at an address may keep its connections without a reason.
+        let is_limited = self.is_of_process() || self.server.framing == SocketFraming::Zhit;
+        let Some(servers) = self.of_hit().filter(|_| is_limited && self.how_ended().is_none()) else {
+            return;
+        };
+        // These fail if the server has closed the connection.
+        let _ = rustix::net::shutdown(&connection, Shutdown::Write);
+        let (state, now) = (&mut *servers.lock(), clock::now());
+        if !self.is_of_process() {
+            dial::notice_dead_host(&connection);
+            state.stuck.push(connection);
+            state.free_places(now);
+        } else if let Some(entry) = state
+            .entries
+            .get_mut(&self.id)
+            .filter(|entry| entry.pid() == self.process().0)
+        {
+            entry.unended.push((connection, until, self.keep_for_report()));
+            state.fleet.on(now, self.id, Event::PlaceKept, &mut state.actions);
+        }
+        servers.waker.wake();
+    }
+
+    /// Lets a later report about the process name this Hit, although its slot goes on. Returns the Hit's id.
+    fn keep_for_report(&self) -> Option<HitId> {
+        self.servers.as_ref()?.reports.on_left(self.info.as_ref()?, self.slot?)
+    }
+
+    /// Whether a signal has stopped the server. A debugger stops it in another way.
+    pub fn is_stopped(&self) -> bool {
+        Stat::of(self.process().0).is_some_and(|stat| stat.state == 'T')
+    }
+
+    /// Whether these first bytes of the connection are from this worker, because the server process has never taken the
+    /// connection. Then none of the Hit's requests ran.
+    pub fn is_refusal(&self, bytes: &[u8]) -> bool {
+        self.servers.as_ref().is_some_and(|servers| servers.refusal == bytes)
+    }
+
+    /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
+    pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
+        let connecting = Connecting::begin(self.servers.as_ref()?, self.slot?, Some(self.id))?;
+        (connecting.claim.server.framing == framing).then(|| connecting.into_parts())
+    }
+
+    /// Whether no other server will work, because the worker exits or has another handler.
+    pub fn is_last(&self) -> bool {
+        let may_serve = |servers: &Arc<Registry>| servers.lock().fleet.may_serve();
+        !self.servers.as_ref().is_some_and(may_serve)
+    }
+
+    /// The server gets a request.
+    pub fn report_request(&self, now: Moment, grace: Duration) {
+        self.silence.on_request(now, grace);
+    }
+
+    /// The server has sent something at this time. `is_first`: for the first time in this Hit.
+    pub fn report_output(&self, at: Moment, is_first: bool) {
+        self.silence.on_output(at);
+        let Some(servers) = self.of_hit().filter(|_| is_first) else {
+            return;
+        };
+        let mut state = servers.lock();
+        if let Some(entry) = state.entries.get_mut(&self.id) {
+            entry.answered = entry.answered.max(self.connection);
+        }
+        servers.tell(state, |fleet, now, out| fleet.on(now, self.id, Event::Replied, out));
+    }
+
+    /// A request has succeeded, for the first time in this Hit.
+    pub fn report_success(&self) {
+        self.of_hit().map(|servers| servers.on(self.id, Event::Succeeded));
+    }
+
+    /// The server has closed the connection after it had begun a request.
+    pub fn report_lost_request(&self) {
+        let Some(servers) = self.of_hit().filter(|_| !self.has_lost.replace(true)) else {
+            return;
+        };
+        if !self.is_of_process() {
+            servers.lock().history.on_lost_connection(clock::now());
+        }
+        let is_killed = self.info.as_ref().is_some_and(|process| process.is_too_large());
+        servers.on(
+            self.id,
+            if is_killed {
+                Event::KilledRequest
+            } else {
+                Event::LostRequest
+            },
+        );
+    }
+
+    /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
+    pub fn is_being_read(&self) -> bool {
+        self.info.as_ref().is_some_and(|process| process.is_being_read())
+    }
+
+    /// How the process has ended, for people; `None`: it has not, or the supervisor does not know yet.
+    fn how_ended(&self) -> Option<&String> {
+        Some(&self.info.as_ref()?.end.get()?.1)
+    }
+
+    /// Whether the process that served the connection has ended or is ending.
+    pub fn has_ended(&self) -> bool {
+        let is_ending = |process: &Arc<ProcessInfo>| {
+            process.is_too_large() || Stat::of(process.pid).is_none_or(|stat| stat.is_exiting)
+        };
+        self.info.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
+    }
+
+    /// Describes to the client that the server has closed the connection. If the server has crashed, the text says where the
+    /// report is. `None`: the server is just ending, so ask again.
+    pub fn describe_loss(&self, when: &str) -> Option<String> {
+        let (has_ended, how) = (self.has_ended(), self.how_ended().cloned());
+        how.or_else(|| (!has_ended).then(|| format!("{} closed the connection{when}", self.name())))
+    }
+
+    /// The server has closed the Hit's connection without a reply.
+    pub fn report_lost(&self) {
+        if let Some(servers) = &self.servers {
+            servers
+                .lock()
+                .entries
+                .entry(self.id)
+                .and_modify(|entry| entry.is_doubted = true);
+            servers.waker.wake();
+        }
+    }
+
+    /// Kills the process, because it has not ended a stopped request. The server has not failed, so its successor starts at once.
+    pub fn kill(&self) {
+        if let Some((servers, process)) = self.of_hit().zip(self.info.as_ref()).filter(|_| !self.has_ended()) {
+            process.is_killed_for_client.store(true, Ordering::Release);
+            servers.on(self.id, Event::Retired);
+            signal_process(process.pid, process.start_ticks, Signal::KILL);
+        }
+    }
+
+    /// A request has passed its deadline.
+    pub fn report_late(&self, now: Moment, grace: Duration) {
+        let is_silent = self.silence.is_for(now, grace, self.held_at(now));
+        self.report(Symptom::Late { grace, is_silent });
+    }
+
+    /// The server has not ended the Hit within the grace. Returns the path of the report about it.
+    pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
+        // Such a process gets its report only when it has ended.
+        if self.kill_after.is_some() {
+            self.keep_for_report();
+        }
+        let is_silent = self.silence.is_for(now, grace, self.held_at(now));
+        self.report(Symptom::HitNotEnded { grace, is_silent })
+    }
+
+    fn report_unreachable(&self, error: &io::Error) {
+        self.report(Symptom::Unreachable(error.to_string()));
+    }
+
+    fn report(&self, symptom: Symptom) -> Option<PathBuf> {
+        self.servers.as_ref()?.treat(self.id, self.server.address(), symptom)
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if let (Some(process), Some(slot)) = (&self.info, self.slot) {
+            process.slots().remove(&slot);
+        }
+        if let Some(servers) = &self.servers {
+            servers.on(self.id, self.slot.map_or(Event::BroadcastEnded, |_| Event::Released));
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! A connection to a server (`--server`, `--connect`) as the handler of a whole Hit. The server serves each connection on one thread.
+//!
+//! It joins a [`Dialogue`], which decides, and a [`SocketLine`], which moves the bytes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit_core::dialogue::{Asker, Dialogue, Late, Line as _};
+use zhit_core::frame;
+use zhit_core::protocol::limits::KILL_AFTER;
+use zhit_core::protocol::message::{Channel, Progress, WorkState};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
+
+use super::calls::Call;
+use super::claim::{Claim, Connecting};
+use super::line::SocketLine;
+use super::loan::Memory;
+use crate::net::{Interest, Poll};
+use crate::os::clock;
+use crate::sockets::Stream;
+use crate::sockets::handover::HANDED_BACK_BYTES_MAX;
+use crate::worker::handler::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
+
+/// A connection to a server.
+pub struct ServerConnection {
+    pub(crate) dialogue: Dialogue,
+    pub(crate) line: SocketLine,
+    /// Bytes of the request that the socket has not taken yet.
+    unwritten_bytes: u64,
+}
+
+impl ServerConnection {
+    /// The handler of a Hit that has connected to its server. So many bytes of each request are recorded.
+    pub fn of(connecting: Connecting, grace: Duration, recorded_bytes: u64) -> Self {
+        let (stream, claim) = connecting.into_parts();
+        let framing = claim.server.framing;
+        let mut connection = Self::new(stream, framing, claim, grace);
+        connection.dialogue = Dialogue::new(framing, grace, recorded_bytes);
+        connection
+    }
+
+    /// A new connection, over which nothing was sent.
+    pub fn new(stream: Stream, framing: SocketFraming, claim: Claim, grace: Duration) -> Self {
+        Self {
+            dialogue: Dialogue::new(framing, grace, 0),
+            line: SocketLine::new(stream, framing, claim),
+            unwritten_bytes: 0,
+        }
+    }
+
+    /// The late replies, if there are any.
+    pub const fn late(&self) -> Option<Late> {
+        self.dialogue.late()
+    }
+
+    /// The call of the last request, and whether the server has ended or has closed the connection during it.
+    pub fn last_call(&self) -> (Call, bool) {
+        (
+            self.line.call(self.dialogue.requests_sent()),
+            self.line.claim.has_lost.get(),
+        )
+    }
+
+    /// The method that the server runs; empty: none, or unknown.
+    pub fn method(&self) -> String {
+        self.line.method()
+    }
+
+    /// The process and thread that serve this slot, if the server tells which is whose.
+    pub fn thread_of(&self, slot: SlotId) -> Option<(u32, u32)> {
+        self.line.claim.thread_of(slot)
+    }
+
+    /// See [`Dialogue::cancel_after_end`].
+    pub fn cancel_after_end(&mut self, now: Moment) {
+        self.dialogue.cancel_after_end(now, &mut self.line);
+    }
+
+    /// See [`Dialogue::cancel_now`].
+    pub fn cancel_now(&mut self, now: Moment) {
+        self.dialogue.cancel_now(now, &mut self.line);
+    }
+
+    /// See [`Dialogue::kill_unless_ended`].
+    pub fn kill_unless_ended(&mut self, now: Moment) {
+        let by = now + self.line.claim.kill_after.unwrap_or(KILL_AFTER);
+        self.dialogue.kill_unless_ended(by, &self.line);
+    }
+
+    /// See [`Dialogue::cut_off`].
+    pub fn cut_off(&mut self, now: Moment) {
+        self.dialogue.cut_off(now, &mut self.line);
+    }
+
+    /// See [`Dialogue::is_cancel_due`].
+    pub fn is_cancel_due(&self) -> bool {
+        self.dialogue.is_cancel_due()
+    }
+
+    /// The server's process and its start, if the Hit has moved to it since the last call.
+    pub fn take_move(&mut self) -> Option<(u32, u64)> {
+        std::mem::take(&mut self.line.has_moved).then(|| self.line.claim.process())
+    }
+
+    /// If the Hit needs another server, and this worker has none, calls `pass` with all that the client has sent. Returns whether `pass`
+    /// has succeeded. Then the next turn ends the Hit as not begun.
+    pub fn give_up_search(&mut self, pass: impl FnOnce(&[u8]) -> bool) -> bool {
+        let first = &mut self.line.first;
+        if !first.is_stranded() || !self.dialogue.can_move() {
+            return false;
+        }
+        let is_zhit = self.line.framing == SocketFraming::Zhit;
+        let is_options = |bytes: &Bytes| is_zhit && matches!(bytes.first(), Some(&(frame::OPTIONS | frame::LABEL)));
+        let own = usize::from(first.sent().first().is_some_and(is_options));
+        let has_passed = pass(&first.sent()[own..].concat());
+        if has_passed {
+            first.end_search();
+        }
+        has_passed
+    }
+
+    /// The line, if it carries plain bytes in the middle of a request, and none of them wait here.
+    pub fn quiet_stream(&self) -> Option<&Stream> {
+        (self.dialogue.is_streaming() && self.line.is_quiet()).then_some(&self.line.stream)
+    }
+
+    /// See [`Stream::on_polled`].
+    pub fn on_polled(&mut self, has_input: Option<bool>) {
+        self.line.stream.on_polled(has_input);
+    }
+
+    /// The pump has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
+    /// server.
+    pub fn on_pumped(&mut self, output_at: Option<Moment>, unsent: Bytes) {
+        if let Some(at) = output_at {
+            self.line.on_output(at);
+        }
+        self.line.stream.write(unsent);
+    }
+
+    /// Whether the server could get a loan over this connection. A server in a sandbox gets none, because it could tell its page that a
+    /// request did not run.
+    pub fn takes_loan(&self) -> bool {
+        let line = &self.line;
+        line.claim.memory().is_some_and(Memory::is_used)
+            && !line.claim.is_sandboxed()
+            && line.framing == SocketFraming::Zhit
+            && !self.dialogue.has_begun(line)
+            && !line.stream.has_written()
+    }
+}
+
+impl RunningHandler for ServerConnection {
+    fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
+        let asker = match context.broadcast {
+            Some(id) => Asker::Broadcast(id),
+            None => Asker::Hit(context.slot, context.label),
+        };
+        self.dialogue.begin(began_at, asker, context.timeout, &mut self.line);
+        self.line.claim.report_request(clock::now(), self.dialogue.grace());
+    }
+
+    fn wants_input(&self) -> bool {
+        // Without a server, the rest of a long request waits with the client.
+        let has_room = self.line.stream.is_quiet() || self.line.first.sent_bytes() <= HANDED_BACK_BYTES_MAX;
+        self.dialogue.is_mid_request() && self.line.unwritten() == 0 && has_room
+    }
+
+    fn feed(&mut self, bytes: Bytes, end: bool) {
+        let count = bytes.len() as u64;
+        if self.dialogue.feed(bytes, end, &mut self.line) {
+            // Without a server, one turn can take several pieces.
+            self.unwritten_bytes += count;
+        }
+    }
+
+    fn turn(&mut self, now: Moment, room: usize, result: &mut TurnResult) {
+        self.line.begin_turn();
+        let output = |bytes| result.output.push((Channel::Body, bytes));
+        result.end = self
+            .dialogue
+            .turn(now, room.min(TURN_BYTES_MAX), &mut self.line, output);
+        let unwritten = if result.end.is_some() {
+            0
+        } else {
+            self.line.stream.unwritten() as u64
+        };
+        let unwritten_bytes = self.unwritten_bytes.min(unwritten);
+        result.taken += std::mem::replace(&mut self.unwritten_bytes, unwritten_bytes) - unwritten_bytes;
+    }
+
+    fn retire(&mut self, now: Moment) {
+        self.dialogue.retire(now, &mut self.line);
+    }
+
+    fn stop(&mut self, now: Moment, _why: Status, grace: Duration) {
+        self.dialogue.stop(now, grace, &mut self.line);
+    }
+
+    fn next_deadline(&self) -> Option<Moment> {
+        earliest(self.line.next_deadline(), self.dialogue.next_deadline())
+    }
+
+    fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
+        let stream = &self.line.stream;
+        let reads = Interest::READ.when(self.dialogue.listens(room) && !stream.has_ended());
+        poll.fd(stream, reads | Interest::WRITE.when(stream.unwritten() > 0));
+    }
+
+    fn pid(&self) -> Option<u32> {
+        Some(self.line.claim.process().0).filter(|pid| *pid > 0)
+    }
+
+    fn state(&self) -> WorkState {
+        if self.dialogue.is_cancelled() {
+            WorkState::Ending
+        } else if self.dialogue.is_replying() && self.line.claim.is_held(self.dialogue.is_overdue()) {
+            WorkState::Held
+        } else {
+            WorkState::Running
+        }
+    }
+
+    fn progress(&self) -> Option<&Progress> {
+        self.dialogue.progress()
+    }
+}
+
+impl Drop for ServerConnection {
+    fn drop(&mut self) {
+        if let Some(until) = self.dialogue.busy_until(clock::now(), &self.line) {
+            self.line.claim.keep_place(self.line.stream.share(), until);
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! The line of a Hit: the socket between its slot and its server. It carries bytes and frames, and knows nothing of deadlines.
+//!
+//! If its server ends before it has got anything, the line connects to another one.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use rustix::io::Errno;
+use zhit_core::dialogue::first_request::{FirstRequest, Retry, Search};
+use zhit_core::dialogue::{Line, News};
+use zhit_core::frame::{self, Decoder, Frame};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{Moment, SocketFraming};
+
+use super::calls::{self, Call};
+use super::claim::Claim;
+use crate::os::clock;
+use crate::sockets::Stream;
+use crate::worker::server::shared::socket::REFUSAL_BYTES;
+
+/// Most frames, or pieces of frames, that one turn reads. So a busy server does not delay the slot's loop (rule A1).
+const READS_MAX: u32 = 64;
+
+/// How long to wait until the worker knows how a server has ended.
+const END_KNOWN_WITHIN: Duration = Duration::from_secs(10);
+
+/// What has come from the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Heard {
+    Nothing,
+    /// The worker's refusal: the server has never accepted the line.
+    Refusal,
+    /// The server has taken a loan, or has named a method.
+    Taken,
+    /// The server has sent something, and the worker knows that.
+    Output,
+    /// A request has succeeded, and the worker knows that.
+    Success,
+}
+
+/// The [`Line`] over a real socket.
+pub(crate) struct SocketLine {
+    pub(crate) stream: Stream,
+    pub(crate) framing: SocketFraming,
+    /// It comes after `stream`, because the socket must close before the claim ends.
+    pub(crate) claim: Claim,
+    pub(crate) first: FirstRequest,
+    decoder: Decoder,
+    /// Received bytes that the decoder has not read yet.
+    input: Bytes,
+    /// How many more frames or pieces this turn may read.
+    reads_left: u32,
+    heard: Heard,
+    /// Number of replies that have ended on this line.
+    replies: u64,
+    /// The last request whose method the server has named in a frame, and its call.
+    named: (u64, Call),
+    /// When to ask again how the server has ended.
+    inquiry: Option<Retry>,
+    /// Whether it has connected to another server, which the slot has not recorded yet.
+    pub(crate) has_moved: bool,
+}
+
+impl SocketLine {
+    pub(crate) fn new(stream: Stream, framing: SocketFraming, claim: Claim) -> Self {
+        Self {
+            stream,
+            framing,
+            claim,
+            first: FirstRequest::Kept(Vec::new()),
+            decoder: Decoder::default(),
+            input: Bytes::new(),
+            reads_left: READS_MAX,
+            heard: Heard::Nothing,
+            replies: 0,
+            named: Default::default(),
+            inquiry: None,
+            has_moved: false,
+        }
+    }
+
+    /// Begins a turn of the slot's loop.
+    pub(crate) fn begin_turn(&mut self) {
+        self.reads_left = READS_MAX;
+        self.stream.flush();
+    }
+
+    fn note_names(&mut self, frame: &Frame) {
+        match frame {
+            Frame::Method(name) => {
+                let (method, raised) = (calls::name(name), String::new());
+                self.named = (self.replies + 1, Call { method, raised });
+            }
+            Frame::Raised(name) => self.named.1.raised = calls::name(name),
+            Frame::Body { last: true, .. } | Frame::Failed { .. } => {
+                self.replies += 1;
+                self.claim.calls().inspect(|calls| calls.on_reply(self.replies));
+            }
+            _ => {}
+        }
+    }
+
+    /// The call of this request, as the server has named it in frames or in the shared memory.
+    pub(crate) fn call(&self, request: u64) -> Call {
+        if self.named.0 == request {
+            return self.named.1.clone();
+        }
+        self.claim
+            .calls()
+            .map(|calls| calls.of_request(request))
+            .unwrap_or_default()
+    }
+
+    /// The server has sent something at this time, here or to the page.
+    pub(crate) fn on_output(&mut self, at: Moment) {
+        self.claim.report_output(at, self.heard < Heard::Output);
+        (self.heard, self.first) = (self.heard.max(Heard::Output), FirstRequest::Taken);
+        if self.framing == SocketFraming::Raw {
+            // Plain bytes do not tell whether they report an error.
+            self.on_success();
+        }
+    }
+
+    /// A request has succeeded, here or during a loan.
+    pub(crate) fn on_success(&mut self) {
+        if self.heard < Heard::Output {
+            self.on_output(clock::now());
+        }
+        if std::mem::replace(&mut self.heard, Heard::Success) != Heard::Success {
+            self.claim.report_success();
+        }
+    }
+
+    /// The server has taken a loan or a request, so the Hit belongs to it.
+    pub(crate) fn on_taken(&mut self) {
+        (self.heard, self.first) = (self.heard.max(Heard::Taken), FirstRequest::Taken);
+    }
+
+    /// Whether both directions are open, and no bytes wait here.
+    pub(crate) const fn is_quiet(&self) -> bool {
+        self.input.is_empty() && self.reads_left > 0 && self.stream.is_quiet()
+    }
+
+    /// When the next turn is due without an event.
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        let retry_at = self.inquiry.map(|inquiry| inquiry.at).or(self.first.search_at());
+        let has_more = (self.reads_left == 0).then_some(Moment::ZERO);
+        earliest(has_more, retry_at.filter(|_| self.stream.has_ended()))
+    }
+}
+
+impl Line for SocketLine {
+    fn write(&mut self, bytes: Bytes) {
+        self.first.on_sent(&bytes);
+        // If the server has closed the line before the first request, it must not get a part of it.
+        if self.has_replied() || !self.stream.has_ended() {
+            self.stream.write(bytes);
+        }
+    }
+
+    fn next(&mut self, room: usize) -> Result<Option<Frame>, String> {
+        while room > 0 && self.reads_left > 0 {
+            self.reads_left -= 1;
+            if self.input.is_empty() {
+                // A refusal must arrive in one piece.
+                let room = if self.has_replied() {
+                    room
+                } else {
+                    room.max(REFUSAL_BYTES)
+                };
+                match self.stream.read(room) {
+                    Some(bytes) if !self.has_replied() && self.claim.is_refusal(&bytes) => {
+                        self.heard = Heard::Refusal;
+                        continue;
+                    }
+                    Some(bytes) => self.input = bytes,
+                    None => return Ok(None),
+                }
+                let is_at_frame = self.framing == SocketFraming::Zhit && self.decoder.is_between_frames();
+                if is_at_frame && frame::is_one_method(&self.input) {
+                    // A server whose library hangs still names its methods, so this is not a sign of life.
+                    self.on_taken();
+                } else {
+                    self.on_output(clock::now());
+                }
+            }
+            // Late and first replies are read with more room than the current one, so `input` can be longer than `room`.
+            let count = room.min(self.input.len());
+            if self.framing == SocketFraming::Raw {
+                let bytes = self.input.split_to(count);
+                return Ok(Some(Frame::Body { bytes, last: false }));
+            }
+            let mut piece = self.input.slice(..count);
+            let found = self.decoder.next(&mut piece);
+            self.input.advance(count - piece.len());
+            let invalid = |error| self.describe(format_args!("sent an invalid frame (see docs/sockets.md): {error}"));
+            if let Some(frame) = found.map_err(invalid)? {
+                self.note_names(&frame);
+                return Ok(Some(frame));
+            }
+        }
+        Ok(None)
+    }
+
+    fn has_ended(&self) -> bool {
+        self.stream.has_ended() && self.input.is_empty()
+    }
+
+    fn has_replied(&self) -> bool {
+        self.heard >= Heard::Taken
+    }
+
+    fn has_run_nothing(&self) -> bool {
+        // If a process ends with unread bytes in a Unix socket, the kernel reports it to the other end.
+        let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
+        match self.heard {
+            // It can peek at a request, run it, and leave it unread.
+            Heard::Nothing if self.claim.is_sandboxed() => !self.stream.has_written(),
+            Heard::Nothing => {
+                !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())
+            }
+            Heard::Refusal => true,
+            Heard::Taken | Heard::Output | Heard::Success => false,
+        }
+    }
+
+    fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool {
+        let search = self.first.search(now, || self.claim.is_last());
+        if search != Search::Connect {
+            return search == Search::Wait;
+        }
+        // The server may close all its connections.
+        self.claim.report_lost();
+        if let Some((stream, claim)) = self.claim.connect_again(self.framing) {
+            self.stream = stream;
+            (self.claim, self.heard, self.has_moved) = (claim, Heard::Nothing, true);
+            self.first.on_found();
+            for bytes in self.first.sent() {
+                self.stream.write(bytes.clone());
+            }
+            if is_complete && self.framing == SocketFraming::Raw {
+                self.stream.close_output();
+            }
+            self.stream.flush();
+        }
+        true
+    }
+
+    fn method(&self) -> String {
+        if self.named.0 > self.replies {
+            return self.named.1.method.clone();
+        }
+        self.claim.calls().map(|calls| calls.running()).unwrap_or_default()
+    }
+
+    fn describe(&self, done: impl Display) -> String {
+        format!("{} {done}", self.claim.name())
+    }
+
+    fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String> {
+        let is_last = self
+            .inquiry
+            .get_or_insert(Retry::within(now, END_KNOWN_WITHIN))
+            .attempt(now);
+        let text = self.claim.describe_loss(when);
+        text.or_else(|| is_last.then(|| self.describe("is ending")))
+    }
+
+    fn write_now(&mut self, frame: Bytes) {
+        self.stream.write(frame);
+        self.stream.flush();
+    }
+
+    fn close_output(&mut self) {
+        self.stream.close_output();
+    }
+
+    fn flush(&mut self) {
+        self.stream.flush();
+    }
+
+    fn unwritten(&self) -> usize {
+        self.stream.unwritten()
+    }
+
+    fn is_closed(&self) -> bool {
+        self.stream.has_ended()
+    }
+
+    fn is_broken(&self) -> bool {
+        self.stream.is_broken()
+    }
+
+    fn error(&self) -> Option<String> {
+        self.stream.error().map(|error| error.to_string())
+    }
+
+    fn stay_with_server(&mut self) {
+        self.first = FirstRequest::Taken;
+    }
+
+    fn is_own_process(&self) -> bool {
+        self.claim.is_of_process()
+    }
+
+    fn has_process_ended(&self) -> bool {
+        self.claim.has_ended()
+    }
+
+    fn kill_after(&self) -> Option<Duration> {
+        self.claim.kill_after
+    }
+
+    fn held_at(&self, now: Moment) -> Option<Moment> {
+        self.claim.held_at(now)
+    }
+
+    fn is_being_read(&self) -> bool {
+        self.claim.is_being_read()
+    }
+
+    fn notify(&mut self, news: News) {
+        match news {
+            News::Succeeded => self.on_success(),
+            News::Late(at, grace) => self.claim.report_late(at, grace),
+            News::LostRequest => self.claim.report_lost_request(),
+            News::LostLine => self.claim.report_lost(),
+            News::MustDie => self.claim.kill(),
+        }
+    }
+
+    fn notify_hung(&mut self, now: Moment, grace: Duration) -> Option<PathBuf> {
+        self.claim.report_hung(now, grace)
+    }
+}

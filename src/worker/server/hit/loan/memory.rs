@@ -1,0 +1,280 @@
+//! The memory that a server process shares with its worker: a page for the server, one for each slot, and then its [`Calls`].
+//! `zhit.h` has the same layout. Only the worker's user and root can open it.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rustix::fs::{MemfdFlags, SealFlags};
+use zhit_core::lender::{Phase, Word};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::REQUEST_TIMES;
+use zhit_core::protocol::message::Progress;
+
+use crate::os::Words;
+use crate::worker::server::hit::calls::Calls;
+
+const PAGE_WORDS: usize = FAILURE + 64;
+
+/// The first page: a mark by which the server knows the memory, and the version of loans that the server takes. Servers in
+/// Python take none, and write all ones.
+const MARK: u64 = 0x3464_6e65_6c74_697a;
+const VERSION: usize = 1;
+/// Not 0: the server asks to be replaced. Servers in Python write this word, too.
+const RETIRES: usize = 2;
+/// The number of bytes before the calls.
+const CALLS: usize = 3;
+
+/// `ZHIT_LOANS_` in `zhit.h`.
+const LOANS: u64 = 2;
+
+/// The `zhit.h` of release 0.2.0. If a client disconnects within the head of a frame, it runs the incomplete request.
+/// Needed by: servers that were compiled with that header, which keep working.
+const UNSAFE_LOANS: u64 = 1;
+
+/// The page of a slot.
+const WORD: usize = 0;
+const BEGAN: usize = 1;
+const ENDED: usize = 2;
+const BYTES_IN: usize = 3;
+const BYTES_OUT: usize = 4;
+const DONE: usize = 5;
+const TOTAL: usize = 6;
+/// Totals of the slot's requests: bytes in and out, and failures.
+const TOTALS: usize = 8;
+/// The last requests.
+const REQUESTS: usize = 11;
+pub(super) const LINES: usize = 64;
+const LINE_WORDS: usize = 6;
+const TEXT: usize = 395;
+/// How often the thread has reported progress.
+const REPORTS: usize = 510;
+const THREAD: usize = 511;
+/// The times of all requests of the slot: their number in each step of the histogram, and then their sum in microseconds.
+const TIMES: usize = 512;
+pub(super) const TIME_WORDS: usize = REQUEST_TIMES + 1;
+/// The last failure: the word during its request, and then the start of its text.
+const FAILURE: usize = TIMES + TIME_WORDS;
+
+/// The lowest descriptor for the server: 3 is its socket.
+const FD_MIN: i32 = 4;
+
+/// The whole memory.
+#[derive(Debug)]
+pub struct Memory {
+    words: Words,
+    pub(in crate::worker) calls: Calls,
+    /// Number of loans so far.
+    loans: AtomicU64,
+}
+
+impl Memory {
+    /// Memory for this many slots, and the descriptor that the server inherits.
+    ///
+    /// # Errors
+    /// An error of the system.
+    pub fn new(slots: u32) -> io::Result<(Self, OwnedFd)> {
+        let file = rustix::fs::memfd_create("zhit-lend", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
+        let file = rustix::io::fcntl_dupfd_cloexec(&file, FD_MIN)?;
+        let (pages, calls) = ((slots as usize + 1) * PAGE_WORDS, Calls::words_for(slots));
+        let bytes = (pages + calls) * size_of::<u64>();
+        rustix::fs::ftruncate(&file, bytes as u64)?;
+        rustix::fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
+        let file = File::from(file);
+        let words = Words::map(&file)?;
+        words.store(0, MARK);
+        words.store(CALLS, (pages * size_of::<u64>()) as u64);
+        let calls = Calls(words.part(pages, calls));
+        let loans = AtomicU64::new(0);
+        Ok((Self { words, calls, loans }, file.into()))
+    }
+
+    /// Whether the server takes loans.
+    pub fn is_used(&self) -> bool {
+        self.words.load(VERSION) == LOANS
+    }
+
+    /// Whether the server has found this memory, so it uses a library of zhit.
+    pub fn is_known(&self) -> bool {
+        self.words.load(VERSION) != 0
+    }
+
+    /// Whether the server asks to be replaced.
+    pub fn retires(&self) -> bool {
+        self.words.load(RETIRES) != 0
+    }
+
+    /// Whether the server would take loans, but must not get any.
+    pub fn has_old_header(&self) -> bool {
+        self.words.load(VERSION) == UNSAFE_LOANS
+    }
+
+    /// The last request of a slot whose connection is lent, and whether it runs.
+    pub fn request_of(&self, slot: u32) -> (u64, bool) {
+        let load = |index| self.words.load(slot as usize * PAGE_WORDS + index);
+        let word = Word::from(load(WORD));
+        // The slot may have ended the loan already, because the server has died.
+        let was_running = word.phase == Phase::Over && load(BEGAN) > load(ENDED);
+        (word.request, word.phase > Phase::Idle || was_running)
+    }
+
+    /// The thread that serves a slot, as gdb shows it; 0: unknown.
+    pub fn thread_of(&self, slot: u32) -> u64 {
+        self.words.load(slot as usize * PAGE_WORDS + THREAD)
+    }
+
+    /// The page of a slot, with the word of a new loan.
+    pub(super) fn begin_loan(&self, slot: u32) -> (SlotMemory, Word) {
+        let page = SlotMemory(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
+        let word = Word::first(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
+        for index in BEGAN..=TOTAL {
+            page.0.store(index, 0);
+        }
+        page.0.store(REPORTS, 0);
+        page.0.store(THREAD, 0);
+        page.0.store(WORD, word.into());
+        (page, word)
+    }
+}
+
+/// The page of a slot. The server can write anything into it.
+#[derive(Debug)]
+pub(super) struct SlotMemory(Words);
+
+impl SlotMemory {
+    pub(super) fn word(&self) -> Word {
+        self.0.load(WORD).into()
+    }
+
+    /// Changes the word, unless the thread was faster.
+    pub(super) fn replace(&self, from: Word, to: Word) -> bool {
+        self.0.replace(WORD, from.into(), to.into())
+    }
+
+    /// Ends a loan whose word is impossible. Returns that word.
+    pub(super) fn clear(&self) -> Word {
+        let word = self.word();
+        self.0.store(WORD, word.with(Phase::Over).into());
+        word
+    }
+
+    /// When the current request began, and the last one ended.
+    pub(super) fn times(&self) -> (Moment, Moment) {
+        let time = |index| Moment::from_micros(self.0.load(index));
+        (time(BEGAN), time(ENDED))
+    }
+
+    /// Bytes of the current request and its reply so far.
+    pub(super) fn bytes(&self) -> (u64, u64) {
+        (self.0.load(BYTES_IN), self.0.load(BYTES_OUT))
+    }
+
+    /// Numbers that grow while the thread reads the request, and while it writes the reply or reports progress.
+    pub(super) fn moved(&self) -> (u64, u64) {
+        let (bytes_in, bytes_out) = self.bytes();
+        (bytes_in, bytes_out.wrapping_add(self.0.load(REPORTS)))
+    }
+
+    /// Bytes of all requests of the slot and of their replies, and the number of failed requests. Only requests count that the thread
+    /// has answered itself.
+    pub(super) fn totals(&self) -> [u64; 3] {
+        [0, 1, 2].map(|index| self.0.load(TOTALS + index))
+    }
+
+    /// The histogram of these requests, and the sum of their times.
+    pub(super) fn histogram(&self) -> [u64; TIME_WORDS] {
+        std::array::from_fn(|index| self.0.load(TIMES + index))
+    }
+
+    /// One of the last requests, if its word `is_wanted`: that word, when it began and ended, its bytes in and out, and its code. Also
+    /// `None` if the thread is just writing it.
+    pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
+        let first = REQUESTS + place * LINE_WORDS;
+        let word = Some(self.0.load(first)).filter(|word| is_wanted(Word::from(*word)))?;
+        let line = [1, 2, 3, 4, 5].map(|index| self.0.load(first + index));
+        // The thread writes the word first.
+        (self.0.load(first) == word).then(|| (word.into(), line))
+    }
+
+    /// The progress of the current request, if the server has reported any.
+    pub(super) fn progress(&self, word: Word) -> Option<Progress> {
+        let (done, total) = (self.0.load(DONE), self.0.load(TOTAL));
+        if word.phase <= Phase::Idle || (done, total) == (0, 0) {
+            return None;
+        }
+        let note = self.text(TEXT..REPORTS);
+        Some(Progress { done, total, note })
+    }
+
+    /// The start of the text with which the request of this word has failed; `None`: a later failure has replaced it.
+    pub(super) fn failure(&self, word: Word) -> Option<String> {
+        let stored = self.0.load(FAILURE);
+        let Word { loan, request, .. } = stored.into();
+        let text = ((loan, request) == (word.loan, word.request)).then(|| self.text(FAILURE + 1..PAGE_WORDS));
+        text.filter(|_| self.0.load(FAILURE) == stored)
+    }
+
+    fn text(&self, words: Range<usize>) -> String {
+        String::from_utf8_lossy(&self.0.until_zero(words.start, words.len())).into_owned()
+    }
+}
+
+impl Drop for SlotMemory {
+    /// Ends a loan that nobody has ended, because the slot's thread exits.
+    fn drop(&mut self) {
+        let mut word = self.word();
+        while !matches!(word.phase, Phase::Over | Phase::Back | Phase::Given)
+            && !self.replace(word, word.with(Phase::Over))
+        {
+            word = self.word();
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// The page of a slot that has served nothing.
+    pub(in crate::worker::server::hit::loan) fn page() -> SlotMemory {
+        SlotMemory((0..PAGE_WORDS).map(|_| 0).collect())
+    }
+
+    /// Lets the thread of this slot begin a request, and return the connection at once.
+    pub(in crate::worker::server::hit::loan) fn begin_and_give_back(memory: &Memory, request: u64, began: Moment) {
+        let page = memory.words.part(PAGE_WORDS, PAGE_WORDS);
+        page.store(BEGAN, began.as_micros());
+        let word = Word {
+            request,
+            phase: Phase::Given,
+            ..page.load(WORD).into()
+        };
+        page.store(WORD, word.into());
+    }
+
+    /// Writes a finished request as `zhit.h` does: when it began and ended, its bytes in and out, and its code.
+    pub(in crate::worker::server::hit::loan) fn finish(page: &SlotMemory, word: Word, request: u64, line: [u64; 5]) {
+        const FINISHED: usize = 7;
+        let (words, [.., bytes_in, bytes_out, code]) = (&page.0, line);
+        let word = Word {
+            request,
+            phase: Phase::Idle,
+            ..word
+        };
+        let first = REQUESTS + words.load(FINISHED) as usize % LINES * LINE_WORDS;
+        for (index, value) in [word.into()].into_iter().chain(line).enumerate() {
+            words.store(first + index, value);
+        }
+        for (index, more) in [bytes_in, bytes_out, u64::from(code != 0)].into_iter().enumerate() {
+            words.store(TOTALS + index, words.load(TOTALS + index).wrapping_add(more));
+        }
+        let took = line[1].wrapping_sub(line[0]);
+        let step = zhit_core::protocol::limits::REQUEST_MICROS.partition_point(|most| *most < took);
+        for (index, more) in [(step, 1), (REQUEST_TIMES, took)] {
+            words.store(TIMES + index, words.load(TIMES + index).wrapping_add(more));
+        }
+        words.store(FINISHED, words.load(FINISHED) + 1);
+    }
+}

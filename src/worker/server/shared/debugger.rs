@@ -1,0 +1,167 @@
+//! Remembers what debuggers do with a server process. While one holds it, all times for its Hits stand still.
+//!
+//! The slots ask this before they end something, and share each look. Looks take milliseconds, so never ask while the
+//! state of the servers is locked.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use zhit_core::protocol::{Moment, SlotId};
+
+use crate::os::{Debugged, Stat, family, thread_named};
+
+/// How long a look stays valid. So many slots cost no more than one.
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How long a look stays valid when a time is over. An older one would miss a breakpoint shortly before a deadline.
+const LAST_LOOK_AGE_MAX: Duration = Duration::from_millis(10);
+
+/// How long a tool may take to report the abort of its server, and to end. A tool that holds the server has no limit.
+const TOOL_REPORT_MAX: Duration = Duration::from_secs(10);
+
+/// A server process, and its debuggers.
+#[derive(Debug)]
+pub(crate) struct Debugger {
+    pid: u32,
+    looks: Mutex<Looks>,
+}
+
+#[derive(Debug, Default)]
+struct Looks {
+    /// Whether the server works. Then it has started its processes.
+    is_ready: bool,
+    started: Vec<u32>,
+    /// Whether the server's process is a tool, such as `gdbserver`, that debugs the processes that it has started.
+    is_tool: bool,
+    looked_at: Option<Moment>,
+    found: Debugged,
+    held_at: Option<Moment>,
+    /// When the server below the tool got SIGABRT.
+    aborted_at: Option<Moment>,
+}
+
+impl Debugger {
+    pub(crate) fn new(pid: u32) -> Self {
+        let looks = Mutex::default();
+        Self { pid, looks }
+    }
+
+    fn looks(&self) -> MutexGuard<'_, Looks> {
+        self.looks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The server works.
+    pub(crate) fn on_works(&self) {
+        let mut looks = self.looks();
+        looks.is_ready = true;
+        looks.find_started(self.pid);
+    }
+
+    /// Looks at the server.
+    pub(crate) fn look(&self, now: Moment) -> Debugged {
+        self.look_unless_newer(now, LOOK_EVERY)
+    }
+
+    fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
+        let looks = &mut *self.looks();
+        // A look at a held server takes long, and ends nothing.
+        let age_max = if looks.found == Debugged::Held {
+            LOOK_EVERY
+        } else {
+            age_max
+        };
+        if looks.looked_at.is_none_or(|at| now.since(at) >= age_max) {
+            looks.looked_at = Some(now);
+            if !looks.is_ready {
+                looks.find_started(self.pid);
+            }
+            looks.found = Debugged::of(&[&[self.pid], &*looks.started].concat());
+            if looks.found == Debugged::Held {
+                looks.held_at = Some(now);
+            }
+        }
+        looks.found
+    }
+
+    /// When a debugger last held the server, according to this look and all earlier ones.
+    pub(crate) fn held_at(&self, now: Moment) -> Option<Moment> {
+        self.look_unless_newer(now, LAST_LOOK_AGE_MAX);
+        self.looks().held_at
+    }
+
+    /// Whether the process had started others when the server began to work, as a wrapper has.
+    pub(crate) fn has_children(&self) -> bool {
+        !self.looks().started.is_empty()
+    }
+
+    /// Whether the worker has started the server through its debugger. A second one would need the same port or terminal.
+    pub(crate) fn is_tool(&self) -> bool {
+        self.looks().is_tool
+    }
+
+    /// Sends SIGABRT to the server that a tool has started, so that the tool can show where `slot` hangs. Returns false if there
+    /// is no such server.
+    pub(crate) fn abort_below_tool(&self, slot: Option<SlotId>, now: Moment) -> bool {
+        let is_traced = |pid: u32| Debugged::of(&[pid]) != Debugged::No;
+        if !self.is_tool() || is_traced(self.pid) {
+            return false;
+        }
+        let mut traced = family::started_by(self.pid);
+        traced.retain(|pid| is_traced(*pid));
+        let is_first = |pid: &u32| Stat::of(*pid).is_some_and(|stat| !traced.contains(&stat.parent));
+        // gdb shows the thread that gets the signal, and kill(2) prefers the thread whose number it has got. A Hit on the main
+        // thread does not name it.
+        let thread = slot.and_then(|slot| traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string())));
+        let is_sent = thread
+            .or_else(|| traced.iter().copied().find(is_first))
+            .and_then(|target| Pid::from_raw(target.try_into().ok()?))
+            .is_some_and(|target| kill_process(target, Signal::ABORT).is_ok());
+        self.looks().aborted_at = is_sent.then_some(now);
+        is_sent
+    }
+
+    /// Whether the server below a tool has got SIGABRT.
+    pub(crate) fn has_aborted(&self) -> bool {
+        self.looks().aborted_at.is_some()
+    }
+
+    /// Whether the tool still has time to report that.
+    pub(crate) fn is_reporting(&self, now: Moment) -> bool {
+        self.looks()
+            .aborted_at
+            .is_some_and(|at| now.since(at) < TOOL_REPORT_MAX)
+    }
+
+    /// The server's process and thread with this name.
+    pub(crate) fn thread_named(&self, name: &str) -> Option<(u32, u32)> {
+        let all = [&[self.pid], &*self.looks().started].concat();
+        all.into_iter().find_map(|pid| Some((pid, thread_named(pid, name)?)))
+    }
+}
+
+impl Looks {
+    /// Finds the processes that the server's process has started.
+    fn find_started(&mut self, pid: u32) {
+        self.started = family::started_by(pid);
+        self.is_tool = Debugged::of(&self.started) != Debugged::No;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slots_share_a_look_but_a_deadline_gets_a_new_one() {
+        let debugger = Debugger::new(std::process::id());
+        let (first, deadline) = (Moment::ZERO, Moment::ZERO + LOOK_EVERY / 2);
+        debugger.look(first);
+        debugger.look(deadline);
+        assert_eq!(debugger.looks().looked_at, Some(first));
+        assert_eq!(debugger.held_at(deadline), None);
+        assert_eq!(debugger.looks().looked_at, Some(deadline));
+        debugger.held_at(deadline + LAST_LOOK_AGE_MAX / 2);
+        assert_eq!(debugger.looks().looked_at, Some(deadline), "for the next slot");
+    }
+}

@@ -1,0 +1,127 @@
+//! Counts the starts, crashes and hangs of a worker's servers, for metrics and `zhit ping`. Pure.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use zhit_core::protocol::message::{Crash, ServerHistory};
+use zhit_core::protocol::{Moment, Status};
+
+use super::info::ProcessInfo;
+use crate::worker::crashes::{Ending, signal_name};
+
+/// How a process has ended that exceeded `--kill-memory`.
+const MEMORY: &str = "memory";
+
+/// The last such end of a handler, which has no report.
+pub(crate) fn memory_kill(ago: Duration) -> Crash {
+    Crash {
+        ago_ms: ago.as_millis() as u64,
+        how: MEMORY.to_owned(),
+        report: String::new(),
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct History {
+    totals: ServerHistory,
+    /// When the last crash or hang was.
+    last_at: Moment,
+}
+
+impl History {
+    pub(crate) const fn on_start(&mut self) {
+        self.totals.starts += 1;
+    }
+
+    /// A server hangs. Each process counts once.
+    pub(crate) fn on_hang(&mut self, now: Moment, process: Option<&ProcessInfo>, report: Option<&Path>) {
+        self.totals.hangs += u64::from(process.is_none_or(|process| !process.has_hung.swap(true, Ordering::Relaxed)));
+        self.set_last(now, "hang".to_owned(), report);
+    }
+
+    /// A process has ended. It has crashed if it has a report, or has failed although zhit did not end it.
+    pub(crate) fn on_end(
+        &mut self,
+        now: Moment,
+        process: &ProcessInfo,
+        status: Status,
+        ending: Ending,
+        report: Option<&Path>,
+    ) {
+        if ending == Ending::Aborted {
+            // Only now does this hang have its report.
+            self.on_hang(now, Some(process), report);
+        } else if let Ending::TooLarge(_) = ending {
+            self.set_last(now, MEMORY.to_owned(), report);
+        } else if report.is_some() || (ending == Ending::No && !status.is_ok()) {
+            self.totals.crashes += 1;
+            let how = signal_name(status).map_or_else(|| status.to_string(), str::to_owned);
+            self.set_last(now, how, report);
+        }
+    }
+
+    /// A server at an address has closed a connection during a request. It has probably crashed.
+    pub(crate) fn on_lost_connection(&mut self, now: Moment) {
+        self.totals.crashes += 1;
+        self.set_last(now, "lost connection".to_owned(), None);
+    }
+
+    fn set_last(&mut self, now: Moment, how: String, report: Option<&Path>) {
+        let report = report.map(|path| path.display().to_string()).unwrap_or_default();
+        (self.last_at, self.totals.last) = (now, Some(Crash { ago_ms: 0, how, report }));
+    }
+
+    pub(crate) fn describe(&self, now: Moment) -> ServerHistory {
+        let mut totals = self.totals.clone();
+        if let Some(last) = &mut totals.last {
+            last.ago_ms = now.since(self.last_at).as_millis() as u64;
+        }
+        totals
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Moment = Moment::from_micros(1_000_000);
+
+    #[test]
+    fn only_an_end_that_nobody_wanted_is_a_crash() {
+        let report = Some(Path::new("/report"));
+        for (status, ending, report, how) in [
+            (Status::Signal(11), Ending::No, report, Some("SIGSEGV")),
+            (Status::Signal(6), Ending::Asked, report, Some("SIGABRT")),
+            (Status::Signal(9), Ending::No, None, Some("SIGKILL")),
+            (Status::Exit(3), Ending::No, None, Some("exit 3")),
+            (Status::Ok, Ending::No, None, None),
+            (Status::Signal(15), Ending::Asked, None, None),
+            (Status::Signal(9), Ending::Killed, None, None),
+        ] {
+            let mut history = History::default();
+            history.on_end(NOW, &ProcessInfo::new(7, None), status, ending, report);
+            let ServerHistory { crashes, last, .. } = history.describe(NOW);
+            assert_eq!(crashes, u64::from(how.is_some()), "{status}");
+            assert_eq!(last.map(|last| last.how).as_deref(), how);
+        }
+    }
+
+    #[test]
+    fn a_hung_process_counts_once_and_its_abort_is_no_crash() {
+        let (mut history, process) = (History::default(), ProcessInfo::new(7, None));
+        history.on_hang(NOW, Some(&process), None);
+        history.on_hang(NOW, Some(&process), None);
+        history.on_end(
+            NOW,
+            &process,
+            Status::Signal(6),
+            Ending::Aborted,
+            Some(Path::new("/report")),
+        );
+        let totals = history.describe(Moment::from_micros(3_000_000));
+        assert_eq!((totals.hangs, totals.crashes), (1, 0));
+        let last = totals.last.unwrap();
+        assert_eq!((last.ago_ms, &*last.how, &*last.report), (2000, "hang", "/report"));
+    }
+}

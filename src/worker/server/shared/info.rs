@@ -1,0 +1,87 @@
+//! The facts about one server process that its supervisor, its Hits and its reports share. The next process has another record.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use zhit_core::protocol::{Moment, Status};
+
+use super::debugger::Debugger;
+use crate::os::{clock, start_ticks};
+use crate::runtime::state::ServedHit;
+use crate::worker::handler::Guard;
+use crate::worker::server::hit::loan::Memory;
+
+pub(crate) struct ProcessInfo {
+    pub(crate) pid: u32,
+    pub(crate) start_ticks: u64,
+    /// Whether it runs in a sandbox. Then zhit does not trust it to tell what it has run.
+    pub(crate) is_sandboxed: bool,
+    pub(crate) debugger: Debugger,
+    /// Through which it borrows connections. It says which requests run there.
+    pub(crate) memory: Option<Memory>,
+    /// Enforces `--kill-memory`.
+    pub(crate) guard: Option<Arc<Guard>>,
+    /// The slots that have Hits there.
+    slots: Mutex<BTreeSet<u32>>,
+    /// The Hits that it has not ended, although their slots have gone on, with the numbers of these slots.
+    left: Mutex<Vec<(u32, ServedHit)>>,
+    /// Whether it has counted as hung.
+    pub(crate) has_hung: AtomicBool,
+    /// Why it may hang, for the report.
+    pub(crate) hang_hint: OnceLock<String>,
+    /// Whether zhit has killed it, because a client has stopped its request.
+    pub(crate) is_killed_for_client: AtomicBool,
+    /// Until when its stacks are being read, or were read last.
+    read_until: Mutex<Option<Moment>>,
+    /// How it has ended, and the same for people.
+    pub(crate) end: OnceLock<(Status, String)>,
+}
+
+impl ProcessInfo {
+    pub(crate) fn new(pid: u32, memory: Option<Memory>) -> Self {
+        Self {
+            pid,
+            start_ticks: start_ticks(pid).unwrap_or(0),
+            is_sandboxed: false,
+            debugger: Debugger::new(pid),
+            memory,
+            guard: None,
+            slots: Mutex::default(),
+            left: Mutex::default(),
+            has_hung: AtomicBool::new(false),
+            hang_hint: OnceLock::new(),
+            is_killed_for_client: AtomicBool::new(false),
+            read_until: Mutex::default(),
+            end: OnceLock::new(),
+        }
+    }
+
+    /// Whether a report about its hang still lacks its stacks. Landlock lets no debugger in another sandbox read a running process, so
+    /// they must come from its core file.
+    pub(crate) fn owes_stacks(&self) -> bool {
+        self.is_sandboxed && self.read_until().is_some()
+    }
+
+    /// Whether zhit has killed it because of its memory. It may not have ended yet.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.excess().is_some())
+    }
+
+    pub(crate) fn slots(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn left(&self) -> MutexGuard<'_, Vec<(u32, ServedHit)>> {
+        self.left.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn read_until(&self) -> MutexGuard<'_, Option<Moment>> {
+        self.read_until.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether zhit's own debugger reads its stacks. It must not be ended meanwhile.
+    pub(crate) fn is_being_read(&self) -> bool {
+        self.read_until().is_some_and(|until| clock::now() < until)
+    }
+}

@@ -1,0 +1,159 @@
+//! The Unix socket on which a server process listens. The worker creates it, and keeps it open.
+//!
+//! So a connection outlives the process if the process has not taken it: the next process takes it instead. And the
+//! worker sees whether connections wait.
+
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::sync::Arc;
+
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::io::retry_on_intr;
+use rustix::net::{SendFlags, Shutdown};
+use rustix::process::getpid;
+
+use super::dial;
+use crate::layout::SLOTS_MAX;
+use crate::os::signals;
+use crate::runtime::PlacedFile;
+
+const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+
+/// Length of a `Refusal`.
+pub const REFUSAL_BYTES: usize = 32;
+
+/// The worker sends these random bytes, and nothing else, over each connection that the server has not taken. So its Hit
+/// knows that it has not begun.
+pub(crate) type Refusal = [u8; REFUSAL_BYTES];
+
+#[derive(Debug)]
+pub(crate) struct ServerSocket {
+    file: PlacedFile,
+    listener: Arc<UnixListener>,
+}
+
+impl ServerSocket {
+    /// Creates the socket. A file of an earlier server at this path is replaced.
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+        let _ = fs::remove_file(path);
+        let listener = UnixListener::bind(path)?;
+        rustix::net::listen(&listener, SLOTS_MAX.cast_signed())?;
+        let file = PlacedFile::new(path.to_owned(), &path.symlink_metadata()?);
+        let listener = Arc::new(listener);
+        Ok(Self { file, listener })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.file.path()
+    }
+
+    /// A descriptor for the server process.
+    pub(crate) fn inherit(&self) -> io::Result<OwnedFd> {
+        Ok(self.listener.try_clone()?.into())
+    }
+
+    /// Connects without waiting for the server.
+    pub(crate) fn connect(&self) -> io::Result<OwnedFd> {
+        dial::connect_to_path(self.file.path())
+    }
+
+    /// Whether a connection waits for the server to take it.
+    pub(crate) fn has_waiting(&self) -> bool {
+        let mut fds = [PollFd::new(&self.listener, PollFlags::IN)];
+        rustix::event::poll(&mut fds, Some(&NOW)).is_ok_and(|ready| ready > 0)
+    }
+
+    /// Closes the socket and all connections that wait.
+    pub(crate) fn close(self, refusal: &Refusal) {
+        self.file.remove();
+        // Other processes may have inherited the socket. This fails only if it does not listen.
+        let _ = rustix::net::shutdown(&self.listener, Shutdown::Read);
+        self.refuse_waiting(refusal);
+    }
+
+    /// Closes all connections that wait. The server can still use the socket: if accept(2) failed, the server might exit, and
+    /// its other Hits would be lost.
+    pub(crate) fn refuse_waiting(&self, refusal: &Refusal) {
+        if self.has_waiting() {
+            refuse(&self.listener, refusal);
+        }
+    }
+
+    /// The same on another thread, because a server that was taken over can make accept(2) wait. Closing the socket ends this thread.
+    pub(crate) fn refuse_waiting_apart(&self, refusal: Refusal) {
+        // Each thread has a reference.
+        if self.has_waiting() && Arc::strong_count(&self.listener) == 1 {
+            let listener = Arc::clone(&self.listener);
+            let _ = signals::spawn("refuser", move || refuse(&listener, &refusal));
+        }
+    }
+}
+
+fn refuse(listener: &UnixListener, refusal: &Refusal) {
+    // The server may take the last connection first, so accept(2) must not wait. The server shares this flag.
+    let Ok(flags) = fcntl_getfl(listener) else { return };
+    if fcntl_setfl(listener, flags | OFlags::NONBLOCK).is_err() {
+        return;
+    }
+    while let Ok(connection) = retry_on_intr(|| rustix::net::accept(listener)) {
+        // Other processes of this user can connect, too.
+        if getsockopt(&connection, PeerCredentials).is_ok_and(|peer| peer.pid() == getpid().as_raw_pid()) {
+            // This fails if the Hit has ended.
+            let _ = rustix::net::send(&connection, refusal, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        }
+    }
+    let _ = fcntl_setfl(listener, flags);
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::net::RecvFlags;
+
+    use super::*;
+
+    #[test]
+    fn only_connections_that_the_server_has_not_taken_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("server");
+        let socket = ServerSocket::create(&path).unwrap();
+        let refusal = [7; REFUSAL_BYTES];
+        let received = |connection: &OwnedFd| {
+            let mut bytes = [0; REFUSAL_BYTES + 1];
+            let (_, length) = rustix::net::recv(connection, &mut bytes, RecvFlags::DONTWAIT).ok()?;
+            Some(bytes[..length].to_vec())
+        };
+        let connections: Vec<_> = (1..=3).map(|_| socket.connect().unwrap()).collect();
+        let (server, _) = socket.listener.accept().unwrap();
+        assert!(socket.has_waiting());
+        socket.refuse_waiting(&refusal);
+        let refused = Some(refusal.to_vec());
+        let all: Vec<_> = connections.iter().map(received).collect();
+        assert_eq!(all, [None, refused.clone(), refused.clone()]);
+        // The server can go on.
+        let taken = socket.connect().unwrap();
+        let (other, _) = socket.listener.accept().unwrap();
+        let late = socket.connect().unwrap();
+        socket.close(&refusal);
+        assert_eq!([&taken, &late].map(received), [None, refused]);
+        assert!(!path.exists());
+        drop((server, other));
+    }
+
+    #[test]
+    fn the_next_process_takes_the_connections_that_wait() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = ServerSocket::create(&dir.path().join("server")).unwrap();
+        let first = UnixListener::from(socket.inherit().unwrap());
+        let connection = socket.connect().unwrap();
+        drop(first);
+        assert!(socket.has_waiting() && dial::is_open(&connection));
+        let next = UnixListener::from(socket.inherit().unwrap());
+        next.accept().unwrap();
+        assert!(!socket.has_waiting());
+    }
+}

@@ -1,0 +1,96 @@
+//! The sockets to a template and to a new copy. They keep the bounds of messages, and name the process that has sent each one.
+
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
+
+use rustix::io::Errno;
+use rustix::net::sockopt::set_socket_passcred;
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
+    SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+};
+use rustix::process::Pid;
+
+use crate::os::spawn::FIRST_OTHER_FD;
+
+/// Most descriptors of one message, a limit of Linux.
+pub(crate) const FILES_MAX: usize = 253;
+
+/// Longest message to a template, and longest one from it.
+const SENT_BYTES_MAX: usize = 65_536;
+const RECEIVED_BYTES_MAX: usize = 1024;
+
+/// The first word of the message with which a template says that it has loaded its code.
+const LOADED: &str = "template";
+
+/// The worker's end. It never waits.
+pub(crate) struct Channel(OwnedFd);
+
+impl Channel {
+    /// Also returns the other end.
+    pub(crate) fn new() -> io::Result<(Self, OwnedFd)> {
+        let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        set_socket_passcred(&ours, true)?;
+        Ok((Self(ours), rustix::io::fcntl_dupfd_cloexec(theirs, FIRST_OTHER_FD)?))
+    }
+
+    pub(crate) fn send(&self, message: &[u8], files: &[BorrowedFd<'_>]) -> io::Result<()> {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_MAX))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        if message.len() > SENT_BYTES_MAX || !(files.is_empty() || control.push(SendAncillaryMessage::ScmRights(files)))
+        {
+            return Err(Errno::MSGSIZE.into());
+        }
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        sendmsg(&self.0, &[IoSlice::new(message)], &mut control, flags)?;
+        Ok(())
+    }
+
+    /// The next message and its sender; `None`: none has come yet. The end of the socket is an error.
+    pub(crate) fn receive(&self) -> io::Result<Option<(String, Pid)>> {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
+        let (mut control, mut bytes) = (RecvAncillaryBuffer::new(&mut space), [0; RECEIVED_BYTES_MAX]);
+        let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
+        let length = match recvmsg(&self.0, &mut [IoSliceMut::new(&mut bytes)], &mut control, flags) {
+            Err(Errno::AGAIN | Errno::INTR) => return Ok(None),
+            received => received?.bytes,
+        };
+        // The end of the socket has no sender.
+        match (length > 0).then(|| control.drain().next()).flatten() {
+            Some(RecvAncillaryMessage::ScmCredentials(sender)) => Ok(Some((
+                String::from_utf8_lossy(&bytes[..length]).into_owned(),
+                sender.pid,
+            ))),
+            _ => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+}
+
+impl AsFd for Channel {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+/// A process that has been started as a template, and still loads its code.
+pub(crate) struct Loading {
+    /// `None`: the process has closed its end.
+    pub(crate) channel: Option<Channel>,
+    /// The number of that end.
+    pub(crate) number: RawFd,
+}
+
+impl Loading {
+    /// Whether the template has loaded its code. Then returns its pid, and the descriptors that it closes in each copy.
+    pub(crate) fn loaded(&mut self) -> Option<(u32, Vec<RawFd>)> {
+        let Ok(received) = self.channel.as_ref()?.receive() else {
+            self.channel = None;
+            return None;
+        };
+        let (message, sender) = received?;
+        let numbers = message.strip_prefix(LOADED)?.split_ascii_whitespace();
+        let closed = numbers.flat_map(str::parse).chain([self.number]).collect();
+        Some((sender.as_raw_pid().unsigned_abs(), closed))
+    }
+}

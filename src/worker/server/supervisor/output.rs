@@ -1,0 +1,156 @@
+//! Reads the stdout and stderr of a server process, and passes them on to the worker's stderr.
+
+use std::io;
+use std::os::fd::OwnedFd;
+
+use tracing::info;
+use zhit_core::protocol::message::Channel;
+
+use crate::term::log::{self, SERVER_OUTPUT};
+use crate::worker::handler::Outlet;
+
+/// Longest line: a record of JSON with a long traceback. The log cuts a longer line, and plain output passes it in pieces.
+const LINE_BYTES_MAX: usize = 256 * 1024;
+
+/// Most bytes of one read, and most reads in one turn, so that a server with many lines does not delay the loop (rule A1).
+const READ_BYTES: usize = 4096;
+const READS_MAX: usize = 16;
+
+pub(crate) struct ServerOutput {
+    pub(crate) outlet: Outlet,
+    /// The process, from its start on.
+    pub(crate) pid: u32,
+    splitter: Splitter,
+}
+
+impl ServerOutput {
+    /// The worker's end, and the end for the process. `is_plain`: the output stays unchanged (`--plain-output`).
+    pub(crate) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
+        let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
+        let splitter = Splitter {
+            is_plain,
+            ..Splitter::default()
+        };
+        let pid = 0;
+        Ok((Self { outlet, pid, splitter }, theirs))
+    }
+
+    /// Passes on new output; if the process `has_ended`, all of it. `is_new` gets each line, and returns whether the log needs it.
+    pub(crate) fn pass_on(&mut self, has_ended: bool, mut is_new: impl FnMut(&str) -> bool) {
+        let (pid, is_plain) = (self.pid, self.splitter.is_plain);
+        let mut take = |piece: &[u8]| {
+            let line = String::from_utf8_lossy(piece.strip_suffix(b"\n").unwrap_or(piece));
+            let is_new = is_new(&line);
+            if is_plain {
+                log::pass_on(piece);
+            } else if is_new {
+                info!(target: SERVER_OUTPUT, "server {pid}: {line}");
+            }
+        };
+        if has_ended {
+            self.outlet.count_unread();
+        }
+        let mut reads = 0;
+        while (reads < READS_MAX || self.outlet.has_unread())
+            && let Some((bytes, _)) = self.outlet.read(READ_BYTES)
+        {
+            self.splitter.split(&bytes, &mut take);
+            reads += 1;
+        }
+        if has_ended || self.outlet.fd().is_none() {
+            self.splitter.finish(&mut take);
+        }
+    }
+}
+
+impl Drop for ServerOutput {
+    /// A worker that exits at once does not wait for the end of its servers.
+    fn drop(&mut self) {
+        self.pass_on(true, |_| true);
+    }
+}
+
+/// Splits output into lines, so that the lines of several servers do not mix.
+#[derive(Default)]
+struct Splitter {
+    is_plain: bool,
+    /// The start of an incomplete line.
+    line: Vec<u8>,
+    /// How many bytes of this line were beyond the limit.
+    cut_bytes: usize,
+    /// Whether this line has a carriage return. Then it is a progress bar, and plain output does not wait for its end.
+    is_redrawn: bool,
+}
+
+impl Splitter {
+    fn split(&mut self, bytes: &[u8], take: &mut impl FnMut(&[u8])) {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            let is_end = piece.ends_with(b"\n");
+            if self.is_plain {
+                self.line.extend_from_slice(piece);
+                self.is_redrawn = !is_end && (self.is_redrawn || piece.contains(&b'\r'));
+            } else {
+                let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+                let (kept, cut) = text.split_at(text.len().min(LINE_BYTES_MAX - self.line.len()));
+                self.line.extend_from_slice(kept);
+                self.cut_bytes += cut.len();
+            }
+            if is_end || self.is_redrawn || self.line.len() > LINE_BYTES_MAX {
+                self.give(take);
+            }
+        }
+    }
+
+    /// Passes on an incomplete last line.
+    fn finish(&mut self, take: &mut impl FnMut(&[u8])) {
+        if !self.line.is_empty() {
+            self.give(take);
+        }
+    }
+
+    fn give(&mut self, take: &mut impl FnMut(&[u8])) {
+        let cut_bytes = std::mem::take(&mut self.cut_bytes);
+        if cut_bytes > 0 {
+            let mark = format!(" [zhit has cut {cut_bytes} bytes; --plain-output cuts nothing]");
+            self.line.extend_from_slice(mark.as_bytes());
+        }
+        take(&self.line);
+        self.line.clear();
+        self.line.shrink_to(READ_BYTES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pieces that pass before the end of the process.
+    fn pieces(is_plain: bool, writes: &[&str]) -> Vec<String> {
+        let mut splitter = Splitter {
+            is_plain,
+            ..Splitter::default()
+        };
+        let mut pieces = Vec::new();
+        for bytes in writes {
+            splitter.split(bytes.as_bytes(), &mut |piece| {
+                pieces.push(String::from_utf8_lossy(piece).into_owned());
+            });
+        }
+        pieces
+    }
+
+    #[test]
+    fn plain_output_waits_for_the_end_of_a_line_but_not_of_a_progress_bar() {
+        let writes = ["a", "b\r\n\n", "\r1%", "\r2", "%", "\nc"];
+        assert_eq!(pieces(true, &writes), ["ab\r\n", "\n", "\r1%", "\r2", "%", "\n"]);
+    }
+
+    #[test]
+    fn only_the_log_cuts_a_line() {
+        let longest = "x".repeat(LINE_BYTES_MAX);
+        let writes = [&longest, "\n", &longest, "ab", "c\n", "next\n"];
+        let cut = format!("{longest} [zhit has cut 3 bytes; --plain-output cuts nothing]");
+        assert!(pieces(false, &writes) == [&longest, &cut, "next"]);
+        assert!(pieces(true, &writes).concat() == writes.concat());
+    }
+}

@@ -1,0 +1,328 @@
+//! Finds out whether a server works: opens a connection, sends nothing, and closes it. A server must close it, too.
+//!
+//! Between these steps is a pause, unless a new process says on this connection that it works.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, Shutdown};
+use zhit_core::protocol::Moment;
+
+use crate::layout::ServerAddress;
+use crate::worker::server::shared::dial;
+
+/// A server that does not work often takes connections and closes them at once, or a proxy does so in its place. A
+/// server works if it has kept the connection for this long.
+const KEPT_FOR: Duration = Duration::from_millis(100);
+
+/// The variable that allows a process to say that it works, and the frame with which it does so.
+pub(crate) const READY_VARIABLE: &str = "ZHIT_READY";
+const READY: [u8; 5] = *b"Y\0\0\0\0";
+
+/// How long to wait for a TCP connection, or for the address of a name. The kernel asks again after a second.
+pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(2);
+
+/// The pause between two checks is this part of the time so far, because some servers start within milliseconds, and others need a minute.
+const PAUSES: u32 = 8;
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Probe {
+    step: Step,
+    /// Whether the server must close the connection after this worker. Servers with another protocol may not.
+    must_close: bool,
+    /// How long the server must keep the connection.
+    kept_for: Duration,
+    /// Whether the server may say that it works, and whether it has.
+    ready: Ready,
+    /// Whether input on the connection is an event. Input that this probe leaves unread would be one for ever.
+    listens: bool,
+    /// When the probe began, or when it began to wait for the end of the connection.
+    began_at: Moment,
+    check_at: Moment,
+}
+
+/// The meaning of the frame [`READY`] for a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ready {
+    /// Nothing: the server is not new, or has another protocol.
+    Ignored,
+    /// It ends the pause.
+    Possible,
+    /// It will probably come, so the probe seldom checks whether the server has taken the connection.
+    Expected,
+    Heard,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// Connects to an address until this time. Without a connection, the address is still being looked up.
+    Connecting(Option<OwnedFd>, Moment),
+    /// The connection waits until the server process takes it.
+    Queued(OwnedFd),
+    /// The server has the connection, and must keep it until the next check.
+    Taken(OwnedFd),
+    /// This worker has closed the connection for writing, as at the end of a Hit. The server must do the same.
+    Closing(OwnedFd),
+}
+
+/// The result of a probe.
+#[derive(Debug)]
+pub(crate) enum Finding {
+    /// The server works.
+    Works {
+        /// The unused connection, if it is still open.
+        connection: Option<OwnedFd>,
+        /// Whether the server has said so.
+        has_said_so: bool,
+    },
+    /// The server closes its connections at once.
+    Closes,
+    /// The server cannot be reached.
+    Unreachable(io::Error),
+}
+
+impl Probe {
+    /// Probes a server process, with a connection to its socket.
+    pub(crate) const fn of_process(now: Moment, connection: OwnedFd, must_close: bool) -> Self {
+        let mut probe = Self::new(now, Step::Queued(connection), must_close);
+        probe.listens = true;
+        probe
+    }
+
+    /// Probes the server at an address.
+    pub(crate) fn of_address(now: Moment, must_close: bool) -> Self {
+        let until = now + CONNECT_MAX;
+        Self::new(now, Step::Connecting(None, until), must_close)
+    }
+
+    const fn new(now: Moment, step: Step, must_close: bool) -> Self {
+        Self {
+            step,
+            must_close,
+            kept_for: KEPT_FOR,
+            ready: Ready::Ignored,
+            listens: false,
+            began_at: now,
+            check_at: now,
+        }
+    }
+
+    /// The same probe for a program that has just worked in another process. It need not keep the connection.
+    pub(crate) const fn trusting(mut self) -> Self {
+        self.kept_for = Duration::ZERO;
+        self
+    }
+
+    /// The same probe for a process that may say that it works. `is_expected`: its program has done so before.
+    pub(crate) const fn believing(mut self, is_expected: bool) -> Self {
+        self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
+        self
+    }
+
+    /// Restarts the clock for a process that started after the probe was created, such as a copy that waited for its template.
+    pub(crate) const fn on_process_started(&mut self, now: Moment) {
+        self.began_at = now;
+    }
+
+    /// Call [`check`](Self::check) when this connection has input.
+    pub(crate) const fn awaited(&self) -> Option<&OwnedFd> {
+        match &self.step {
+            Step::Queued(connection) | Step::Taken(connection) | Step::Closing(connection) if self.listens => {
+                Some(connection)
+            }
+            _ => None,
+        }
+    }
+
+    /// Reads a frame [`READY`], and makes the next step due if it need not wait any more.
+    fn listen(mut self, now: Moment) -> Self {
+        let Some(connection) = self.awaited() else { return self };
+        let mut head = [0; READY.len()];
+        match rustix::net::recv(connection, &mut head, RecvFlags::PEEK | RecvFlags::DONTWAIT) {
+            Err(Errno::AGAIN | Errno::INTR) => {}
+            Ok((_, length)) if head[..length] == READY => {
+                let _ = rustix::net::recv(connection, &mut head, RecvFlags::DONTWAIT);
+                if matches!(self.ready, Ready::Possible | Ready::Expected) {
+                    self.ready = Ready::Heard;
+                    if let Step::Queued(connection) | Step::Taken(connection) = self.step {
+                        (self.step, self.began_at) = (close(connection), now);
+                    }
+                }
+            }
+            // An earlier end may be a crash. By the next check, the worker knows that.
+            _ => {
+                self.listens = false;
+                if matches!(self.step, Step::Closing(_)) {
+                    self.check_at = now;
+                }
+            }
+        }
+        self
+    }
+
+    /// When to call [`check`](Self::check) without input.
+    pub(crate) const fn next_deadline(&self) -> Moment {
+        self.check_at
+    }
+
+    /// For how long the server has not done what it must do next, and whether it must close the connection.
+    pub(crate) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
+        (now.since(self.began_at), matches!(self.step, Step::Closing(_)))
+    }
+
+    /// Continues the probe, or ends it with a finding. `address` is the server's address if it is not a process, and
+    /// `has_waiting` says whether connections wait for the process. Waits for an address at most for `wait_max`.
+    pub(crate) fn check(
+        self,
+        now: Moment,
+        address: Option<&ServerAddress>,
+        has_waiting: bool,
+        wait_max: Duration,
+    ) -> Result<Self, Finding> {
+        let probe = self.listen(now);
+        if now < probe.check_at {
+            return Ok(probe);
+        }
+        probe.advance(now, address, has_waiting, wait_max)
+    }
+
+    fn advance(
+        self,
+        now: Moment,
+        address: Option<&ServerAddress>,
+        has_waiting: bool,
+        wait_max: Duration,
+    ) -> Result<Self, Finding> {
+        let works = |connection| Finding::Works {
+            connection,
+            has_said_so: self.ready == Ready::Heard,
+        };
+        let mut began_at = self.began_at;
+        let next_pause = (now.since(began_at) / PAUSES).clamp(PAUSE_MIN, PAUSE_MAX);
+        let (step, pause) = match self.step {
+            Step::Connecting(begun, until) => {
+                let connect = || address.map_or(Ok(None), |address| dial::connect(address, wait_max));
+                let begun = begun.map_or_else(connect, |begun| Ok(Some(begun)));
+                let begun = begun.map_err(Finding::Unreachable)?;
+                let is_established = begun.as_ref().map_or(Ok(false), dial::is_established);
+                match begun {
+                    Some(connection) if is_established.map_err(Finding::Unreachable)? => {
+                        (Step::Taken(connection), KEPT_FOR)
+                    }
+                    begun if now >= until => return Err(Finding::Unreachable(timed_out(begun.is_some()))),
+                    begun => (Step::Connecting(begun, until), next_pause),
+                }
+            }
+            Step::Queued(connection) if has_waiting && self.ready == Ready::Expected => {
+                (Step::Queued(connection), PAUSE_MAX)
+            }
+            Step::Queued(connection) if has_waiting => (Step::Queued(connection), next_pause),
+            Step::Queued(connection) => (Step::Taken(connection), self.kept_for),
+            Step::Taken(connection) if !dial::is_open(&connection) => return Err(Finding::Closes),
+            Step::Taken(connection) if !self.must_close => return Err(works(Some(connection))),
+            Step::Taken(connection) => {
+                began_at = now;
+                (close(connection), PAUSE_MIN)
+            }
+            Step::Closing(connection) if self.listens => (Step::Closing(connection), PAUSE_MAX),
+            Step::Closing(connection) if dial::is_silent(&connection) => (Step::Closing(connection), next_pause),
+            Step::Closing(_) => return Err(works(None)),
+        };
+        Ok(Self {
+            step,
+            began_at,
+            check_at: now + pause,
+            ..self
+        })
+    }
+}
+
+/// Ends the connection as at the end of a Hit.
+fn close(connection: OwnedFd) -> Step {
+    // This fails if the server has just closed the connection.
+    let _ = rustix::net::shutdown(&connection, Shutdown::Write);
+    Step::Closing(connection)
+}
+
+/// The error if a server has not answered in time. `is_found`: its address is known.
+pub(crate) fn timed_out(is_found: bool) -> io::Error {
+    io::Error::other(if is_found {
+        "no answer"
+    } else {
+        "the name was not found"
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    fn check_at(now: Moment, probe: Probe) -> Result<Probe, Finding> {
+        probe.check(now, None, false, Duration::ZERO)
+    }
+
+    #[test]
+    fn a_server_that_says_that_it_works_needs_no_time_but_must_close_the_connection() {
+        for times in [1, 2] {
+            let (ours, mut server) = UnixStream::pair().unwrap();
+            let mut probe = Probe::of_process(Moment::ZERO, ours.into(), true).believing(false);
+            for _ in 0..times {
+                server.write_all(&READY).unwrap();
+                probe = check_at(Moment::ZERO, probe).unwrap();
+            }
+            server.set_nonblocking(true).unwrap();
+            assert_eq!(server.read(&mut [0]).unwrap(), 0);
+            probe = check_at(Moment::ZERO, probe).unwrap();
+            assert!(probe.awaited().is_some());
+            drop(server);
+            let finding = check_at(Moment::ZERO, probe).unwrap_err();
+            assert!(matches!(finding, Finding::Works { has_said_so: true, .. }));
+        }
+    }
+
+    #[test]
+    fn a_server_that_has_lost_a_hit_is_not_believed() {
+        let (ours, mut server) = UnixStream::pair().unwrap();
+        let probe = Probe::of_process(Moment::ZERO, ours.into(), false);
+        server.write_all(&READY).unwrap();
+        drop(server);
+        let probe = check_at(Moment::ZERO, probe).unwrap();
+        let finding = check_at(Moment::ZERO + KEPT_FOR, probe).unwrap_err();
+        assert!(matches!(finding, Finding::Closes));
+    }
+
+    /// Otherwise the worker would never sleep during the pause.
+    #[test]
+    fn other_input_is_no_event_and_does_not_end_the_pause() {
+        let (ours, mut server) = UnixStream::pair().unwrap();
+        let probe = Probe::of_process(Moment::ZERO, ours.into(), true).believing(false);
+        server.write_all(b"hello").unwrap();
+        let probe = check_at(Moment::ZERO, probe).unwrap();
+        assert!(probe.awaited().is_none());
+        assert_eq!(probe.next_deadline(), Moment::ZERO + KEPT_FOR);
+    }
+
+    /// Otherwise a server that needs long to start would be blamed for not closing a connection that it has just taken.
+    #[test]
+    fn the_time_to_close_a_connection_begins_when_the_worker_ends_it() {
+        let (ours, _server) = UnixStream::pair().unwrap();
+        let mut probe = Probe::of_process(Moment::ZERO, ours.into(), true);
+        let mut check = |now, has_waiting| {
+            let before = std::mem::replace(&mut probe, Probe::of_address(now, false));
+            probe = before.check(now, None, has_waiting, Duration::ZERO).unwrap();
+            probe.waits_for(now)
+        };
+        let started = Moment::ZERO + Duration::from_secs(9);
+        assert_eq!(check(started, true), (Duration::from_secs(9), false));
+        check(started + PAUSE_MAX, false);
+        let closes = check(started + PAUSE_MAX + KEPT_FOR, false);
+        assert_eq!(closes, (Duration::ZERO, true));
+    }
+}

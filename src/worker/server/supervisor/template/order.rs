@@ -1,0 +1,172 @@
+//! The order for one copy, from the message to the template until the worker has adopted the copy.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::process::Command;
+use std::sync::Arc;
+
+use rustix::process::Pid;
+use zhit_core::fleet::TemplateId;
+
+use super::checks::Substitute;
+use super::loaded::Template;
+use crate::layout::Handler;
+use crate::os::Words;
+use crate::os::family::Family;
+use crate::os::spawn::{KEEPER_VARIABLE, LENDING_VARIABLE};
+use crate::sandbox::{Cell, Home, Role};
+use crate::worker::crashes::Program;
+use crate::worker::handler::Leader;
+use crate::worker::server::hit::loan::Memory;
+use crate::worker::server::shared::registry::Context;
+use crate::worker::server::supervisor::channel::Channel;
+use crate::worker::server::supervisor::output::ServerOutput;
+use crate::worker::server::supervisor::process::{Equipment, Process, command_of};
+
+/// The variable with the pid of the worker, which adopts the copy.
+const PARENT_VARIABLE: &str = "ZHIT_PARENT";
+
+/// The entry for the rules of the second sandbox.
+const SANDBOX_ENTRY: &str = "sandbox";
+
+/// The messages on the link: from the copy, from the template when the worker has adopted the copy, and from the worker.
+const FROM_COPY: &str = "c";
+const FROM_TEMPLATE: &str = "t";
+const GO: &[u8] = b"g";
+
+/// What a server waits for until it has a process.
+pub(crate) enum Awaited {
+    /// A template that can take its order.
+    Template,
+    Copy(TemplateId, Box<Order>),
+}
+
+pub(crate) struct Order {
+    pub(crate) link: Channel,
+    copy: Option<Pid>,
+    is_adopted: bool,
+    family: Family,
+    home: Option<Arc<Home>>,
+    output: ServerOutput,
+    program: Program,
+    memory: Option<Memory>,
+    kill_memory: Option<u64>,
+}
+
+impl Order {
+    /// Asks a template for a copy, which gets the same as a process that starts `program`.
+    pub(crate) fn send(
+        context: &Context,
+        template: &Template,
+        program: &Handler,
+        equipment: Equipment,
+    ) -> Result<Self, String> {
+        let home = template.process.leader.home();
+        if home.is_some_and(|home| !home.is_in_place()) {
+            return Err("has lost its private directory".to_owned());
+        }
+        let made = command_of(
+            context,
+            program,
+            &equipment,
+            home.map_or(Role::Alone, |home| Role::CopyOf(home)),
+        );
+        let (command, cell) = made.map_err(|why| format!("got no order: {why}"))?;
+        Self::send_with(template, command, cell, equipment).map_err(|error| format!("got no order: {error}"))
+    }
+
+    fn send_with(
+        template: &Template,
+        mut command: Command,
+        cell: Option<Cell>,
+        equipment: Equipment,
+    ) -> io::Result<Self> {
+        let family = template.process.leader.family_of_copy(&mut command);
+        command.env(PARENT_VARIABLE, std::process::id().to_string());
+        let (link, their_link) = Channel::new()?;
+        let (output, their_output) = ServerOutput::new(equipment.has_plain_output)?;
+        let (memory, memory_file) = equipment.memory.unzip();
+        let mut numbered = Vec::new();
+        for (descriptor, substitute) in &template.replaced {
+            let file = match substitute {
+                Substitute::Listener => equipment.listener.try_clone(),
+                Substitute::Output => their_output.try_clone(),
+                // A thread of the template has closed it since.
+                Substitute::Reopened if !descriptor.is_open() => continue,
+                Substitute::Reopened => descriptor.open_again(),
+                Substitute::Home => match &cell {
+                    Some(cell) => File::open(cell.home.path()).map(OwnedFd::from),
+                    None => continue,
+                },
+            };
+            numbered.push((descriptor.number.to_string(), file?));
+        }
+        let named = [
+            (LENDING_VARIABLE, memory_file.as_ref().map(|file| file.as_fd())),
+            (KEEPER_VARIABLE, cell.as_ref().and_then(Cell::keeper)),
+            (SANDBOX_ENTRY, cell.as_ref().and_then(Cell::ruleset)),
+        ];
+        let mut message = Vec::new();
+        for (name, value) in command.get_envs() {
+            if let Some(value) = value.filter(|_| named.iter().all(|(other, _)| name != *other)) {
+                message.extend([name.as_encoded_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat());
+            }
+        }
+        let mut files: Vec<BorrowedFd<'_>> = vec![their_link.as_fd()];
+        let numbered = numbered.iter().map(|(number, file)| (number.as_str(), file.as_fd()));
+        for (entry, file) in numbered.chain(named.into_iter().filter_map(|(name, file)| Some((name, file?)))) {
+            message.extend([entry.as_bytes(), b"\0"].concat());
+            files.push(file);
+        }
+        let channel = template.channel.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
+        channel.send(&message, &files)?;
+        Ok(Self {
+            link,
+            copy: None,
+            is_adopted: false,
+            family,
+            home: cell.map(|cell| cell.home),
+            output,
+            program: Program::of(&command),
+            memory,
+            kill_memory: equipment.kill_memory,
+        })
+    }
+
+    /// Reads the link. Returns the copy if it is a child of the worker by now.
+    pub(crate) fn copy(&mut self) -> Result<Option<Pid>, String> {
+        while self.copy.is_none() || !self.is_adopted {
+            match self.link.receive() {
+                Ok(Some((message, sender))) if message == FROM_COPY => self.copy = Some(sender),
+                Ok(Some((message, _))) if message == FROM_TEMPLATE => self.is_adopted = true,
+                Ok(None) => return Ok(None),
+                _ => return Err("has failed to fork".to_owned()),
+            }
+        }
+        Ok(self.copy)
+    }
+
+    /// Makes a server of the [copy](Self::copy).
+    pub(crate) fn finish(
+        self,
+        context: &Context,
+        template: &Template,
+        copy: Pid,
+        group_record: Words,
+    ) -> Result<Process, String> {
+        let adopt = || {
+            let leader = Leader::adopt(copy, self.family, group_record, self.home)?;
+            self.program.protect_from_core_file(copy);
+            let (output, memory) = (self.output, self.memory);
+            let mut process = Process::of(context, leader, output, self.program, memory, self.kill_memory)?;
+            process.template_home = template.process.leader.home().cloned();
+            // If the copy has ended, the next turn reports that.
+            let _ = self.link.send(GO, &[]);
+            Ok(process)
+        };
+        adopt().map_err(|error: io::Error| {
+            format!("has forked a process that the worker cannot adopt, as under QEMU or in another namespace: {error}")
+        })
+    }
+}
