@@ -29,8 +29,9 @@ use crate::worker::kept;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::hit::claim::Claim;
 use crate::worker::server::hit::connection::ServerConnection;
+use crate::worker::server::shared::Servers;
+use crate::worker::server::shared::endpoint::Endpoint;
 use crate::worker::server::shared::info::ProcessInfo;
-use crate::worker::server::shared::servers::Servers;
 
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -67,11 +68,11 @@ struct Question {
 
 impl Question {
     fn patience(&self) -> Duration {
-        self.servers.0.context.timing.patience
+        self.servers.context().timing.patience
     }
 
     fn context(&self) -> RequestContext<'_> {
-        let worker = &self.servers.0.context;
+        let worker = self.servers.context();
         RequestContext {
             hit: None,
             seq: 0,
@@ -99,6 +100,8 @@ struct Asked {
     pid: u32,
     /// The process that has the request.
     info: Option<Arc<ProcessInfo>>,
+    /// The socket of that process.
+    endpoint: Option<Arc<Endpoint>>,
     phase: Phase,
     reply: Vec<u8>,
     progress: Option<Progress>,
@@ -127,7 +130,7 @@ impl ServerBroadcast {
         context: &RequestContext<'_>,
         now: Moment,
     ) -> Self {
-        let claims = Claim::for_broadcast(&servers.0).into_iter();
+        let claims = Claim::for_broadcast(&servers).into_iter();
         // After SIGHUP, the worker can have a server of another kind.
         let claims = claims.filter(|claim| claim.server.takes_broadcasts());
         let asked = claims.map(|claim| Asked {
@@ -135,12 +138,13 @@ impl ServerBroadcast {
             name: claim.name(),
             pid: claim.process().0,
             info: None,
+            endpoint: None,
             phase: Phase::Waiting(claim),
             reply: Vec::new(),
             progress: None,
             active_at: now,
         });
-        let may_lie = kept::is_kept() && servers.0.context.sandbox.is_some();
+        let may_lie = kept::is_kept() && servers.context().sandbox.is_some();
         Self {
             asked: asked.collect(),
             turned_at: now,
@@ -273,25 +277,17 @@ impl Asked {
 
     /// Sends the request as soon as the process can take it.
     fn connect(&mut self, now: Moment, mut claim: Claim, question: &Question) -> Phase {
-        let servers = &question.servers.0;
-        let mut state = servers.lock();
-        let position = state.fleet.position(self.id);
-        let has_started = position.has_started(self.id);
-        // If another server serves the pages, the broadcast does not wait until this one has started.
-        let is_awaited = position.is_starting(self.id) && position.current().is_none();
-        let Some(entry) = state.entries.get_mut(&self.id).filter(|_| has_started) else {
-            drop(state);
+        let Some(target) = question.servers.broadcast_target(self.id) else {
             return Phase::Replaced;
         };
-        let connected = entry.connect_broadcast();
-        // The process may have failed and started again since.
-        claim.info.clone_from(&entry.process);
-        drop(state);
+        // The process may have failed and started again since the claim.
+        claim.info = target.process;
         let patience = question.patience();
-        let socket = match connected {
+        let socket = match target.endpoint.connect_broadcast() {
             Ok(connected) => connected,
             Err(why) => {
-                let patience = patience * if is_awaited { START_PATIENCES } else { 1 };
+                // If another server serves the Hits, the broadcast does not wait for this one to start.
+                let patience = patience * if target.is_awaited { START_PATIENCES } else { 1 };
                 if now.since(self.active_at) < patience {
                     return Phase::Waiting(claim);
                 }
@@ -300,6 +296,7 @@ impl Asked {
         };
         (self.name, self.info, self.active_at) = (claim.name(), claim.info.clone(), now);
         self.pid = claim.process().0;
+        self.endpoint = Some(target.endpoint);
         // This hangs before the connection itself would report a hang, which replaces the server.
         let mut connection = ServerConnection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
@@ -336,7 +333,9 @@ impl Asked {
         };
         // This cancels the request if the server still works on it.
         connection.stop(now, Status::Cancelled, patience);
-        question.servers.0.end_broadcast(self.id);
+        if let Some(endpoint) = &self.endpoint {
+            endpoint.end_broadcast();
+        }
         next
     }
 

@@ -1,13 +1,57 @@
 //! The state that the slots and the control thread share.
+//!
+//! Other modules see neither the lock nor the state. They call operations on [`Servers`], each of which takes the lock through `read` or
+//! `update`. No system call that can wait runs under the lock: an operation queues its I/O as a [`Task`] for the supervisor, and its log
+//! lines are written afterwards.
+//!
+//! | module | task |
+//! |---|---|
+//! | `servers` | the lock, and the two functions that take it |
+//! | `claims` | operations for Hits and broadcasts |
+//! | `news` | the supervisor's single operation, which exchanges its observations for tasks |
+//! | `templates` | applies its news about the templates of `--preload` |
+//! | `versions` | operations that replace or end all servers |
+//! | `status`, `readiness` | questions about the servers |
+//! | `state` | the state itself, and the only path that changes the fleet |
+//! | `actions`, `task` | turn the fleet's actions into tasks |
+//! | `troubles`, `diagnosis` | diagnose a symptom, and remember why a server cannot be used |
+//! | `entry`, `attempt`, `history` | parts of the state |
+//!
+//! The remaining modules hold what both threads use without that lock:
+//!
+//! | module | task |
+//! |---|---|
+//! | `context` | the worker's fixed settings |
+//! | `endpoint`, `socket`, `dial` | the socket of a server process, and connections to servers |
+//! | `info`, `debugger`, `silence` | facts about one process |
 
-pub(super) mod attempt;
+mod actions;
+mod attempt;
+mod claims;
+mod context;
 pub(super) mod debugger;
+mod diagnosis;
 pub(super) mod dial;
-pub(super) mod entry;
-pub(super) mod history;
+pub(super) mod endpoint;
+mod entry;
+mod history;
 pub(super) mod info;
-pub(super) mod registry;
-pub(super) mod restart;
-pub(super) mod servers;
+mod news;
+mod readiness;
+mod servers;
 pub(super) mod silence;
 pub(super) mod socket;
+mod state;
+mod status;
+mod task;
+mod templates;
+#[cfg(test)]
+mod tests;
+mod troubles;
+mod versions;
+
+pub(super) use self::claims::Grant;
+pub(super) use self::context::Context;
+pub(super) use self::news::{Exited, News, Origin, Outlook};
+pub use self::servers::Servers;
+pub(super) use self::task::{Launch, Task};

@@ -1,229 +1,339 @@
-//! Starts and watches the servers, as the fleet decides. Runs on the worker's control thread, because the kernel ends the
-//! processes with this thread.
+//! Starts, watches and ends the servers. It runs on the worker's control thread, because the kernel kills the processes when the thread
+//! that started them ends.
+//!
+//! A turn observes the processes without the shared lock, [reports](Servers::report) all [`News`] under one lock, and then performs the
+//! [`Task`]s that it gets back. The results of those tasks are reported in the same way, until no task is left.
 //!
 //! | module | task |
 //! |---|---|
-//! | `starting` | starts a server |
-//! | `preload` | starts, forks and watches the templates |
-//! | `probes` | finds out whether servers take and close their connections |
-//! | `memory` | measures them for `--max-memory` |
-//! | `exits` | ends them, and reports how they have ended |
+//! | `watched` | the states of a server, from its start until its exit |
+//! | `starting`, `process` | start a server process |
+//! | `preload`, `template`, `channel` | load templates, and order copies from them |
+//! | `probes`, `probe` | find out whether servers accept connections |
+//! | `unended` | waits for servers to close the connections of finished Hits |
+//! | `output`, `start_output` | forward what the processes print |
+//! | `exits` | ends processes, and describes how they ended |
 
 mod channel;
 mod exits;
-mod memory;
 mod output;
 mod preload;
-pub(super) mod probe;
+mod probe;
 mod probes;
 mod process;
+mod start_output;
 mod starting;
 mod template;
+mod unended;
+mod watched;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zhit_core::fleet::{Action, Event, Fleet, ServerId, TemplateId};
+use zhit_core::fleet::ServerId;
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
-use zhit_core::protocol::message::{Processes, ServerProcess};
+use zhit_core::protocol::message::Processes;
 
-use self::probe::Probe;
-use self::process::Process;
-use self::template::{Awaited, Template};
-use crate::net::{Interest, Poll};
+use self::preload::Templates;
+use self::probes::Prober;
+use self::process::{Process, StartError};
+use self::start_output::StartOutput;
+use self::starting::Launcher;
+use self::unended::UnendedConnections;
+use self::watched::Watched;
+use super::shared::{Launch, News, Outlook, Servers, Task};
+use crate::net::Poll;
 use crate::os::{clock, start_dir};
 use crate::runtime::state::WorkerFile;
-use crate::worker::handler;
-use crate::worker::server::shared::history;
-use crate::worker::server::shared::registry::Registry;
-use crate::worker::server::shared::servers::Servers;
 
-/// Shortest time between two looks at the watched files, unless a Hit comes or a server starts.
+/// The shortest time between two checks of the watched files, unless a Hit arrives or a server starts.
 const FILES_EVERY: Duration = Duration::from_millis(200);
 
-/// How often to check whether the group of a stopped wrapper has ended, if the kernel does not tell.
-const GROUP_EVERY: Duration = Duration::from_millis(10);
+/// The shortest time between two reads of a working process's program and directory, which its crash report needs.
+const PATHS_EVERY: Duration = Duration::from_millis(10);
 
-/// The process of a server, unless it is an address or waits for its start, and the probe that finds out whether it works.
-#[derive(Default)]
-struct Watched {
-    process: Option<Process>,
-    probe: Option<Probe>,
-    /// With `--preload`, why it has no process yet. The probe rests meanwhile.
-    awaited: Option<Awaited>,
-}
+/// How often to measure the processes with `--max-memory`, and without it. `handler/guard.rs` enforces `--kill-memory`.
+const LIMITED_MEMORY_EVERY: Duration = Duration::from_millis(100);
+const MEMORY_EVERY: Duration = Duration::from_secs(1);
 
 pub(in crate::worker) struct Supervisor {
-    servers: Arc<Registry>,
-    /// Has the process groups of the servers, for the broker.
-    file: WorkerFile,
+    servers: Arc<Servers>,
     watched: BTreeMap<ServerId, Watched>,
-    /// When to measure the memory again.
-    measure_at: Moment,
-    /// When to look at the watched files again, if no Hit comes.
-    look_at: Moment,
-    /// When to read the paths of working processes again.
-    paths_at: Moment,
-    has_logged_old_header: bool,
-    /// Whether the last new server has said that it works.
-    expects_ready: bool,
-    has_logged_slow_wake: bool,
-    templates: BTreeMap<TemplateId, Template>,
-    /// The warnings about templates that the log has already.
-    warnings: BTreeSet<String>,
+    templates: Templates,
+    launcher: Launcher,
+    prober: Prober,
+    unended: UnendedConnections,
+    start_output: StartOutput,
+    /// Collected for the next report.
+    news: Vec<News>,
+    /// From the last report.
+    outlook: Outlook,
+    check_files_at: Moment,
+    read_paths_at: Moment,
+    measured_at: Moment,
 }
 
 impl Supervisor {
-    pub(in crate::worker) fn new(servers: &Servers, file: WorkerFile) -> Self {
-        // A link may lead elsewhere later.
+    pub(in crate::worker) fn new(servers: &Arc<Servers>, file: WorkerFile) -> Self {
+        // Resolve the directory now, because a symlink in its path may change later.
         start_dir();
         Self {
-            servers: Arc::clone(&servers.0),
-            file,
+            servers: Arc::clone(servers),
             watched: BTreeMap::new(),
-            measure_at: Moment::ZERO,
-            look_at: Moment::ZERO,
-            paths_at: Moment::ZERO,
-            has_logged_old_header: false,
-            expects_ready: false,
-            has_logged_slow_wake: false,
-            templates: BTreeMap::new(),
-            warnings: BTreeSet::new(),
+            templates: Templates::default(),
+            launcher: Launcher::new(Arc::clone(servers), file),
+            prober: Prober::default(),
+            unended: UnendedConnections::default(),
+            start_output: StartOutput::default(),
+            news: Vec::new(),
+            outlook: Outlook::default(),
+            check_files_at: Moment::ZERO,
+            read_paths_at: Moment::ZERO,
+            measured_at: Moment::ZERO,
         }
     }
 
-    /// Does what is due.
+    /// Does everything that is due.
     pub(in crate::worker) fn turn(&mut self) {
         let now = clock::now();
-        let is_start_due = self.servers.lock().fleet.next_deadline().is_some_and(|at| at <= now);
-        if is_start_due || now >= self.look_at {
-            self.look_at = now + FILES_EVERY;
-            self.servers.check_files();
-        }
-        self.remove_ended(now);
-        self.check_addresses(now);
-        self.check_unended(now);
-        self.continue_probes(now);
-        self.check_queues(now);
-        self.check_memory(now);
-        self.servers.check_retirements();
+        self.check_files(now);
+        self.observe_exits(now);
+        self.unended.observe(now, &mut self.news);
+        self.observe_connections(now);
+        self.measure_memory(now);
         loop {
-            self.watch_templates(now);
-            let servers = &self.servers;
-            servers.tell(servers.lock(), Fleet::on_tick);
-            let actions = std::mem::take(&mut servers.lock().actions);
-            if actions.is_empty() {
+            self.observe_templates();
+            let tasks = self.report();
+            if tasks.is_empty() {
                 return;
             }
-            for action in actions {
-                self.perform(action);
+            for task in tasks {
+                self.perform(task);
             }
+        }
+    }
+
+    fn report(&mut self) -> Vec<Task> {
+        // The last line comes first, because it becomes part of the message about a failed start.
+        let last_line = self.start_output.take_news();
+        let news = last_line.into_iter().chain(self.news.drain(..)).collect();
+        let (tasks, outlook) = self.servers.report(news);
+        self.outlook = outlook;
+        tasks
+    }
+
+    fn check_files(&mut self, now: Moment) {
+        let may_start_server = self.outlook.deadline.is_some_and(|at| at <= now);
+        if may_start_server || now >= self.check_files_at {
+            self.check_files_at = now + FILES_EVERY;
+            self.servers.check_files();
+        }
+    }
+
+    /// Forwards the output of the processes, and forgets those that have exited.
+    fn observe_exits(&mut self, now: Moment) {
+        let are_paths_due = now >= self.read_paths_at;
+        if are_paths_due {
+            self.read_paths_at = now + PATHS_EVERY;
+        }
+        self.watched.retain(|&id, watched| {
+            let is_probed = watched.active_probe().is_some();
+            let Some(process) = watched.process_mut() else {
+                return true;
+            };
+            let exit = process.exit();
+            process.pass_on_output(exit.is_some(), &mut self.start_output);
+            if are_paths_due || is_probed {
+                process.program.update(process.info.pid);
+            }
+            let Some(exit) = exit else { return true };
+            let exited = exits::conclude(process, exit, &self.servers);
+            self.news.push(News::Exited(id, exited));
+            false
+        });
+    }
+
+    /// Continues the probes, and notices processes that no longer accept connections.
+    fn observe_connections(&mut self, now: Moment) {
+        let context = self.servers.context();
+        let is_probed = |_: &ServerId, watched: &mut Watched| watched.active_probe().is_some();
+        let probed: Vec<_> = self.watched.extract_if(.., is_probed).collect();
+        for (id, watched) in probed {
+            if let Some(next) = self.prober.advance(now, context, id, watched, &mut self.news) {
+                self.watched.insert(id, next);
+            }
+        }
+        for (&id, watched) in &mut self.watched {
+            watched.maintain_connections();
+            if let Some(symptom) = probes::check_backlog(now, context, watched) {
+                self.news.push(News::Symptom(id, symptom));
+            }
+        }
+    }
+
+    fn measure_at(&self) -> Moment {
+        if self.outlook.limits_memory {
+            self.measured_at + LIMITED_MEMORY_EVERY
+        } else {
+            self.measured_at + MEMORY_EVERY
+        }
+    }
+
+    fn measure_memory(&mut self, now: Moment) {
+        if now < self.measure_at() {
+            return;
+        }
+        self.measured_at = now;
+        for (&id, watched) in &mut self.watched {
+            let Some(process) = watched.process_mut() else { continue };
+            let bytes = process.leader.resident_bytes();
+            // A process that has just ended keeps its last size, for its report.
+            if bytes > 0 {
+                process.memory_bytes = bytes;
+                self.news.push(News::Measured { id, bytes });
+            }
+        }
+    }
+
+    /// Notices templates that have loaded their code, exited or made a copy.
+    fn observe_templates(&mut self) {
+        let is_loading = |_: &ServerId, watched: &mut Watched| matches!(watched, Watched::Loading(_));
+        let loading: Vec<_> = self.watched.extract_if(.., is_loading).collect();
+        for (id, watched) in loading {
+            let next = self
+                .templates
+                .take_if_loaded(watched, &mut self.start_output, &mut self.news);
+            self.watched.insert(id, next);
+        }
+        self.templates.observe_exits(&self.servers, &mut self.news);
+        let has_order = |_: &ServerId, watched: &mut Watched| matches!(watched, Watched::AwaitingCopy(_));
+        let ordered: Vec<_> = self.watched.extract_if(.., has_order).collect();
+        for (id, watched) in ordered {
+            let next = self.templates.take_copy(watched, &self.launcher, &mut self.news);
+            self.watched.insert(id, next);
+        }
+    }
+
+    fn perform(&mut self, task: Task) {
+        let context = self.servers.context();
+        match task {
+            Task::BeginAttempt => self.start_output.clear(),
+            Task::Connect { id, server, has_hung } => {
+                self.watched.insert(id, probes::begin_at_address(server, has_hung));
+            }
+            Task::Start(launch) => {
+                let started = self.launcher.start(&launch, &self.prober, &mut self.news);
+                self.on_start_attempted(launch.id, started);
+            }
+            Task::Recheck(id) => {
+                if let Some(watched) = self.watched.get_mut(&id) {
+                    probes::recheck(watched);
+                }
+            }
+            Task::MoveWaiting(endpoint) => endpoint.refuse_waiting(self.servers.refusal(), context.sandbox.is_some()),
+            Task::AwaitClose { connection, until } => self.unended.add(connection, until, &mut self.news),
+            Task::ReadStacks(diagnosis) => {
+                let report = diagnosis.read_stacks(self.servers.reports());
+                self.news.push(News::StacksRead(diagnosis, report));
+            }
+            Task::Stop(id) if self.process(id).is_none() => {
+                self.watched.remove(&id);
+                self.news.push(News::Gone(id));
+            }
+            Task::Stop(id) => self.end_process(id, |process, _| exits::stop(process)),
+            Task::Abort(id) => self.end_process(id, exits::abort),
+            Task::Kill(id) => self.end_process(id, |process, _| exits::kill(process)),
+            Task::Refuse(id, None) => {
+                // An address stays watched, so that its name is still looked up before the next attempt.
+                if let Some(Watched::Address { probe, .. }) = self.watched.get_mut(&id) {
+                    *probe = None;
+                }
+            }
+            Task::Refuse(id, endpoint) | Task::Remove(id, endpoint) => {
+                self.watched.remove(&id);
+                if let Some(endpoint) = endpoint {
+                    endpoint.close(self.servers.refusal());
+                }
+            }
+            Task::Load(launch) => self.provide_process(launch, |this, launch, probe| {
+                this.launcher.load(launch, probe, &mut this.news)
+            }),
+            Task::Copy(template, launch) => self.provide_process(launch, |this, launch, probe| {
+                this.templates
+                    .order_copy(template, launch, probe, &this.launcher, &mut this.news)
+            }),
+            Task::KeepTemplate(id, template) => self.templates.keep(id, template),
+            Task::InspectTemplate(template) => self.templates.inspect(template, context, &mut self.news),
+            Task::EndTemplate(template) => self.templates.end(template),
+            Task::KillTemplate(template) => self.templates.kill(template),
+        }
+    }
+
+    /// Loads a template or orders a copy for a server that is waiting for one. The server's socket may have failed since the task was queued.
+    fn provide_process(
+        &mut self,
+        launch: Launch,
+        provide: impl FnOnce(&mut Self, Launch, probe::Probe) -> Result<Watched, StartError>,
+    ) {
+        let id = launch.id;
+        match self.watched.remove(&id).map(Watched::without_order) {
+            Some(Watched::AwaitingTemplate(probe)) => {
+                let provided = provide(self, launch, probe);
+                self.on_start_attempted(id, provided);
+            }
+            Some(other) => _ = self.watched.insert(id, other),
+            None => {}
+        }
+    }
+
+    fn on_start_attempted(&mut self, id: ServerId, result: Result<Watched, StartError>) {
+        match result {
+            Ok(watched) => _ = self.watched.insert(id, watched),
+            Err(StartError { why, is_being_written }) => self.news.push(News::NotStarted {
+                id,
+                why,
+                is_being_written,
+            }),
+        }
+    }
+
+    fn end_process(&mut self, id: ServerId, end: fn(&mut Process, &Servers)) {
+        let Some(process) = self.watched.get_mut(&id).and_then(Watched::process_mut) else {
+            return;
+        };
+        if exits::must_not_end(process, &self.servers) {
+            self.news.push(News::Debugged(id));
+        } else {
+            end(process, &self.servers);
         }
     }
 
     fn process(&self, id: ServerId) -> Option<&Process> {
-        self.watched.get(&id)?.process.as_ref()
+        self.watched.get(&id)?.process()
     }
 
-    fn process_mut(&mut self, id: ServerId) -> Option<&mut Process> {
-        self.watched.get_mut(&id)?.process.as_mut()
-    }
-
-    fn processes(&self) -> impl Iterator<Item = &Process> {
-        self.watched.values().flat_map(|one| &one.process)
-    }
-
-    /// Adds events of the processes to `poll`.
+    /// Adds the events of the processes to `poll`.
     pub(in crate::worker) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
-        for process in self.processes() {
-            poll.fd(&process.leader, Interest::READ.when(!process.lingers));
-            if let Some(member) = &process.last_member {
-                poll.fd(member, Interest::READ);
-            }
-            process.output.outlet.add_to(poll, true);
+        for watched in self.watched.values() {
+            watched.wait_for(poll);
         }
-        for connection in self.watched.values().filter_map(|one| one.probe.as_ref()?.awaited()) {
-            poll.fd(connection, Interest::READ);
-        }
-        self.wait_for_templates(poll);
+        self.templates.wait_for(poll);
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     pub(in crate::worker) fn next_deadline(&self) -> Option<Moment> {
-        let probes = self
-            .watched
-            .values()
-            .filter(|one| one.awaited.is_none())
-            .flat_map(|one| &one.probe)
-            .map(Probe::next_deadline);
-        let groups = self
-            .processes()
-            .any(|one| one.lingers && one.last_member.is_none())
-            .then(|| clock::now() + GROUP_EVERY);
-        let memory = self.processes().next().map(|_| self.measure_at);
-        let fleet = self.servers.lock().fleet.next_deadline();
-        probes.chain([groups, memory, fleet].into_iter().flatten()).min()
+        let has_process = self.watched.values().any(|watched| watched.process().is_some());
+        let measurement = has_process.then(|| self.measure_at());
+        let of_servers = self.watched.values().filter_map(Watched::next_deadline);
+        of_servers.chain(measurement).chain(self.outlook.deadline).min()
     }
 
-    /// The processes, for `zhit ping`.
+    /// Lists the processes for `zhit ping`.
     pub(in crate::worker) fn describe(&self) -> Processes {
-        let state = self.servers.lock();
-        let is_started = state.wanted.as_ref().is_some_and(|server| server.address().is_none());
-        let all = state.fleet.summaries().filter_map(|summary| {
-            let process = self.process(summary.id);
-            (is_started || process.is_some()).then(|| ServerProcess {
-                number: state.fleet.number_of(summary.id),
-                pid: process.map_or(0, |process| process.leader.pid()),
-                state: summary.state,
-                busy: summary.open,
-                hits: summary.begun,
-                memory_bytes: process.map_or(0, |process| process.memory_bytes),
-            })
-        });
-        let mut history = state.history.describe(clock::now());
-        if let (None, (_, Some(at))) = (&state.wanted, handler::memory_kills()) {
-            history.last = Some(history::memory_kill(clock::now().since(at)));
-        }
-        Processes {
-            list: all.take(LISTED_PROCESSES_MAX).collect(),
-            unstarted: state.unstarted(),
-            stuck: state.stuck.len() as u32,
-            is_exiting: self.servers.context.is_ending(),
-            is_sandboxed: self.servers.context.sandbox.is_some(),
-            history: Some(Box::new(history)),
-            demand: state.demand().map(Box::new),
-            failing_grace_ms: state.failing_grace_ms(),
-        }
+        self.servers.describe(|id| {
+            let process = self.process(id)?;
+            Some((process.leader.pid(), process.memory_bytes))
+        })
     }
-
-    fn perform(&mut self, action: Action) {
-        match action {
-            Action::Start(id) => self.start(id),
-            Action::Refuse(id) => {
-                if let Some(entry) = self.servers.lock().entries.get_mut(&id) {
-                    entry.refuse_waiting(&self.servers.refusal);
-                }
-            }
-            Action::Stop(id) | Action::Abort(id) | Action::Kill(id) if self.must_not_end(id) => {
-                self.servers.on(id, Event::Debugged);
-            }
-            Action::Stop(id) => self.stop(id),
-            Action::Abort(id) => self.abort(id),
-            Action::Kill(id) => self.kill(id),
-            Action::Remove(id) => {
-                self.watched.remove(&id);
-                if let Some(mut entry) = self.servers.lock().entries.remove(&id) {
-                    entry.refuse_waiting(&self.servers.refusal);
-                }
-            }
-            Action::Template(action) => self.perform_for_template(action),
-        }
-    }
-}
-
-fn processes(watched: &mut BTreeMap<ServerId, Watched>) -> impl Iterator<Item = (ServerId, &mut Process)> {
-    let all = watched.iter_mut();
-    all.filter_map(|(id, one)| Some((*id, one.process.as_mut()?)))
 }

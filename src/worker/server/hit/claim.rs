@@ -11,8 +11,7 @@ use std::time::Duration;
 use rustix::net::Shutdown;
 use rustix::process::Signal;
 use zhit_core::diagnosis::{self, Symptom};
-use zhit_core::fleet::{Event, ServerId};
-use zhit_core::protocol::limits::KILL_AFTER;
+use zhit_core::fleet::ServerId;
 use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
 use super::calls::SlotCalls;
@@ -24,10 +23,10 @@ use crate::os::{Debugged, Stat, clock, signal_process};
 use crate::sockets::Stream;
 use crate::worker::server::shared::debugger::Debugger;
 use crate::worker::server::shared::dial;
+use crate::worker::server::shared::endpoint::Endpoint;
 use crate::worker::server::shared::info::ProcessInfo;
-use crate::worker::server::shared::registry::Registry;
 use crate::worker::server::shared::silence::Asker;
-use crate::worker::server::supervisor::probe;
+use crate::worker::server::shared::{Grant, Servers};
 
 /// A connection of a Hit to its server, which may not stand yet.
 pub struct Connecting {
@@ -38,58 +37,34 @@ pub struct Connecting {
     stands: bool,
 }
 
+impl Servers {
+    /// Begins to connect the Hit of this slot to a server; `None` if no server has a place.
+    ///
+    /// A slot connects before it accepts a Hit. If that fails, it declines, and the broker gives the Hit to another slot.
+    pub fn connect(self: &Arc<Self>, slot: u32) -> Option<Connecting> {
+        self.check_files();
+        Connecting::begin(self, slot, None)
+    }
+}
+
 impl Connecting {
-    /// Begins to connect a Hit to a server; `None`: no server has a place. `left`: the server that the Hit leaves.
-    pub(crate) fn begin(servers: &Arc<Registry>, slot: u32, left: Option<ServerId>) -> Option<Self> {
-        servers.check_retirements();
-        let mut guard = servers.lock_for_hit(left);
-        let state = &mut *guard;
-        let now = clock::now();
-        state.free_places(now);
-        if left.is_some() {
-            state.fleet.wake_if_all_sleep(now, &mut state.actions);
-        }
-        let entry = state.entries.get_mut(&state.fleet.vacant(left)?)?;
-        let due_at = state.fleet.next_deadline();
-        let id = state.fleet.claim(now, left, &mut state.actions)?;
-        if !state.actions.is_empty() || state.fleet.next_deadline() != due_at {
-            servers.waker.wake();
-        }
-        let spare = entry.spare.take().map(|(connection, _)| connection);
-        let to_process = entry.address().is_none().then(|| entry.connect());
-        // Only TCP needs time to connect.
-        let stands = !matches!(entry.address(), Some(ServerAddress::Tcp(_)));
-        let kill_after = entry.server.upkeep().kill_after.unwrap_or(KILL_AFTER);
-        entry
-            .process
-            .iter()
-            .for_each(|process| _ = process.slots().insert(slot));
-        let claim = Claim {
-            servers: Some(Arc::clone(servers)),
-            id,
-            slot: Some(slot),
-            connection: entry.connected,
-            server: Arc::clone(&entry.server),
-            kill_after: state.fleet.policy().belongs_to_hit.then_some(kill_after),
-            silence: entry.silence.asker(),
-            has_lost: Cell::new(false),
-            info: entry.process.clone(),
+    /// `left` is the server that the Hit is leaving.
+    fn begin(servers: &Arc<Servers>, slot: u32, left: Option<ServerId>) -> Option<Self> {
+        let mut grant = servers.claim(left)?;
+        let spare = grant.spare.take().filter(|spare| dial::is_open(spare));
+        let mut claim = Claim::new(servers, grant, Some(slot));
+        let give_up_at = clock::now() + dial::CONNECT_MAX;
+        let connected = match spare {
+            Some(spare) => Ok(Some(spare)),
+            None => claim.connect(servers.context().wait_max()),
         };
-        // Dropping the claim locks the state again.
-        drop(guard);
-        claim.calls().inspect(SlotCalls::begin_hit);
-        let to_address = || {
-            let connect = |address| dial::connect(address, servers.context.wait_max());
-            let begun = claim.server.address().map_or(Ok(None), connect)?;
-            begun.ok_or_else(|| probe::timed_out(false))
-        };
-        let unused = spare.filter(|spare| dial::is_open(spare)).map(Ok);
-        match to_process.unwrap_or_else(|| unused.unwrap_or_else(to_address)) {
+        match connected {
             Ok(connection) => Some(Self {
-                connection,
+                connection: connection?,
+                // Only TCP needs time to connect.
+                stands: !matches!(claim.server.address(), Some(ServerAddress::Tcp(_))),
                 claim,
-                give_up_at: now + probe::CONNECT_MAX,
-                stands,
+                give_up_at,
             }),
             Err(error) => {
                 claim.report_unreachable(&error);
@@ -104,7 +79,7 @@ impl Connecting {
             return Some(true);
         }
         let error = match dial::is_established(&self.connection) {
-            Ok(false) if now >= self.give_up_at => probe::timed_out(true),
+            Ok(false) if now >= self.give_up_at => dial::timed_out(true),
             Ok(is_established) => return Some(is_established),
             Err(error) => error,
         };
@@ -138,11 +113,12 @@ impl AsFd for Connecting {
 /// The share of a Hit or broadcast in a server. Drop it after the connection.
 pub struct Claim {
     /// `None` in tests.
-    servers: Option<Arc<Registry>>,
+    servers: Option<Arc<Servers>>,
     pub(crate) id: ServerId,
     /// The slot of its Hit; `None`: it belongs to a broadcast, which says nothing about how the server serves Hits.
     slot: Option<u32>,
-    /// Number of the Hit's connection.
+    /// The socket of the process, and the number of the Hit's connection to it.
+    endpoint: Option<Arc<Endpoint>>,
     connection: u64,
     pub(crate) server: Arc<Server>,
     /// If the process belongs to this Hit: how long a call may go on after its deadline.
@@ -155,31 +131,31 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Begins a broadcast, with a claim on each process that it must reach.
-    pub(crate) fn for_broadcast(servers: &Arc<Registry>) -> Vec<Self> {
-        let mut state = servers.lock();
-        let ids = state.fleet.begin_broadcast().into_iter();
-        let claim = |id| {
-            let entry = state.entries.get(&id)?;
-            let mut claim = Self::without_hit(id, Arc::clone(&entry.server));
-            (claim.servers, claim.info) = (Some(Arc::clone(servers)), entry.process.clone());
-            Some(claim)
+    /// Takes charge of a grant, and releases it when dropped. `slot` is `None` for a broadcast.
+    fn new(servers: &Arc<Servers>, grant: Grant, slot: Option<u32>) -> Self {
+        let claim = Self {
+            servers: Some(Arc::clone(servers)),
+            id: grant.id,
+            slot,
+            endpoint: grant.endpoint,
+            connection: 0,
+            server: grant.server,
+            kill_after: grant.kill_after,
+            silence: grant.silence,
+            has_lost: Cell::new(false),
+            info: grant.process,
         };
-        ids.filter_map(claim).collect()
+        if let (Some(process), Some(slot)) = (&claim.info, slot) {
+            process.slots().insert(slot);
+        }
+        claim.calls().inspect(SlotCalls::begin_hit);
+        claim
     }
 
-    fn without_hit(id: ServerId, server: Arc<Server>) -> Self {
-        Self {
-            servers: None,
-            id,
-            slot: None,
-            connection: 0,
-            server,
-            kill_after: None,
-            silence: Asker::default(),
-            has_lost: Cell::new(false),
-            info: None,
-        }
+    /// Begins a broadcast, with a claim on each process that it must reach.
+    pub(crate) fn for_broadcast(servers: &Arc<Servers>) -> Vec<Self> {
+        let grants = servers.claim_for_broadcast().into_iter();
+        grants.map(|grant| Self::new(servers, grant, None)).collect()
     }
 
     /// A claim on a server that this worker does not know, for tests.
@@ -188,11 +164,36 @@ impl Claim {
         let Handler::Server(server) = Handler::connected(address) else {
             unreachable!("a connected handler is a server");
         };
-        Self::without_hit(0, Arc::new(server))
+        Self {
+            servers: None,
+            id: 0,
+            slot: None,
+            endpoint: None,
+            connection: 0,
+            server: Arc::new(server),
+            kill_after: None,
+            silence: Asker::default(),
+            has_lost: Cell::new(false),
+            info: None,
+        }
+    }
+
+    /// Begins to connect to the server. Returns `None` if its process has ended since it was claimed.
+    fn connect(&mut self, wait_max: Duration) -> io::Result<Option<OwnedFd>> {
+        if let Some(address) = self.server.address() {
+            let begun = dial::connect(address, wait_max)?;
+            return begun.map(Some).ok_or_else(|| dial::timed_out(false));
+        }
+        let endpoint = self.endpoint.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let Some((connection, number)) = endpoint.connect()? else {
+            return Ok(None);
+        };
+        self.connection = number;
+        Ok(Some(connection))
     }
 
     /// The servers, if this claim belongs to a Hit.
-    fn of_hit(&self) -> Option<&Registry> {
+    fn of_hit(&self) -> Option<&Servers> {
         self.slot.and(self.servers.as_deref())
     }
 
@@ -227,7 +228,7 @@ impl Claim {
     /// milliseconds, so call it only when a time is over.
     pub fn held_at(&self, now: Moment) -> Option<Moment> {
         let servers = self.servers.as_ref().filter(|servers| !servers.is_exiting())?;
-        if servers.context.has_no_deadlines {
+        if servers.context().has_no_deadlines {
             return Some(now);
         }
         self.debugger()?.held_at(now)
@@ -238,7 +239,7 @@ impl Claim {
         if self
             .servers
             .as_ref()
-            .is_some_and(|servers| servers.context.has_no_deadlines)
+            .is_some_and(|servers| servers.context().has_no_deadlines)
         {
             return is_overdue;
         }
@@ -271,25 +272,20 @@ impl Claim {
         };
         // These fail if the server has closed the connection.
         let _ = rustix::net::shutdown(&connection, Shutdown::Write);
-        let (state, now) = (&mut *servers.lock(), clock::now());
-        if !self.is_of_process() {
+        if let Some(process) = &self.info {
+            servers.on_hit_unended(self.id, process.pid, connection, until, self.keep_for_report());
+        } else if !dial::is_closed(&connection) {
             dial::notice_dead_host(&connection);
-            state.stuck.push(connection);
-            state.free_places(now);
-        } else if let Some(entry) = state
-            .entries
-            .get_mut(&self.id)
-            .filter(|entry| entry.pid() == self.process().0)
-        {
-            entry.unended.push((connection, until, self.keep_for_report()));
-            state.fleet.on(now, self.id, Event::PlaceKept, &mut state.actions);
+            servers.on_hit_stuck(connection);
         }
-        servers.waker.wake();
     }
 
     /// Lets a later report about the process name this Hit, although its slot goes on. Returns the Hit's id.
     fn keep_for_report(&self) -> Option<HitId> {
-        self.servers.as_ref()?.reports.on_left(self.info.as_ref()?, self.slot?)
+        self.servers
+            .as_ref()?
+            .reports()
+            .on_left(self.info.as_ref()?, self.slot?)
     }
 
     /// Whether a signal has stopped the server. A debugger stops it in another way.
@@ -300,7 +296,7 @@ impl Claim {
     /// Whether these first bytes of the connection are from this worker, because the server process has never taken the
     /// connection. Then none of the Hit's requests ran.
     pub fn is_refusal(&self, bytes: &[u8]) -> bool {
-        self.servers.as_ref().is_some_and(|servers| servers.refusal == bytes)
+        self.servers.as_ref().is_some_and(|servers| servers.refusal() == bytes)
     }
 
     /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
@@ -311,8 +307,7 @@ impl Claim {
 
     /// Whether no other server will work, because the worker exits or has another handler.
     pub fn is_last(&self) -> bool {
-        let may_serve = |servers: &Arc<Registry>| servers.lock().fleet.may_serve();
-        !self.servers.as_ref().is_some_and(may_serve)
+        !self.servers.as_ref().is_some_and(|servers| servers.may_serve())
     }
 
     /// The server gets a request.
@@ -323,38 +318,28 @@ impl Claim {
     /// The server has sent something at this time. `is_first`: for the first time in this Hit.
     pub fn report_output(&self, at: Moment, is_first: bool) {
         self.silence.on_output(at);
-        let Some(servers) = self.of_hit().filter(|_| is_first) else {
-            return;
-        };
-        let mut state = servers.lock();
-        if let Some(entry) = state.entries.get_mut(&self.id) {
-            entry.answered = entry.answered.max(self.connection);
+        if is_first && let Some(servers) = self.of_hit() {
+            if let Some(endpoint) = &self.endpoint {
+                endpoint.on_answered(self.connection);
+            }
+            servers.on_replied(self.id);
         }
-        servers.tell(state, |fleet, now, out| fleet.on(now, self.id, Event::Replied, out));
     }
 
     /// A request has succeeded, for the first time in this Hit.
     pub fn report_success(&self) {
-        self.of_hit().map(|servers| servers.on(self.id, Event::Succeeded));
+        if let Some(servers) = self.of_hit() {
+            servers.on_succeeded(self.id);
+        }
     }
 
     /// The server has closed the connection after it had begun a request.
     pub fn report_lost_request(&self) {
-        let Some(servers) = self.of_hit().filter(|_| !self.has_lost.replace(true)) else {
-            return;
-        };
-        if !self.is_of_process() {
-            servers.lock().history.on_lost_connection(clock::now());
+        if let Some(servers) = self.of_hit()
+            && !self.has_lost.replace(true)
+        {
+            servers.on_request_lost(self.id, self.info.as_deref());
         }
-        let is_killed = self.info.as_ref().is_some_and(|process| process.is_too_large());
-        servers.on(
-            self.id,
-            if is_killed {
-                Event::KilledRequest
-            } else {
-                Event::LostRequest
-            },
-        );
     }
 
     /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
@@ -385,12 +370,7 @@ impl Claim {
     /// The server has closed the Hit's connection without a reply.
     pub fn report_lost(&self) {
         if let Some(servers) = &self.servers {
-            servers
-                .lock()
-                .entries
-                .entry(self.id)
-                .and_modify(|entry| entry.is_doubted = true);
-            servers.waker.wake();
+            servers.on_closed_without_reply(self.id);
         }
     }
 
@@ -398,7 +378,7 @@ impl Claim {
     pub fn kill(&self) {
         if let Some((servers, process)) = self.of_hit().zip(self.info.as_ref()).filter(|_| !self.has_ended()) {
             process.is_killed_for_client.store(true, Ordering::Release);
-            servers.on(self.id, Event::Retired);
+            servers.on_killed_for_client(self.id);
             signal_process(process.pid, process.start_ticks, Signal::KILL);
         }
     }
@@ -424,7 +404,9 @@ impl Claim {
     }
 
     fn report(&self, symptom: Symptom) -> Option<PathBuf> {
-        self.servers.as_ref()?.treat(self.id, self.server.address(), symptom)
+        self.servers
+            .as_ref()?
+            .on_symptom(self.id, self.server.address(), symptom)
     }
 }
 
@@ -433,8 +415,10 @@ impl Drop for Claim {
         if let (Some(process), Some(slot)) = (&self.info, self.slot) {
             process.slots().remove(&slot);
         }
-        if let Some(servers) = &self.servers {
-            servers.on(self.id, self.slot.map_or(Event::BroadcastEnded, |_| Event::Released));
+        match (&self.servers, self.slot) {
+            (Some(servers), Some(_)) => servers.on_hit_ended(self.id),
+            (Some(servers), None) => servers.on_broadcast_ended(self.id),
+            (None, _) => {}
         }
     }
 }

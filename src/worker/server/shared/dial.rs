@@ -15,6 +15,9 @@ use crate::net::{self, Unresolved};
 
 const NONBLOCKING: SocketFlags = SocketFlags::NONBLOCK.union(SocketFlags::CLOEXEC);
 
+/// How long to wait for a TCP connection, or for the address of a name. The kernel retries after a second.
+pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(2);
+
 /// How often to read an unneeded answer in one turn of a loop.
 const DISCARDED_READS_MAX: u32 = 16;
 
@@ -39,6 +42,15 @@ pub(crate) fn connect(address: &ServerAddress, wait_max: Duration) -> io::Result
             Err(error) => Err(io::Error::other(error.to_string())),
         },
     }
+}
+
+/// The error for a server that has not answered in time. `is_found` means that its address is known.
+pub(crate) fn timed_out(is_found: bool) -> io::Error {
+    io::Error::other(if is_found {
+        "no answer"
+    } else {
+        "the name was not found"
+    })
 }
 
 /// Connects to a Unix socket.

@@ -1,149 +1,71 @@
-//! What a worker knows about one server, and its connections to it.
+//! What the shared state knows about one server, apart from its place in the fleet.
 
-use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::Duration;
 
 use zhit_core::protocol::{HitId, Moment};
 
-use super::dial;
+use super::endpoint::Endpoint;
 use super::info::ProcessInfo;
 use super::silence::Silence;
-use super::socket::{Refusal, ServerSocket};
-use crate::layout::{Server, ServerAddress};
+use crate::layout::Server;
 
 /// A server that has been started, or an address.
-pub(crate) struct Entry {
-    pub(crate) server: Arc<Server>,
-    /// The number in the name of its socket. Paths must stay short, so numbers are used again.
-    pub(crate) name: usize,
-    /// `None` for an address.
-    pub(crate) socket: Option<ServerSocket>,
-    /// Its newest process; `None` for an address.
-    pub(crate) process: Option<Arc<ProcessInfo>>,
-    /// Whether it has closed the connection of a Hit without a reply. It may not work any more.
-    pub(crate) is_doubted: bool,
-    /// Number of connections to the socket so far.
-    pub(crate) connected: u64,
-    /// The newest connection that has got a reply.
-    pub(crate) answered: u64,
-    pub(crate) silence: Silence,
-    /// An unused connection to the address, and since when it is unused.
-    pub(crate) spare: Option<(OwnedFd, Moment)>,
-    /// Connections of Hits that are over, until when the process must close them, and the Hits.
-    pub(crate) unended: Vec<(Arc<OwnedFd>, Moment, Option<HitId>)>,
-    /// Since when connections wait, and the newest of them then.
-    pub(crate) waiting_since: (Moment, u64),
-    pub(crate) broadcast: Option<LastBroadcast>,
+pub(super) struct Entry {
+    pub(super) server: Arc<Server>,
+    /// The number in the name of its socket. Paths must stay short, so numbers are reused.
+    pub(super) name: usize,
+    /// The socket of its latest start; `None` for an address.
+    pub(super) endpoint: Option<Arc<Endpoint>>,
+    /// The process of its latest start, once that exists.
+    pub(super) process: Option<Arc<ProcessInfo>>,
+    /// How many Hits have claimed it.
+    pub(super) claims: u64,
+    pub(super) silence: Silence,
+    /// An unused connection to the address, and the time at which it became available.
+    pub(super) spare: Option<(OwnedFd, Moment)>,
+    pub(super) unended: Vec<UnendedHit>,
 }
 
-/// The connection of a server's last broadcast.
-pub(crate) struct LastBroadcast {
-    pub(crate) connection: OwnedFd,
-    pub(crate) number: u64,
-    /// Whether the broadcast has ended, with or without the answer.
-    pub(crate) is_over: bool,
+/// A finished Hit whose connection the process has not closed yet.
+pub(super) struct UnendedHit {
+    pub(super) connection: Arc<OwnedFd>,
+    /// If the connection is still open at this time, the process is replaced.
+    pub(super) until: Moment,
+    pub(super) hit: Option<HitId>,
 }
 
 impl Entry {
-    pub(crate) fn new(now: Moment, server: Arc<Server>, name: usize) -> Self {
+    pub(super) fn new(server: Arc<Server>, name: usize) -> Self {
         Self {
             server,
             name,
-            socket: None,
+            endpoint: None,
             process: None,
-            is_doubted: false,
-            connected: 0,
-            answered: 0,
+            claims: 0,
             silence: Silence::default(),
             spare: None,
             unended: Vec::new(),
-            waiting_since: (now, 0),
-            broadcast: None,
         }
     }
 
-    /// The id of its newest process; 0: it has none.
-    pub(crate) fn pid(&self) -> u32 {
+    /// Forgets the previous process. The next one will listen on `endpoint`.
+    pub(super) fn begin_start(&mut self, endpoint: Arc<Endpoint>) {
+        self.endpoint = Some(endpoint);
+        self.process = None;
+        self.silence = Silence::default();
+        self.unended.clear();
+    }
+
+    /// The id of its process, or 0 if it has none.
+    pub(super) fn pid(&self) -> u32 {
         self.process.as_ref().map_or(0, |process| process.pid)
     }
 
-    /// The address, if the server is not a process of this worker.
-    pub(crate) fn address(&self) -> Option<&ServerAddress> {
-        self.server.address()
-    }
-
-    /// Connects to the process.
-    pub(crate) fn connect(&mut self) -> io::Result<OwnedFd> {
-        let socket = self.socket.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        let connection = socket.connect()?;
-        self.connected += 1;
-        Ok(connection)
-    }
-
-    /// Connects a broadcast to the process. Or says why the broadcast must wait. So a process that hangs does not collect broadcasts, each
-    /// with a thread.
-    pub(crate) fn connect_broadcast(&mut self) -> Result<OwnedFd, &'static str> {
-        let takes_no_connection = "has taken no connection";
-        if self.socket.as_ref().is_none_or(ServerSocket::has_waiting) {
-            return Err(takes_no_connection);
-        }
-        if self
-            .broadcast
-            .as_ref()
-            .is_some_and(|last| !dial::is_closed(&last.connection))
-        {
-            return Err("has not ended the last broadcast");
-        }
-        let connection = self.connect().map_err(|_| takes_no_connection)?;
-        self.broadcast = Some(LastBroadcast {
-            connection: connection.try_clone().map_err(|_| takes_no_connection)?,
-            number: self.connected,
-            is_over: false,
-        });
-        Ok(connection)
-    }
-
-    /// How long connections of Hits have waited while no newer one has got a reply. A server that `is_starting` may need longer.
-    pub(crate) fn waiting_for(&mut self, now: Moment, is_starting: bool) -> Duration {
-        let has_waiting = self.socket.as_ref().is_some_and(ServerSocket::has_waiting);
-        // No other connection waited before the broadcast. So if none came after it, no Hit waits.
-        let last = self.broadcast.as_ref();
-        let only_broadcast = last.is_some_and(|last| last.number == self.connected);
-        if is_starting || !has_waiting || only_broadcast || self.answered > self.waiting_since.1 {
-            self.waiting_since = (now, self.connected);
-        }
-        now.since(self.waiting_since.0)
-    }
-
-    /// Ends the Hits whose connections the process has not taken.
-    pub(crate) fn refuse_waiting(&mut self, refusal: &Refusal) {
-        if let Some(socket) = self.socket.take() {
-            socket.close(refusal);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::layout::Handler;
-
-    /// Otherwise a server that has just started would count as hung at once.
-    #[test]
-    fn the_time_of_the_start_does_not_count_as_waiting() {
-        const START: Duration = Duration::from_secs(30);
-        let (dir, began_at) = (tempfile::tempdir().unwrap(), Moment::from_micros(1));
-        let Handler::Server(server) = Handler::connected(ServerAddress::Path("unused".into())) else {
-            unreachable!("a connected handler is a server");
-        };
-        let mut entry = Entry::new(began_at, Arc::new(server), 1);
-        entry.socket = Some(ServerSocket::create(&dir.path().join("server")).unwrap());
-        let works_at = began_at + START;
-        assert_eq!(entry.waiting_for(works_at, true), Duration::ZERO);
-        let _hit = entry.connect().unwrap();
-        assert_eq!(entry.waiting_for(works_at, false), Duration::ZERO);
-        assert_eq!(entry.waiting_for(works_at + START, false), START);
+    /// Removes the unended Hit that has this connection.
+    pub(super) fn take_unended(&mut self, connection: &Arc<OwnedFd>) -> Option<UnendedHit> {
+        let mut hits = self.unended.iter();
+        let index = hits.position(|hit| Arc::ptr_eq(&hit.connection, connection))?;
+        Some(self.unended.remove(index))
     }
 }

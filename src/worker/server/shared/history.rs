@@ -14,7 +14,7 @@ use crate::worker::crashes::{Ending, signal_name};
 const MEMORY: &str = "memory";
 
 /// The last such end of a handler, which has no report.
-pub(crate) fn memory_kill(ago: Duration) -> Crash {
+pub(super) fn memory_kill(ago: Duration) -> Crash {
     Crash {
         ago_ms: ago.as_millis() as u64,
         how: MEMORY.to_owned(),
@@ -23,25 +23,25 @@ pub(crate) fn memory_kill(ago: Duration) -> Crash {
 }
 
 #[derive(Default)]
-pub(crate) struct History {
+pub(super) struct History {
     totals: ServerHistory,
     /// When the last crash or hang was.
     last_at: Moment,
 }
 
 impl History {
-    pub(crate) const fn on_start(&mut self) {
+    pub(super) const fn on_start(&mut self) {
         self.totals.starts += 1;
     }
 
     /// A server hangs. Each process counts once.
-    pub(crate) fn on_hang(&mut self, now: Moment, process: Option<&ProcessInfo>, report: Option<&Path>) {
+    pub(super) fn on_hang(&mut self, now: Moment, process: Option<&ProcessInfo>, report: Option<&Path>) {
         self.totals.hangs += u64::from(process.is_none_or(|process| !process.has_hung.swap(true, Ordering::Relaxed)));
         self.set_last(now, "hang".to_owned(), report);
     }
 
     /// A process has ended. It has crashed if it has a report, or has failed although zhit did not end it.
-    pub(crate) fn on_end(
+    pub(super) fn on_end(
         &mut self,
         now: Moment,
         process: &ProcessInfo,
@@ -62,7 +62,7 @@ impl History {
     }
 
     /// A server at an address has closed a connection during a request. It has probably crashed.
-    pub(crate) fn on_lost_connection(&mut self, now: Moment) {
+    pub(super) fn on_lost_connection(&mut self, now: Moment) {
         self.totals.crashes += 1;
         self.set_last(now, "lost connection".to_owned(), None);
     }
@@ -72,7 +72,7 @@ impl History {
         (self.last_at, self.totals.last) = (now, Some(Crash { ago_ms: 0, how, report }));
     }
 
-    pub(crate) fn describe(&self, now: Moment) -> ServerHistory {
+    pub(super) fn describe(&self, now: Moment) -> ServerHistory {
         let mut totals = self.totals.clone();
         if let Some(last) = &mut totals.last {
             last.ago_ms = now.since(self.last_at).as_millis() as u64;

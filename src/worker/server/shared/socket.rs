@@ -48,10 +48,6 @@ impl ServerSocket {
         Ok(Self { file, listener })
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        self.file.path()
-    }
-
     /// A descriptor for the server process.
     pub(crate) fn inherit(&self) -> io::Result<OwnedFd> {
         Ok(self.listener.try_clone()?.into())

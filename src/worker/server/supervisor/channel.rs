@@ -15,7 +15,7 @@ use rustix::process::Pid;
 use crate::os::spawn::FIRST_OTHER_FD;
 
 /// Most descriptors of one message, a limit of Linux.
-pub(crate) const FILES_MAX: usize = 253;
+pub(super) const FILES_MAX: usize = 253;
 
 /// Longest message to a template, and longest one from it.
 const SENT_BYTES_MAX: usize = 65_536;
@@ -25,17 +25,17 @@ const RECEIVED_BYTES_MAX: usize = 1024;
 const LOADED: &str = "template";
 
 /// The worker's end. It never waits.
-pub(crate) struct Channel(OwnedFd);
+pub(super) struct Channel(OwnedFd);
 
 impl Channel {
     /// Also returns the other end.
-    pub(crate) fn new() -> io::Result<(Self, OwnedFd)> {
+    pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         set_socket_passcred(&ours, true)?;
         Ok((Self(ours), rustix::io::fcntl_dupfd_cloexec(theirs, FIRST_OTHER_FD)?))
     }
 
-    pub(crate) fn send(&self, message: &[u8], files: &[BorrowedFd<'_>]) -> io::Result<()> {
+    pub(super) fn send(&self, message: &[u8], files: &[BorrowedFd<'_>]) -> io::Result<()> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_MAX))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         if message.len() > SENT_BYTES_MAX || !(files.is_empty() || control.push(SendAncillaryMessage::ScmRights(files)))
@@ -48,7 +48,7 @@ impl Channel {
     }
 
     /// The next message and its sender; `None`: none has come yet. The end of the socket is an error.
-    pub(crate) fn receive(&self) -> io::Result<Option<(String, Pid)>> {
+    pub(super) fn receive(&self) -> io::Result<Option<(String, Pid)>> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
         let (mut control, mut bytes) = (RecvAncillaryBuffer::new(&mut space), [0; RECEIVED_BYTES_MAX]);
         let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
@@ -74,16 +74,16 @@ impl AsFd for Channel {
 }
 
 /// A process that has been started as a template, and still loads its code.
-pub(crate) struct Loading {
+pub(super) struct Loading {
     /// `None`: the process has closed its end.
-    pub(crate) channel: Option<Channel>,
+    pub(super) channel: Option<Channel>,
     /// The number of that end.
-    pub(crate) number: RawFd,
+    pub(super) number: RawFd,
 }
 
 impl Loading {
     /// Whether the template has loaded its code. Then returns its pid, and the descriptors that it closes in each copy.
-    pub(crate) fn loaded(&mut self) -> Option<(u32, Vec<RawFd>)> {
+    pub(super) fn loaded(&mut self) -> Option<(u32, Vec<RawFd>)> {
         let Ok(received) = self.channel.as_ref()?.receive() else {
             self.channel = None;
             return None;

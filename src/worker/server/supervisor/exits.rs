@@ -1,151 +1,109 @@
-//! Ends the processes of servers, and reports how each one has ended.
+//! Ends server processes, and describes how each one ended.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use rustix::process::Signal;
 use tracing::{info, warn};
-use zhit_core::diagnosis::Symptom;
 use zhit_core::dialogue::with_report;
-use zhit_core::fleet::{Event, ServerId};
-use zhit_core::protocol::Moment;
 
-use super::{Supervisor, Watched};
+use super::process::Process;
 use crate::os::{Debugged, clock, is_dumping_core};
 use crate::sandbox::explain;
 use crate::worker::crashes::{Ending, cause_of_kill, signal_name};
-use crate::worker::handler;
-use crate::worker::server::supervisor::process::Process;
+use crate::worker::handler::{self, Exit};
+use crate::worker::server::shared::{Exited, Servers};
 
-/// Shortest time between two looks at the program and the directory of a working process, for its crash report.
-const PATHS_EVERY: Duration = Duration::from_millis(10);
-
-impl Supervisor {
-    pub(super) fn stop(&mut self, id: ServerId) {
-        match self.process_mut(id) {
-            Some(process) if process.info.owes_stacks() => {
-                process.ending = Ending::Aborted;
-                process.leader.abort();
-            }
-            Some(process) => {
-                process.ending = process.ending.then(Ending::Asked);
-                process.leader.terminate();
-            }
-            // An address has no process to wait for.
-            None => {
-                self.watched.remove(&id);
-                self.servers.on(id, Event::Failed);
-            }
-        }
-    }
-
-    pub(super) fn abort(&mut self, id: ServerId) {
-        let reports = Arc::clone(&self.servers.reports);
-        let Some(process) = self.process_mut(id) else { return };
+pub(super) fn stop(process: &mut Process) {
+    if process.info.owes_stacks() {
         process.ending = Ending::Aborted;
-        let slot = reports.slot_of(&process.info);
-        if !process.info.debugger.abort_below_tool(slot, clock::now()) {
-            process.leader.abort();
-        }
+        process.leader.abort();
+    } else {
+        process.ending = process.ending.then(Ending::Asked);
+        process.leader.terminate();
     }
+}
 
-    pub(super) fn kill(&mut self, id: ServerId) {
-        let Some(Process { leader, ending, .. }) = self.process_mut(id) else {
-            return;
-        };
-        if *ending != Ending::Aborted {
-            warn!("the server (pid {}) did not end within the grace: killed", leader.pid());
-        }
-        *ending = ending.then(Ending::Killed);
-        leader.signal(Signal::KILL);
+pub(super) fn abort(process: &mut Process, servers: &Servers) {
+    process.ending = Ending::Aborted;
+    let slot = servers.reports().slot_of(&process.info);
+    if !process.info.debugger.abort_below_tool(slot, clock::now()) {
+        process.leader.abort();
     }
+}
 
-    /// Whether a debugger is attached. A tool that has itself started the server must end with it, unless it holds the server
-    /// now, or reports its abort. An exiting worker waits for no debugger, except for its own one, which reads the stacks of a
-    /// hung server.
-    pub(super) fn must_not_end(&self, id: ServerId) -> bool {
-        let Some(Process { info, .. }) = self.process(id) else {
-            return false;
-        };
-        let is_debugged = || match info.debugger.look(clock::now()) {
-            _ if info.debugger.is_reporting(clock::now()) => true,
-            Debugged::No => false,
-            Debugged::Attached => !info.debugger.is_tool(),
-            Debugged::Held => true,
-        };
-        info.is_being_read() || is_dumping_core(info.pid) || (!self.servers.is_exiting() && is_debugged())
+pub(super) fn kill(process: &mut Process) {
+    if process.ending != Ending::Aborted {
+        let pid = process.leader.pid();
+        warn!("the server (pid {pid}) did not end within the grace: killed");
     }
+    process.ending = process.ending.then(Ending::Killed);
+    process.leader.signal(Signal::KILL);
+}
 
-    /// Logs the output of the processes, and removes ended ones.
-    pub(super) fn remove_ended(&mut self, now: Moment) {
-        let mut ended = Vec::new();
-        let servers = &self.servers;
-        let is_due = now >= self.paths_at;
-        if is_due {
-            self.paths_at = now + PATHS_EVERY;
+/// Whether a debugger or a core dump still needs the process.
+///
+/// A tool that started the server itself must end with it, unless it is holding the server or reporting its abort. An exiting worker waits
+/// only for its own debugger, which reads the stacks of a hung server.
+pub(super) fn must_not_end(process: &Process, servers: &Servers) -> bool {
+    let info = &process.info;
+    if info.is_being_read() || is_dumping_core(info.pid) {
+        return true;
+    }
+    if servers.is_exiting() {
+        return false;
+    }
+    match info.debugger.look(clock::now()) {
+        _ if info.debugger.is_reporting(clock::now()) => true,
+        Debugged::No => false,
+        Debugged::Attached => !info.debugger.is_tool(),
+        Debugged::Held => true,
+    }
+}
+
+/// Handles the exit of a process: begins its crash report, logs the exit, tells its Hits, and cleans up its group.
+pub(super) fn conclude(process: &mut Process, exit: Exit, servers: &Servers) -> Exited {
+    let info = Arc::clone(&process.info);
+    let pid = info.pid;
+    let is_killed_for_client = info.is_killed_for_client.load(Ordering::Acquire);
+    let ending = if is_killed_for_client {
+        process.ending.then(Ending::Killed)
+    } else {
+        process.ending
+    };
+    let is_killed_from_outside = signal_name(exit.status) == Some("SIGKILL") && ending == Ending::No;
+    let cause = is_killed_from_outside.then(|| cause_of_kill(process.memory_bytes));
+    let reports = servers.reports();
+    let report = reports.on_end(&info, exit, &process.program, ending, cause.as_deref());
+    let cause = cause.or_else(|| handler::cause_of_sigsys(exit.status, info.is_sandboxed));
+    let mut how = match (ending, &cause) {
+        (Ending::Aborted, _) => format!("the server (pid {pid}) was killed, because it did not end its Hit in time"),
+        (Ending::TooLarge(excess), _) => format!("the server (pid {pid}) {excess}"),
+        _ if is_killed_for_client => {
+            format!("the server (pid {pid}) was killed, because a client has stopped its request")
         }
-        for (&id, Watched { process, probe, .. }) in &mut self.watched {
-            let Some(process) = process else { continue };
-            let exit = process.exit();
-            process.pass_on_output(exit.is_some(), servers);
-            let Process {
-                leader,
-                output,
-                program,
-                start_lines,
-                info,
-                ..
-            } = process;
-            let pid = info.pid;
-            if is_due || probe.is_some() {
-                program.update(pid);
-            }
-            if let Some(exit) = exit {
-                let is_for_client = info.is_killed_for_client.load(Ordering::Acquire);
-                if is_for_client {
-                    process.ending = process.ending.then(Ending::Killed);
-                }
-                let is_killed = signal_name(exit.status) == Some("SIGKILL") && process.ending == Ending::No;
-                let cause = is_killed.then(|| cause_of_kill(process.memory_bytes));
-                let report = servers
-                    .reports
-                    .on_end(info, exit, program, process.ending, cause.as_deref());
-                let cause = cause.or_else(|| handler::cause_of_sigsys(exit.status, info.is_sandboxed));
-                let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-                (servers.lock().history).on_end(clock::now(), info, exit.status, process.ending, report.as_deref());
-                let how = match process.ending {
-                    Ending::Aborted => {
-                        format!("the server (pid {pid}) was killed, because it did not end its Hit in time")
-                    }
-                    Ending::TooLarge(excess) => format!("the server (pid {pid}) {excess}"),
-                    _ if is_for_client => {
-                        format!("the server (pid {pid}) was killed, because a client has stopped its request")
-                    }
-                    _ => format!("the server (pid {pid}) has ended ({}){cause}", exit.status),
-                };
-                let has_failed = process.ending == Ending::No && start_lines.is_none() && cause.is_empty();
-                let how = explain(servers.context.sandbox.as_ref().filter(|_| has_failed), how);
-                let how = with_report(how, report.as_deref());
-                let is_unasked = matches!(process.ending, Ending::No | Ending::TooLarge(_));
-                if report.is_some() || (is_unasked && start_lines.is_none()) {
-                    warn!("{how}");
-                } else {
-                    info!("{how}");
-                }
-                info.end.get_or_init(|| (exit.status, how));
-                let pipe = output.outlet.fd();
-                leader.kill_group_and_reap(pipe.as_slice());
-                let symptom = match process.ending {
-                    Ending::TooLarge(excess) => Symptom::TooLarge { limit: excess.limit() },
-                    _ => Symptom::Exited(exit.status),
-                };
-                ended.push((id, symptom));
-            }
-        }
-        for (id, symptom) in ended {
-            self.watched.remove(&id);
-            self.servers.treat(id, None, symptom);
-        }
+        (_, Some(cause)) => format!("the server (pid {pid}) has ended ({}): {cause}", exit.status),
+        (_, None) => format!("the server (pid {pid}) has ended ({})", exit.status),
+    };
+    // If the only attempt to start fails, another message reports that.
+    let is_only_attempt = process.start_lines.is_some();
+    if ending == Ending::No && !is_only_attempt && cause.is_none() {
+        how = explain(servers.context().sandbox.as_ref(), how);
+    }
+    let how = with_report(how, report.as_deref());
+    let is_unasked = matches!(ending, Ending::No | Ending::TooLarge(_));
+    if report.is_some() || (is_unasked && !is_only_attempt) {
+        warn!("{how}");
+    } else {
+        info!("{how}");
+    }
+    info.end.get_or_init(|| (exit.status, how));
+    let pipe = process.output.outlet.fd();
+    process.leader.kill_group_and_reap(pipe.as_slice());
+    Exited {
+        process: info,
+        status: exit.status,
+        ending,
+        report,
     }
 }

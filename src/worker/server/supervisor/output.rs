@@ -16,16 +16,16 @@ const LINE_BYTES_MAX: usize = 256 * 1024;
 const READ_BYTES: usize = 4096;
 const READS_MAX: usize = 16;
 
-pub(crate) struct ServerOutput {
-    pub(crate) outlet: Outlet,
+pub(super) struct ServerOutput {
+    pub(super) outlet: Outlet,
     /// The process, from its start on.
-    pub(crate) pid: u32,
+    pub(super) pid: u32,
     splitter: Splitter,
 }
 
 impl ServerOutput {
     /// The worker's end, and the end for the process. `is_plain`: the output stays unchanged (`--plain-output`).
-    pub(crate) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
+    pub(super) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
         let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
         let splitter = Splitter {
             is_plain,
@@ -36,7 +36,7 @@ impl ServerOutput {
     }
 
     /// Passes on new output; if the process `has_ended`, all of it. `is_new` gets each line, and returns whether the log needs it.
-    pub(crate) fn pass_on(&mut self, has_ended: bool, mut is_new: impl FnMut(&str) -> bool) {
+    pub(super) fn pass_on(&mut self, has_ended: bool, mut is_new: impl FnMut(&str) -> bool) {
         let (pid, is_plain) = (self.pid, self.splitter.is_plain);
         let mut take = |piece: &[u8]| {
             let line = String::from_utf8_lossy(piece.strip_suffix(b"\n").unwrap_or(piece));

@@ -11,18 +11,15 @@ use rustix::net::{RecvFlags, Shutdown};
 use zhit_core::protocol::Moment;
 
 use crate::layout::ServerAddress;
-use crate::worker::server::shared::dial;
+use crate::worker::server::shared::dial::{self, CONNECT_MAX, timed_out};
 
 /// A server that does not work often takes connections and closes them at once, or a proxy does so in its place. A
 /// server works if it has kept the connection for this long.
 const KEPT_FOR: Duration = Duration::from_millis(100);
 
 /// The variable that allows a process to say that it works, and the frame with which it does so.
-pub(crate) const READY_VARIABLE: &str = "ZHIT_READY";
+pub(super) const READY_VARIABLE: &str = "ZHIT_READY";
 const READY: [u8; 5] = *b"Y\0\0\0\0";
-
-/// How long to wait for a TCP connection, or for the address of a name. The kernel asks again after a second.
-pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The pause between two checks is this part of the time so far, because some servers start within milliseconds, and others need a minute.
 const PAUSES: u32 = 8;
@@ -30,7 +27,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(crate) struct Probe {
+pub(super) struct Probe {
     step: Step,
     /// Whether the server must close the connection after this worker. Servers with another protocol may not.
     must_close: bool,
@@ -71,7 +68,7 @@ enum Step {
 
 /// The result of a probe.
 #[derive(Debug)]
-pub(crate) enum Finding {
+pub(super) enum Finding {
     /// The server works.
     Works {
         /// The unused connection, if it is still open.
@@ -87,14 +84,14 @@ pub(crate) enum Finding {
 
 impl Probe {
     /// Probes a server process, with a connection to its socket.
-    pub(crate) const fn of_process(now: Moment, connection: OwnedFd, must_close: bool) -> Self {
+    pub(super) const fn of_process(now: Moment, connection: OwnedFd, must_close: bool) -> Self {
         let mut probe = Self::new(now, Step::Queued(connection), must_close);
         probe.listens = true;
         probe
     }
 
     /// Probes the server at an address.
-    pub(crate) fn of_address(now: Moment, must_close: bool) -> Self {
+    pub(super) fn of_address(now: Moment, must_close: bool) -> Self {
         let until = now + CONNECT_MAX;
         Self::new(now, Step::Connecting(None, until), must_close)
     }
@@ -112,24 +109,24 @@ impl Probe {
     }
 
     /// The same probe for a program that has just worked in another process. It need not keep the connection.
-    pub(crate) const fn trusting(mut self) -> Self {
+    pub(super) const fn trusting(mut self) -> Self {
         self.kept_for = Duration::ZERO;
         self
     }
 
     /// The same probe for a process that may say that it works. `is_expected`: its program has done so before.
-    pub(crate) const fn believing(mut self, is_expected: bool) -> Self {
+    pub(super) const fn believing(mut self, is_expected: bool) -> Self {
         self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
         self
     }
 
     /// Restarts the clock for a process that started after the probe was created, such as a copy that waited for its template.
-    pub(crate) const fn on_process_started(&mut self, now: Moment) {
+    pub(super) const fn on_process_started(&mut self, now: Moment) {
         self.began_at = now;
     }
 
     /// Call [`check`](Self::check) when this connection has input.
-    pub(crate) const fn awaited(&self) -> Option<&OwnedFd> {
+    pub(super) const fn awaited(&self) -> Option<&OwnedFd> {
         match &self.step {
             Step::Queued(connection) | Step::Taken(connection) | Step::Closing(connection) if self.listens => {
                 Some(connection)
@@ -165,18 +162,18 @@ impl Probe {
     }
 
     /// When to call [`check`](Self::check) without input.
-    pub(crate) const fn next_deadline(&self) -> Moment {
+    pub(super) const fn next_deadline(&self) -> Moment {
         self.check_at
     }
 
     /// For how long the server has not done what it must do next, and whether it must close the connection.
-    pub(crate) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
+    pub(super) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
         (now.since(self.began_at), matches!(self.step, Step::Closing(_)))
     }
 
     /// Continues the probe, or ends it with a finding. `address` is the server's address if it is not a process, and
     /// `has_waiting` says whether connections wait for the process. Waits for an address at most for `wait_max`.
-    pub(crate) fn check(
+    pub(super) fn check(
         self,
         now: Moment,
         address: Option<&ServerAddress>,
@@ -246,15 +243,6 @@ fn close(connection: OwnedFd) -> Step {
     // This fails if the server has just closed the connection.
     let _ = rustix::net::shutdown(&connection, Shutdown::Write);
     Step::Closing(connection)
-}
-
-/// The error if a server has not answered in time. `is_found`: its address is known.
-pub(crate) fn timed_out(is_found: bool) -> io::Error {
-    io::Error::other(if is_found {
-        "no answer"
-    } else {
-        "the name was not found"
-    })
 }
 
 #[cfg(test)]

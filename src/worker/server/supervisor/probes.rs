@@ -1,233 +1,253 @@
-//! Finds out whether new servers work, and whether running ones still take and close their connections.
+//! Finds out whether new servers work, and whether running ones still accept their connections.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tracing::{info, warn};
-use zhit_core::diagnosis::{self, Symptom};
-use zhit_core::fleet::{Event, ServerId};
-use zhit_core::protocol::Moment;
-use zhit_core::text::human::span;
+use zhit_core::diagnosis::Symptom;
+use zhit_core::fleet::ServerId;
+use zhit_core::protocol::{Moment, SocketFraming};
 
-use super::memory::note_oversize;
-use super::{Supervisor, processes};
-use crate::layout::ServerAddress;
-use crate::os::Debugged;
+use super::probe::{Finding, Probe};
+use super::process::Process;
+use super::watched::{ListeningProcess, LoadingTemplate, Watched};
+use crate::layout::{Server, ServerAddress};
+use crate::os::{Debugged, clock};
 use crate::worker::crashes::Ending;
-use crate::worker::server::hit::loan::Memory;
 use crate::worker::server::shared::debugger::LOOK_EVERY;
-use crate::worker::server::shared::dial;
-use crate::worker::server::shared::socket::ServerSocket;
-use crate::worker::server::supervisor::probe::{Finding, Probe};
-use crate::worker::server::supervisor::process::Process;
+use crate::worker::server::shared::endpoint::Endpoint;
+use crate::worker::server::shared::{Context, Launch, News};
 
-/// How long an unused connection to an address waits for a Hit. Some servers have few places.
-const SPARE_MAX: Duration = Duration::from_secs(10);
+#[derive(Default)]
+pub(super) struct Prober {
+    /// Whether the last server that passed a probe announced its readiness itself. If so, the next one probably will.
+    expects_ready: bool,
+}
 
-impl Supervisor {
-    /// Keeps the addresses of names up to date, ends connections that no Hit has used, drops late answers to broadcasts, and
-    /// begins to probe servers that may not work any more.
-    pub(super) fn check_addresses(&mut self, now: Moment) {
-        let mut state = self.servers.lock();
-        let state = &mut *state;
-        for (id, entry) in &mut state.entries {
-            if let Some(ServerAddress::Tcp(name)) = entry.address() {
-                // This begins a lookup if the last one is old. The next connection reports an error.
-                let _ = name.addresses();
-            }
-            entry.spare.take_if(|(_, since)| now.since(*since) >= SPARE_MAX);
-            // Without a reader, a server would wait with its late answer, perhaps with a lock that pages need.
-            if let Some(last) = entry.broadcast.as_ref().filter(|last| last.is_over) {
-                dial::discard(&last.connection);
-            }
-            if std::mem::take(&mut entry.is_doubted) && state.fleet.position(*id).current() == Some(*id) {
-                let probe = match entry.address() {
-                    Some(_) => Some(Probe::of_address(now, false)),
-                    None => entry.connect().ok().map(|one| Probe::of_process(now, one, false)),
-                };
-                let watched = self.watched.entry(*id).or_default();
-                watched.probe = probe.or(watched.probe.take());
-            }
+/// The server that a probe is talking to.
+enum Target<'a> {
+    Address(Option<&'a ServerAddress>),
+    Process(&'a mut Process, &'a Endpoint),
+}
+
+enum Progress {
+    Continues(Probe),
+    Works {
+        connection: Option<OwnedFd>,
+        has_said_so: bool,
+    },
+    Failed,
+}
+
+impl Prober {
+    /// The probe for a new process, which will accept `connection`.
+    pub(super) fn first_probe(&self, now: Moment, connection: OwnedFd, launch: &Launch) -> Probe {
+        let has_frames = launch.server.framing == SocketFraming::Zhit;
+        let mut probe = Probe::of_process(now, connection, has_frames);
+        if launch.is_trusted {
+            probe = probe.trusting();
         }
+        if has_frames {
+            probe = probe.believing(launch.is_trusted && self.expects_ready);
+        }
+        probe
     }
 
-    /// Drops the output of Hits that are over, and notices a process that does not end one. Such a Hit keeps its place for ever.
-    pub(super) fn check_unended(&self, now: Moment) {
-        let mut state = self.servers.lock();
-        state.stuck.iter().for_each(|connection| dial::discard(connection));
-        state.free_places(now);
-        let mut stuck = Vec::new();
-        for (id, entry) in &mut state.entries {
-            entry
-                .unended
-                .iter()
-                .for_each(|(connection, ..)| dial::discard(connection));
-            if entry.unended.extract_if(.., |(_, until, _)| *until <= now).count() > 0 {
-                stuck.push(*id);
+    /// Continues the probe of a server, and returns the server's next state. `None` means that its process has been dropped.
+    pub(super) fn advance(
+        &mut self,
+        now: Moment,
+        context: &Context,
+        id: ServerId,
+        watched: Watched,
+        news: &mut Vec<News>,
+    ) -> Option<Watched> {
+        let next = match watched {
+            Watched::Address {
+                server,
+                probe: Some(probe),
+            } => {
+                let progress = check(now, context, id, probe, Target::Address(server.address()), news);
+                let probe = self.report(id, progress, None, news);
+                Watched::Address { server, probe }
             }
-        }
-        drop(state);
-        for id in stuck {
-            self.servers.treat(id, None, Symptom::HitNotClosed);
-        }
+            Watched::Starting(mut listening, probe) => {
+                let progress = check(now, context, id, probe, listening.target(), news);
+                match self.report(id, progress, Some(&mut listening.process), news) {
+                    Some(probe) => Watched::Starting(listening, probe),
+                    None => Watched::Running(listening, None),
+                }
+            }
+            Watched::Running(mut listening, Some(probe)) => {
+                let progress = check(now, context, id, probe, listening.target(), news);
+                let probe = self.report(id, progress, Some(&mut listening.process), news);
+                Watched::Running(listening, probe)
+            }
+            Watched::Loading(template) => return advance_loading(now, context, *template, news),
+            unprobed => unprobed,
+        };
+        Some(next)
     }
 
-    pub(super) fn continue_probes(&mut self, now: Moment) {
-        let probes = self
-            .watched
-            .iter_mut()
-            .filter(|(_, one)| one.awaited.is_none())
-            .filter_map(|(id, one)| Some((*id, one.probe.take()?)));
-        for (id, probe) in probes.collect::<Vec<_>>() {
-            let (server, has_waiting) = {
-                let state = self.servers.lock();
-                let Some(entry) = state.entries.get(&id) else { continue };
-                let has_waiting = entry.socket.as_ref().is_some_and(ServerSocket::has_waiting);
-                (Arc::clone(&entry.server), has_waiting)
+    /// Reports a server that works. Returns the probe if it is not over.
+    fn report(
+        &mut self,
+        id: ServerId,
+        progress: Progress,
+        process: Option<&mut Process>,
+        news: &mut Vec<News>,
+    ) -> Option<Probe> {
+        match progress {
+            Progress::Continues(probe) => return Some(probe),
+            Progress::Works {
+                connection,
+                has_said_so,
+            } => {
+                self.expects_ready = has_said_so;
+                let bytes = process.map_or(0, Process::on_works);
+                news.push(News::Works { id, connection, bytes });
+            }
+            Progress::Failed => {}
+        }
+        None
+    }
+}
+
+impl ListeningProcess {
+    fn target(&mut self) -> Target<'_> {
+        Target::Process(&mut self.process, &self.endpoint)
+    }
+}
+
+/// A process that should become a template must not accept connections.
+fn advance_loading(now: Moment, context: &Context, template: LoadingTemplate, news: &mut Vec<News>) -> Option<Watched> {
+    let LoadingTemplate {
+        launch,
+        mut process,
+        loading,
+        probe,
+    } = template;
+    let target = Target::Process(&mut process, &launch.endpoint);
+    match check(now, context, launch.id, probe, target, news) {
+        Progress::Continues(probe) => Some(Watched::Loading(Box::new(LoadingTemplate {
+            launch,
+            process,
+            loading,
+            probe,
+        }))),
+        Progress::Works { .. } => {
+            news.push(News::NoTemplate(launch.id));
+            None
+        }
+        // The process is exiting or will be stopped, and stays watched until then.
+        Progress::Failed => {
+            let endpoint = launch.endpoint;
+            Some(Watched::Running(Box::new(ListeningProcess { process, endpoint }), None))
+        }
+    }
+}
+
+/// Continues a probe, and reports any symptom that it finds.
+fn check(
+    now: Moment,
+    context: &Context,
+    id: ServerId,
+    probe: Probe,
+    target: Target<'_>,
+    news: &mut Vec<News>,
+) -> Progress {
+    let (checked, process) = match target {
+        Target::Address(address) => (probe.check(now, address, false, context.wait_max()), None),
+        Target::Process(process, endpoint) => {
+            let checked = probe.check(now, None, endpoint.has_waiting(), context.wait_max());
+            (checked, Some(process))
+        }
+    };
+    let finding = match checked {
+        Ok(probe) => {
+            let (waited, must_close) = probe.waits_for(now);
+            // Looking for a debugger takes milliseconds, and most servers start within the patience.
+            let is_held = waited >= context.timing.patience
+                && process.is_some_and(|process| process.info.debugger.look(now) == Debugged::Held);
+            let symptom = Symptom::ProbeWaits {
+                waited,
+                must_close,
+                is_held,
             };
-            let servers = Arc::clone(&self.servers);
-            let context = &servers.context;
-            let symptom = match probe.check(now, server.address(), has_waiting, context.wait_max()) {
-                Ok(probe) => {
-                    let (waited, must_close) = probe.waits_for(now);
-                    self.watched.entry(id).or_default().probe = Some(probe);
-                    // A look takes milliseconds, and most servers start within the patience.
-                    let slow = self.process(id).filter(|_| waited >= context.timing.patience);
-                    let is_held = slow.is_some_and(|process| process.info.debugger.look(now) == Debugged::Held);
-                    Symptom::ProbeWaits {
-                        waited,
-                        must_close,
-                        is_held,
-                    }
-                }
-                // No Hit must get a server that is too large already. The next turn reports its end.
-                Err(_)
-                    if self
-                        .process(id)
-                        .and_then(|one| one.info.guard.as_ref())
-                        .is_some_and(|guard| guard.look().is_none()) =>
-                {
-                    continue;
-                }
-                Err(Finding::Works { .. }) if self.process(id).is_some_and(|one| one.loading.is_some()) => {
-                    self.refuse_program(id);
-                    continue;
-                }
-                Err(Finding::Works {
-                    connection,
-                    has_said_so,
-                }) => {
-                    self.expects_ready = has_said_so;
-                    self.on_works(now, id, connection);
-                    continue;
-                }
-                // The next turn reports the end of the process.
-                Err(_)
-                    if self
-                        .process_mut(id)
-                        .is_some_and(|one| one.ending != Ending::No || one.leader.exit().is_some()) =>
-                {
-                    continue;
-                }
-                Err(Finding::Closes) => Symptom::Closes,
-                Err(Finding::Unreachable(error)) => Symptom::Unreachable(error.to_string()),
-            };
-            self.servers.treat(id, server.address(), symptom);
+            news.push(News::Symptom(id, symptom));
+            return Progress::Continues(probe);
         }
+        Err(finding) => finding,
+    };
+    // No Hit must get a process that is already too large. The next turn reports its exit.
+    if process.as_ref().is_some_and(|process| process.is_over_memory_limit()) {
+        return Progress::Failed;
     }
+    let symptom = match finding {
+        Finding::Works {
+            connection,
+            has_said_so,
+        } => {
+            return Progress::Works {
+                connection,
+                has_said_so,
+            };
+        }
+        Finding::Closes => Symptom::Closes,
+        Finding::Unreachable(error) => Symptom::Unreachable(error.to_string()),
+    };
+    // If the process is ending, its exit is the better explanation, and the next turn reports it.
+    let is_ending = process.is_some_and(|process| process.ending != Ending::No || process.leader.exit().is_some());
+    if !is_ending {
+        news.push(News::Symptom(id, symptom));
+    }
+    Progress::Failed
+}
 
-    /// A probe has found that a server works, and has left this connection open.
-    fn on_works(&mut self, now: Moment, id: ServerId, connection: Option<OwnedFd>) {
-        let bytes = self.process_mut(id).map_or(0, |process| {
-            process.info.debugger.on_works();
-            (process.start_lines, process.memory_bytes) = (None, process.leader.resident_bytes());
-            process.memory_bytes
+/// Begins to probe a server that runs elsewhere.
+pub(super) fn begin_at_address(server: Arc<Server>, has_hung: bool) -> Watched {
+    // Some servers ban hosts that connect and send nothing, so the probe normally leaves its connection open for a Hit.
+    let must_close = has_hung && server.framing == SocketFraming::Zhit;
+    let probe = Some(Probe::of_address(clock::now(), must_close));
+    Watched::Address { server, probe }
+}
+
+/// Probes a server that used to work.
+pub(super) fn recheck(watched: &mut Watched) {
+    let now = clock::now();
+    match watched {
+        Watched::Address { probe, .. } => *probe = Some(Probe::of_address(now, false)),
+        Watched::Running(listening, probe) => {
+            if let Ok(Some((connection, _))) = listening.endpoint.connect() {
+                *probe = Some(Probe::of_process(now, connection, false));
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Notices a process that leaves the connections of Hits waiting.
+pub(super) fn check_backlog(now: Moment, context: &Context, watched: &mut Watched) -> Option<Symptom> {
+    let (listening, is_starting) = match watched {
+        Watched::Starting(listening, _) => (listening, true),
+        Watched::Running(listening, _) => (listening, false),
+        _ => return None,
+    };
+    let waited = listening.endpoint.waiting_for(now, is_starting);
+    let Process { info, held_since, .. } = &mut listening.process;
+    if waited >= LOOK_EVERY && info.debugger.look(now) == Debugged::Held {
+        let since = *held_since.get_or_insert(now);
+        return Some(Symptom::Held {
+            held_for: now.since(since),
+            is_tool: info.debugger.is_tool(),
         });
-        let mut guard = self.servers.lock();
-        let state = &mut *guard;
-        let Some(entry) = state.entries.get_mut(&id) else {
-            return;
-        };
-        if state.fleet.position(id).is_starting(id) {
-            let limit = entry.server.upkeep().max_memory;
-            note_oversize(&mut state.oversize, bytes, limit);
-        }
-        let pid = if self.servers.context.processes > 1 {
-            entry.pid()
-        } else {
-            0
-        };
-        let name = diagnosis::name(entry.address(), pid);
-        // Some servers refuse hosts that connect and send nothing. So the next Hit uses this connection.
-        let spare = connection.filter(|_| entry.address().is_some());
-        entry.spare = spare.map(|connection| (connection, now));
-        let has_old_header = entry
-            .process
-            .iter()
-            .flat_map(|one| &one.memory)
-            .any(Memory::has_old_header);
-        drop(guard);
-        if self.servers.on(id, Event::Works) {
-            info!("{name} works");
-            self.warn_of_slow_wake(id);
-            self.servers.report_restarted();
-        }
-        if has_old_header && !std::mem::replace(&mut self.has_logged_old_header, true) {
-            warn!(
-                "{name} was compiled with the zhit.h of release 0.2.0, so its requests pass the worker; to make it faster, \
-                 compile it again with the zhit.h of this release"
-            );
-        }
     }
-
-    /// Warns once if the first page for a sleeping pool would give up before its server works.
-    fn warn_of_slow_wake(&mut self, id: ServerId) {
-        let state = self.servers.lock();
-        let took = state.fleet.position(id).start_time();
-        let may_lack_server = state.demand().is_some_and(|demand| demand.minimum == 0);
-        if let Some(wait) = self
-            .servers
-            .context
-            .client_wait
-            .filter(|wait| may_lack_server && took > *wait)
-            && !std::mem::replace(&mut self.has_logged_slow_wake, true)
-        {
-            warn!(
-                "the server needs {} to start, and clients wait only {}, so the first page for a sleeping pool gets no slot; raise --wait, \
-                 or use --min-processes 1",
-                span(took),
-                span(wait)
-            );
-        }
+    *held_since = None;
+    // This avoids the look for a debugger below, which takes milliseconds.
+    if waited < context.timing.patience {
+        return None;
     }
-
-    /// Notices processes that take no connections.
-    pub(super) fn check_queues(&mut self, now: Moment) {
-        let servers = &self.servers;
-        for (id, Process { info, held_since, .. }) in processes(&mut self.watched) {
-            let debugger = &info.debugger;
-            let waited = {
-                let mut state = servers.lock();
-                let is_starting = state.fleet.position(id).is_starting(id);
-                let entry = state.entries.get_mut(&id);
-                entry.map_or(Duration::ZERO, |entry| entry.waiting_for(now, is_starting))
-            };
-            let is_held = waited >= LOOK_EVERY && debugger.look(now) == Debugged::Held;
-            *held_since = is_held.then(|| held_since.unwrap_or(now));
-            let symptom = match *held_since {
-                Some(since) => Symptom::Held {
-                    held_for: now.since(since),
-                    is_tool: debugger.is_tool(),
-                },
-                // This saves the look below, which takes milliseconds.
-                None if waited < servers.context.timing.patience => continue,
-                None => Symptom::HitsWait {
-                    waited,
-                    held_ago: debugger.held_at(now).map(|at| now.since(at)),
-                },
-            };
-            servers.treat(id, None, symptom);
-        }
-    }
+    Some(Symptom::HitsWait {
+        waited,
+        held_ago: info.debugger.held_at(now).map(|at| now.since(at)),
+    })
 }

@@ -12,6 +12,7 @@ use zhit_core::protocol::Moment;
 use super::channel::{Channel, Loading};
 use super::output::ServerOutput;
 use super::probe::READY_VARIABLE;
+use super::start_output::StartOutput;
 use crate::layout::Handler;
 use crate::os::spawn::{LENDING_VARIABLE, Outfit, TEMPLATE_VARIABLE};
 use crate::os::{WatchedProcess, Words, family, start_dir};
@@ -19,60 +20,56 @@ use crate::sandbox::{Cell, Home, Role};
 use crate::worker::crashes::{Ending, Program};
 use crate::worker::handler::{self, Exit, Leader};
 use crate::worker::server::hit::loan::Memory;
+use crate::worker::server::shared::Context;
 use crate::worker::server::shared::info::ProcessInfo;
-use crate::worker::server::shared::registry::{Context, Registry};
 
-pub(crate) struct Process {
-    pub(crate) leader: Leader,
-    pub(crate) output: ServerOutput,
+pub(super) struct Process {
+    pub(super) leader: Leader,
+    pub(super) output: ServerOutput,
     /// Number of lines that it has written during its only attempt to start; `None`: that is over, or it has more attempts.
-    pub(crate) start_lines: Option<usize>,
+    pub(super) start_lines: Option<usize>,
     /// For the report if it crashes.
-    pub(crate) program: Program,
-    pub(crate) ending: Ending,
+    pub(super) program: Program,
+    pub(super) ending: Ending,
     /// Its resident memory at the last measurement.
-    pub(crate) memory_bytes: u64,
-    pub(crate) info: Arc<ProcessInfo>,
+    pub(super) memory_bytes: u64,
+    pub(super) info: Arc<ProcessInfo>,
     /// Whether it has exited in order to stop, and processes of its group still do so.
-    pub(crate) lingers: bool,
+    pub(super) lingers: bool,
     /// One of these processes, whose end is the next event.
-    pub(crate) last_member: Option<WatchedProcess>,
+    pub(super) last_member: Option<WatchedProcess>,
     /// Since when a debugger has held it while Hits wait for it.
-    pub(crate) held_since: Option<Moment>,
-    /// Set if it will be a template, and no server.
-    pub(crate) loading: Option<Loading>,
+    pub(super) held_since: Option<Moment>,
     /// The private directory of its template, which must stay even if the template dies.
-    pub(crate) template_home: Option<Arc<Home>>,
+    pub(super) template_home: Option<Arc<Home>>,
 }
 
 /// What a new process gets.
-pub(crate) struct Equipment {
+pub(super) struct Equipment {
     /// The socket from which it accepts connections, and its path.
-    pub(crate) listener: OwnedFd,
-    pub(crate) path: PathBuf,
+    pub(super) listener: OwnedFd,
+    pub(super) path: PathBuf,
     /// The memory for [lending](crate::worker::server::hit::loan), and its file.
-    pub(crate) memory: Option<(Memory, OwnedFd)>,
+    pub(super) memory: Option<(Memory, OwnedFd)>,
     /// Whether it speaks the protocol of zhit, so it may say that it works.
-    pub(crate) has_frames: bool,
+    pub(super) has_frames: bool,
     /// Where it writes its group (rule O2).
-    pub(crate) group_record: Words,
+    pub(super) group_record: Words,
     /// The number of its position, and its slots.
-    pub(crate) number: u32,
-    pub(crate) slots: u32,
-    /// Whether it must be a template.
-    pub(crate) is_template: bool,
+    pub(super) number: u32,
+    pub(super) slots: u32,
     /// Whether its output stays unchanged.
-    pub(crate) has_plain_output: bool,
-    pub(crate) max_memory: Option<u64>,
-    pub(crate) kill_memory: Option<u64>,
+    pub(super) has_plain_output: bool,
+    pub(super) max_memory: Option<u64>,
+    pub(super) kill_memory: Option<u64>,
 }
 
 /// Why a process cannot start.
-pub(crate) struct StartError {
+pub(super) struct StartError {
     /// For people.
-    pub(crate) why: String,
+    pub(super) why: String,
     /// Whether another process still writes the program.
-    pub(crate) is_being_written: bool,
+    pub(super) is_being_written: bool,
 }
 
 impl From<String> for StartError {
@@ -85,7 +82,7 @@ impl From<String> for StartError {
 }
 
 /// The command of a server with its variables, and its sandbox.
-pub(crate) fn command_of(
+pub(super) fn command_of(
     context: &Context,
     program: &Handler,
     equipment: &Equipment,
@@ -137,31 +134,41 @@ pub(crate) fn command_of(
     Ok((command, cell))
 }
 
+fn start_error(context: &Context, command: &Command, error: &io::Error) -> StartError {
+    StartError {
+        why: handler::start_error(command.get_program(), &context.host, error),
+        is_being_written: error.kind() == io::ErrorKind::ExecutableFileBusy,
+    }
+}
+
 impl Process {
-    /// Starts a server, or a template.
-    pub(crate) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, StartError> {
-        let role = if equipment.is_template {
-            Role::Template
-        } else {
-            Role::Alone
-        };
-        let (mut command, cell) = command_of(context, program, &equipment, role)?;
-        Self::spawn(context, &mut command, equipment, cell).map_err(|error| StartError {
-            why: handler::start_error(command.get_program(), &context.host, &error),
-            is_being_written: error.kind() == io::ErrorKind::ExecutableFileBusy,
-        })
+    /// Starts a server.
+    pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, StartError> {
+        let (mut command, cell) = command_of(context, program, &equipment, Role::Alone)?;
+        Self::spawn(context, &mut command, equipment, cell).map_err(|error| start_error(context, &command, &error))
+    }
+
+    /// Starts a template, which announces on a channel when it has loaded its code.
+    pub(super) fn start_template(
+        context: &Context,
+        program: &Handler,
+        equipment: Equipment,
+    ) -> Result<(Self, Loading), StartError> {
+        let (mut command, cell) = command_of(context, program, &equipment, Role::Template)?;
+        let (channel, their_end) = Channel::new().map_err(|error| start_error(context, &command, &error))?;
+        let number = their_end.as_raw_fd();
+        // Otherwise an import could choose one port for all copies.
+        command.env_remove("ZHIT_PROCESS").env_remove(LENDING_VARIABLE);
+        command.env(TEMPLATE_VARIABLE, number.to_string());
+        let process = Self::spawn(context, &mut command, equipment, cell)
+            .map_err(|error| start_error(context, &command, &error))?;
+        let channel = Some(channel);
+        Ok((process, Loading { channel, number }))
     }
 
     fn spawn(context: &Context, command: &mut Command, equipment: Equipment, cell: Option<Cell>) -> io::Result<Self> {
         let (listener, (memory, _file)) = (equipment.listener, equipment.memory.unzip());
         let (output, theirs) = ServerOutput::new(equipment.has_plain_output)?;
-        let (channel, their_channel) = equipment.is_template.then(Channel::new).transpose()?.unzip();
-        let number = their_channel.as_ref().map(OwnedFd::as_raw_fd);
-        if let Some(number) = number {
-            // No import may choose one port for all copies.
-            command.env_remove("ZHIT_PROCESS").env_remove(LENDING_VARIABLE);
-            command.env(TEMPLATE_VARIABLE, number.to_string());
-        }
         // Java's System.inheritedChannel() uses descriptor 0.
         let mut outfit = Outfit::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
         outfit.group_record = Some(equipment.group_record);
@@ -169,13 +176,11 @@ impl Process {
         let program = Program::of(command);
         program.allow_reports(&mut outfit);
         let leader = Leader::start(command, outfit, cell)?;
-        let mut process = Self::of(context, leader, output, program, memory, equipment.kill_memory)?;
-        process.loading = number.map(|number| Loading { channel, number });
-        Ok(process)
+        Self::of(context, leader, output, program, memory, equipment.kill_memory)
     }
 
     /// A process that has just started.
-    pub(crate) fn of(
+    pub(super) fn of(
         context: &Context,
         leader: Leader,
         mut output: ServerOutput,
@@ -200,15 +205,27 @@ impl Process {
             program,
             ending: Ending::No,
             memory_bytes: 0,
-            loading: None,
             template_home: None,
         })
     }
 
+    /// It has passed a probe. Returns its resident memory.
+    pub(super) fn on_works(&mut self) -> u64 {
+        self.info.debugger.on_works();
+        self.start_lines = None;
+        self.memory_bytes = self.leader.resident_bytes();
+        self.memory_bytes
+    }
+
+    /// Checks `--kill-memory` now, and returns whether the process has been killed for exceeding it.
+    pub(super) fn is_over_memory_limit(&self) -> bool {
+        self.info.guard.as_ref().is_some_and(|guard| guard.look().is_none())
+    }
+
     /// Passes on its new output; if it `has_ended`, all of it.
-    pub(crate) fn pass_on_output(&mut self, has_ended: bool, servers: &Registry) {
+    pub(super) fn pass_on_output(&mut self, has_ended: bool, start_output: &mut StartOutput) {
         self.output.pass_on(has_ended, |line| {
-            let is_new = (self.start_lines).is_none_or(|index| servers.lock().attempt.is_new_line(index, line));
+            let is_new = (self.start_lines).is_none_or(|index| start_output.is_new_line(index, line));
             self.start_lines = self.start_lines.map(|count| count + 1);
             self.program.on_line(line);
             is_new
@@ -216,7 +233,7 @@ impl Process {
     }
 
     /// How it has ended; `None`: it runs, or [lingers](Self::lingers).
-    pub(crate) fn exit(&mut self) -> Option<Exit> {
+    pub(super) fn exit(&mut self) -> Option<Exit> {
         let exit = self.leader.exit();
         if let Some(excess) = exit.and_then(|exit| exit.excess(self.info.guard.as_deref())) {
             self.ending = self.ending.then(Ending::TooLarge(excess));

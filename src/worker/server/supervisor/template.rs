@@ -12,5 +12,5 @@ mod checks;
 mod loaded;
 mod order;
 
-pub(crate) use self::loaded::Template;
-pub(crate) use self::order::{Awaited, Order};
+pub(super) use self::loaded::Template;
+pub(super) use self::order::Order;

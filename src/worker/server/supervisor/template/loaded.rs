@@ -1,23 +1,19 @@
 //! A template that has loaded its code.
 
 use std::os::fd::RawFd;
-use std::sync::Arc;
 
 use rustix::process::Signal;
 
 use super::checks::{self, Substitute};
-use crate::layout::Server;
 use crate::os::heritage::{Descriptor, other_threads};
 use crate::worker::crashes::Ending;
-use crate::worker::server::supervisor::channel::Channel;
+use crate::worker::server::supervisor::channel::{Channel, Loading};
 use crate::worker::server::supervisor::process::Process;
 
-pub(crate) struct Template {
-    pub(crate) process: Process,
-    /// The settings of the version that it has loaded.
-    pub(crate) server: Arc<Server>,
+pub(in crate::worker::server::supervisor) struct Template {
+    pub(in crate::worker::server::supervisor) process: Process,
     /// The process that forks. The leader may be its wrapper.
-    pub(crate) pid: u32,
+    pub(in crate::worker::server::supervisor) pid: u32,
     /// `None`: it must end.
     pub(super) channel: Option<Channel>,
     /// The descriptors that the worker replaces in each copy.
@@ -28,14 +24,13 @@ pub(crate) struct Template {
 
 impl Template {
     /// `process` has loaded its code.
-    pub(crate) fn new(mut process: Process, server: Arc<Server>, pid: u32) -> Self {
+    pub(in crate::worker::server::supervisor) fn new(process: Process, loading: Loading, pid: u32) -> Self {
         if let Some(guard) = &process.info.guard {
             guard.on_template();
         }
         Self {
-            channel: process.loading.take().and_then(|loading| loading.channel),
+            channel: loading.channel,
             process,
-            server,
             pid,
             replaced: Vec::new(),
             threads: None,
@@ -43,14 +38,14 @@ impl Template {
     }
 
     /// Fails with the reason if its copies would disturb each other. It closes some descriptors itself.
-    pub(crate) fn check(&mut self, closed: &[RawFd]) -> Result<(), String> {
+    pub(in crate::worker::server::supervisor) fn check(&mut self, closed: &[RawFd]) -> Result<(), String> {
         checks::others(&self.process, self.pid)?;
         self.replaced = checks::descriptors(&self.process, self.pid, closed)?;
         Ok(())
     }
 
     /// It has made a copy. Returns a warning if it has threads that the copy lacks. Libraries that expect a fork have ended theirs.
-    pub(crate) fn on_copy(&mut self) -> Option<String> {
+    pub(in crate::worker::server::supervisor) fn on_copy(&mut self) -> Option<String> {
         let mut names = self.threads.get_or_insert_with(|| other_threads(self.pid)).clone();
         names.sort();
         names.dedup();
@@ -62,13 +57,18 @@ impl Template {
         })
     }
 
+    /// False once it has been told to end.
+    pub(in crate::worker::server::supervisor) const fn takes_orders(&self) -> bool {
+        self.channel.is_some()
+    }
+
     /// Lets it exit with its exit handlers. These may remove files that its copies use, so it must have none.
-    pub(crate) fn end(&mut self) {
+    pub(in crate::worker::server::supervisor) fn end(&mut self) {
         (self.process.ending, self.channel) = (Ending::Asked, None);
     }
 
     /// Ends it at once. Its copies go on.
-    pub(crate) fn kill(&mut self) {
+    pub(in crate::worker::server::supervisor) fn kill(&mut self) {
         self.process.leader.signal(Signal::KILL);
         (self.process.ending, self.channel) = (Ending::Killed, None);
     }

@@ -7,7 +7,6 @@ use std::process::Command;
 use std::sync::Arc;
 
 use rustix::process::Pid;
-use zhit_core::fleet::TemplateId;
 
 use super::checks::Substitute;
 use super::loaded::Template;
@@ -19,7 +18,7 @@ use crate::sandbox::{Cell, Home, Role};
 use crate::worker::crashes::Program;
 use crate::worker::handler::Leader;
 use crate::worker::server::hit::loan::Memory;
-use crate::worker::server::shared::registry::Context;
+use crate::worker::server::shared::Context;
 use crate::worker::server::supervisor::channel::Channel;
 use crate::worker::server::supervisor::output::ServerOutput;
 use crate::worker::server::supervisor::process::{Equipment, Process, command_of};
@@ -35,15 +34,8 @@ const FROM_COPY: &str = "c";
 const FROM_TEMPLATE: &str = "t";
 const GO: &[u8] = b"g";
 
-/// What a server waits for until it has a process.
-pub(crate) enum Awaited {
-    /// A template that can take its order.
-    Template,
-    Copy(TemplateId, Box<Order>),
-}
-
-pub(crate) struct Order {
-    pub(crate) link: Channel,
+pub(in crate::worker::server::supervisor) struct Order {
+    pub(in crate::worker::server::supervisor) link: Channel,
     copy: Option<Pid>,
     is_adopted: bool,
     family: Family,
@@ -56,7 +48,7 @@ pub(crate) struct Order {
 
 impl Order {
     /// Asks a template for a copy, which gets the same as a process that starts `program`.
-    pub(crate) fn send(
+    pub(in crate::worker::server::supervisor) fn send(
         context: &Context,
         template: &Template,
         program: &Handler,
@@ -135,7 +127,7 @@ impl Order {
     }
 
     /// Reads the link. Returns the copy if it is a child of the worker by now.
-    pub(crate) fn copy(&mut self) -> Result<Option<Pid>, String> {
+    pub(in crate::worker::server::supervisor) fn copy(&mut self) -> Result<Option<Pid>, String> {
         while self.copy.is_none() || !self.is_adopted {
             match self.link.receive() {
                 Ok(Some((message, sender))) if message == FROM_COPY => self.copy = Some(sender),
@@ -148,7 +140,7 @@ impl Order {
     }
 
     /// Makes a server of the [copy](Self::copy).
-    pub(crate) fn finish(
+    pub(in crate::worker::server::supervisor) fn finish(
         self,
         context: &Context,
         template: &Template,

@@ -1,0 +1,315 @@
+//! The operations for Hits and broadcasts: claiming a server, reporting what it did, and releasing it.
+
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zhit_core::diagnosis::Symptom;
+use zhit_core::fleet::{Event, Fleet, ServerId};
+use zhit_core::protocol::limits::KILL_AFTER;
+use zhit_core::protocol::{HitId, Moment};
+
+use super::dial;
+use super::endpoint::Endpoint;
+use super::entry::UnendedHit;
+use super::info::ProcessInfo;
+use super::servers::Servers;
+use super::silence::Asker;
+use super::state::State;
+use super::task::Task;
+use crate::layout::{Server, ServerAddress};
+use crate::worker::handler::Guard;
+
+/// A place in a server. The holder must give it back with [`Servers::on_hit_ended`] or [`Servers::on_broadcast_ended`].
+pub(crate) struct Grant {
+    pub(crate) id: ServerId,
+    pub(crate) server: Arc<Server>,
+    /// `None` for an address.
+    pub(crate) process: Option<Arc<ProcessInfo>>,
+    /// `None` for an address.
+    pub(crate) endpoint: Option<Arc<Endpoint>>,
+    /// An unused connection to the address.
+    pub(crate) spare: Option<OwnedFd>,
+    /// Set if the process belongs to the Hit: how long a call may continue after its deadline.
+    pub(crate) kill_after: Option<Duration>,
+    pub(crate) silence: Asker,
+}
+
+/// The current start of a server that a broadcast has claimed.
+pub(crate) struct BroadcastTarget {
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) process: Option<Arc<ProcessInfo>>,
+    /// Whether it is starting, and no other server serves its position's Hits meanwhile.
+    pub(crate) is_awaited: bool,
+}
+
+/// Identifies a server in between two of its Hits.
+type Idle = (ServerId, u64);
+
+enum ClaimStep {
+    Done(Option<Grant>),
+    /// The process that would get the Hit must be measured first.
+    Measure {
+        idle: Idle,
+        guard: Arc<Guard>,
+        limit: u64,
+    },
+}
+
+impl Servers {
+    /// Reserves a place for a Hit, or returns `None` if no server has one. `left` is the server that the Hit is leaving.
+    ///
+    /// A process that belongs to its Hit and has both memory limits is measured first. That way, no Hit begins above `--max-memory`, where
+    /// the leaks of earlier Hits could get it killed.
+    pub(crate) fn claim(&self, left: Option<ServerId>) -> Option<Grant> {
+        self.free_places();
+        let mut measured = None;
+        loop {
+            match self.update(|state| state.claim(left, measured)) {
+                ClaimStep::Done(grant) => return grant,
+                ClaimStep::Measure { idle, guard, limit } => {
+                    measured = Some(idle);
+                    let bytes = guard.resident_bytes();
+                    if bytes > limit {
+                        self.update(|state| state.on_symptom(idle.0, Symptom::Grown { bytes }));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Frees the places of finished Hits whose connections the servers have closed since the supervisor last looked.
+    fn free_places(&self) {
+        for connection in self.read(State::unended_connections) {
+            if dial::is_closed(&connection) {
+                self.update(|state| state.on_connection_closed(&connection));
+            }
+        }
+    }
+
+    /// Begins a broadcast, and reserves each server that must answer it.
+    pub(crate) fn claim_for_broadcast(&self) -> Vec<Grant> {
+        self.update(|state| {
+            let mut grants = Vec::new();
+            for id in state.change_fleet(|fleet, _, _| fleet.begin_broadcast()) {
+                match state.grant(id) {
+                    Some(grant) => grants.push(grant),
+                    None => _ = state.on_event(id, Event::BroadcastEnded),
+                }
+            }
+            grants
+        })
+    }
+
+    /// `None` if the server has failed or was asked to exit since the broadcast began.
+    pub(crate) fn broadcast_target(&self, id: ServerId) -> Option<BroadcastTarget> {
+        self.read(|state| {
+            let position = state.fleet().position(id);
+            if !position.has_started(id) {
+                return None;
+            }
+            let entry = state.entries.get(&id)?;
+            Some(BroadcastTarget {
+                endpoint: entry.endpoint.clone()?,
+                process: entry.process.clone(),
+                is_awaited: position.is_starting(id) && position.current().is_none(),
+            })
+        })
+    }
+
+    pub(crate) fn on_hit_ended(&self, id: ServerId) {
+        self.update(|state| state.on_event(id, Event::Released));
+    }
+
+    pub(crate) fn on_broadcast_ended(&self, id: ServerId) {
+        self.update(|state| state.on_event(id, Event::BroadcastEnded));
+    }
+
+    /// The server has begun its first reply in a Hit.
+    pub(crate) fn on_replied(&self, id: ServerId) {
+        self.update(|state| state.on_event(id, Event::Replied));
+    }
+
+    /// A request has succeeded for the first time in a Hit.
+    pub(crate) fn on_succeeded(&self, id: ServerId) {
+        self.update(|state| state.on_event(id, Event::Succeeded));
+    }
+
+    /// The server closed a connection after it had begun a request. `process` is `None` for an address.
+    pub(crate) fn on_request_lost(&self, id: ServerId, process: Option<&ProcessInfo>) {
+        let event = if process.is_some_and(ProcessInfo::is_too_large) {
+            Event::KilledRequest
+        } else {
+            Event::LostRequest
+        };
+        self.update(|state| {
+            if process.is_none() {
+                state.history.on_lost_connection(state.now);
+            }
+            state.on_event(id, event);
+        });
+    }
+
+    /// The server closed a Hit's connection without a reply, so it may no longer work.
+    pub(crate) fn on_closed_without_reply(&self, id: ServerId) {
+        self.update(|state| {
+            if state.fleet().position(id).current() == Some(id) {
+                state.tasks().push(Task::Recheck(id));
+            }
+        });
+    }
+
+    /// A slot is about to kill the process, which has not ended a stopped request. That is not a failure, so its successor starts at once.
+    pub(crate) fn on_killed_for_client(&self, id: ServerId) {
+        self.update(|state| state.on_event(id, Event::Retired));
+    }
+
+    /// A Hit is over, but the process `pid` has not closed its connection. The Hit keeps its place until it does.
+    pub(crate) fn on_hit_unended(
+        &self,
+        id: ServerId,
+        pid: u32,
+        connection: Arc<OwnedFd>,
+        until: Moment,
+        hit: Option<HitId>,
+    ) {
+        self.update(|state| {
+            let Some(entry) = state.entries.get_mut(&id).filter(|entry| entry.pid() == pid) else {
+                return;
+            };
+            let task = Task::AwaitClose {
+                connection: Arc::downgrade(&connection),
+                until: Some(until),
+            };
+            entry.unended.push(UnendedHit { connection, until, hit });
+            state.tasks().push(task);
+            state.on_event(id, Event::PlaceKept);
+        });
+    }
+
+    /// The same for the server at an address, which zhit cannot replace.
+    pub(crate) fn on_hit_stuck(&self, connection: Arc<OwnedFd>) {
+        self.update(|state| {
+            state.tasks().push(Task::AwaitClose {
+                connection: Arc::downgrade(&connection),
+                until: None,
+            });
+            state.stuck.push(connection);
+            state.count_stuck();
+        });
+    }
+
+    /// Acts on a symptom that a Hit has observed, and returns the path of the report about it, if any. `address` is set if the server is
+    /// not a process of this worker. Look for debuggers before this call, because that is too slow for the lock.
+    pub(crate) fn on_symptom(
+        &self,
+        id: ServerId,
+        address: Option<&ServerAddress>,
+        symptom: Symptom,
+    ) -> Option<PathBuf> {
+        let diagnosis = self.update(|state| state.treat(id, address, symptom))?;
+        let report = diagnosis.read_stacks(self.reports());
+        self.update(|state| state.conclude(diagnosis, report.as_deref()));
+        report
+    }
+
+    /// Whether a Hit that has lost its server may still get another one.
+    pub(crate) fn may_serve(&self) -> bool {
+        self.read(|state| state.fleet().may_serve())
+    }
+}
+
+impl State {
+    /// `measured` is the process that the caller has just measured. Another slot may have used it since.
+    fn claim(&mut self, left: Option<ServerId>, measured: Option<Idle>) -> ClaimStep {
+        self.replace_retiring();
+        if let Some((idle, guard, limit)) = self.process_to_measure(left)
+            && measured != Some(idle)
+        {
+            return ClaimStep::Measure { idle, guard, limit };
+        }
+        if left.is_some() {
+            self.change_fleet(Fleet::wake_if_all_sleep);
+        }
+        ClaimStep::Done(self.claim_vacant(left))
+    }
+
+    fn process_to_measure(&self, left: Option<ServerId>) -> Option<(Idle, Arc<Guard>, u64)> {
+        if !self.fleet().policy().belongs_to_hit {
+            return None;
+        }
+        let id = self.fleet().vacant(left)?;
+        let entry = self.entries.get(&id)?;
+        let limit = entry.server.upkeep().max_memory?;
+        let guard = entry.process.as_ref()?.guard.clone()?;
+        Some(((id, entry.claims), guard, limit))
+    }
+
+    fn claim_vacant(&mut self, left: Option<ServerId>) -> Option<Grant> {
+        let id = self.fleet().vacant(left)?;
+        let mut grant = self.grant(id)?;
+        if self.fleet().policy().belongs_to_hit {
+            grant.kill_after = Some(grant.server.upkeep().kill_after.unwrap_or(KILL_AFTER));
+        }
+        let entry = self.entries.get_mut(&id)?;
+        entry.claims += 1;
+        grant.spare = entry.spare.take().map(|(connection, _)| connection);
+        grant.silence = entry.silence.asker();
+        self.change_fleet(|fleet, now, actions| fleet.claim(now, left, actions))?;
+        Some(grant)
+    }
+
+    /// The part of a grant that Hits and broadcasts have in common.
+    fn grant(&self, id: ServerId) -> Option<Grant> {
+        let entry = self.entries.get(&id)?;
+        Some(Grant {
+            id,
+            server: Arc::clone(&entry.server),
+            process: entry.process.clone(),
+            endpoint: entry.endpoint.clone(),
+            spare: None,
+            kill_after: None,
+            silence: Asker::default(),
+        })
+    }
+
+    /// The connections of all finished Hits that still occupy a place.
+    fn unended_connections(&self) -> Vec<Arc<OwnedFd>> {
+        let hits = self.entries.values().flat_map(|entry| &entry.unended);
+        hits.map(|hit| &hit.connection).chain(&self.stuck).cloned().collect()
+    }
+
+    fn take_unended(&mut self, connection: &Arc<OwnedFd>) -> Option<(ServerId, UnendedHit)> {
+        let mut entries = self.entries.iter_mut();
+        entries.find_map(|(id, entry)| Some((*id, entry.take_unended(connection)?)))
+    }
+
+    /// A server has closed the connection of a finished Hit, which frees its place. Both threads may report the same connection.
+    pub(super) fn on_connection_closed(&mut self, connection: &Arc<OwnedFd>) {
+        let Some((id, unended)) = self.take_unended(connection) else {
+            self.stuck.retain(|stuck| !Arc::ptr_eq(stuck, connection));
+            self.count_stuck();
+            return;
+        };
+        // After the deadline, the process is killed because of this Hit, so its report must still name the Hit.
+        if self.now < unended.until
+            && let Some(process) = self.entries.get(&id).and_then(|entry| entry.process.as_ref())
+        {
+            process.left().retain(|(_, left)| Some(left.hit) != unended.hit);
+        }
+        self.on_event(id, Event::PlaceFreed);
+    }
+
+    /// A process has not closed the connection of a finished Hit in time. That Hit keeps its place for good.
+    pub(super) fn on_connection_overdue(&mut self, connection: &Arc<OwnedFd>) {
+        if let Some((id, _)) = self.take_unended(connection) {
+            self.on_symptom(id, Symptom::HitNotClosed);
+        }
+    }
+
+    pub(super) fn count_stuck(&mut self) {
+        let count = self.stuck.len() as u32;
+        self.change_fleet(|fleet, _, _| fleet.set_stuck(count));
+    }
+}

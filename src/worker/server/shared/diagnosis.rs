@@ -1,0 +1,36 @@
+//! The results of diagnosing a server.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use zhit_core::diagnosis::Verdict;
+use zhit_core::fleet::ServerId;
+use zhit_core::protocol::message::ServerState;
+
+use super::info::ProcessInfo;
+use crate::worker::crashes::CrashReports;
+
+/// Why the newest server of a position does not get all of that position's new Hits.
+pub(super) struct Trouble {
+    /// A server in that position.
+    pub(super) id: ServerId,
+    pub(super) state: ServerState,
+    /// The problem without its consequences, which can change.
+    pub(super) text: String,
+}
+
+/// A verdict that has not been carried out yet.
+pub(crate) struct Diagnosis {
+    pub(super) id: ServerId,
+    pub(super) verdict: Verdict,
+    pub(super) process: Option<Arc<ProcessInfo>>,
+    /// A server that rejects connections is replaced like a hung one. But nothing waited for it, so it does not count as a hang.
+    pub(super) is_rejection: bool,
+}
+
+impl Diagnosis {
+    /// Begins the report about the hung process, and returns its path. Call this without the lock.
+    pub(crate) fn read_stacks(&self, reports: &Arc<CrashReports>) -> Option<PathBuf> {
+        reports.on_hang(self.process.as_ref()?)
+    }
+}

@@ -1,0 +1,216 @@
+//! The socket for one start of a server, and the connections that this worker has made to it.
+//!
+//! Slots connect without the lock of the shared state, so an endpoint has a lock of its own. That lock orders connecting against closing: a
+//! connection either fails, reaches the process of this start, or is refused. It never reaches a later process that reuses the path.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::net::Shutdown;
+use zhit_core::protocol::Moment;
+
+use super::dial;
+use super::socket::{Refusal, ServerSocket};
+
+pub(crate) struct Endpoint {
+    path: PathBuf,
+    /// `None` before the supervisor creates the socket, and after it closes it.
+    listening: Mutex<Option<Listening>>,
+}
+
+struct Listening {
+    socket: ServerSocket,
+    /// The number of connections so far.
+    connected: u64,
+    /// The number of the newest connection that has received a reply.
+    answered: u64,
+    /// Since when connections have been waiting, and the number of the newest one at that time.
+    waiting_since: (Moment, u64),
+    broadcast: Option<LastBroadcast>,
+}
+
+/// The connection of the last broadcast.
+struct LastBroadcast {
+    connection: OwnedFd,
+    number: u64,
+    /// Set once the broadcast has ended, with or without an answer.
+    is_over: bool,
+}
+
+impl Listening {
+    fn connect(&mut self) -> io::Result<OwnedFd> {
+        let connection = self.socket.connect()?;
+        self.connected += 1;
+        Ok(connection)
+    }
+}
+
+impl Endpoint {
+    /// Does not create the socket yet.
+    pub(super) const fn new(path: PathBuf) -> Self {
+        Self {
+            path,
+            listening: Mutex::new(None),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Listening>> {
+        self.listening.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Creates the socket, and returns a first connection for the probe.
+    pub(crate) fn listen(&self, now: Moment) -> io::Result<OwnedFd> {
+        let listening = Listening {
+            socket: ServerSocket::create(&self.path)?,
+            connected: 0,
+            answered: 0,
+            waiting_since: (now, 0),
+            broadcast: None,
+        };
+        self.lock().insert(listening).connect()
+    }
+
+    /// A descriptor for the server process.
+    pub(crate) fn inherit(&self) -> io::Result<OwnedFd> {
+        match &*self.lock() {
+            Some(listening) => listening.socket.inherit(),
+            None => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    /// Returns a connection and its number, or `None` if the socket is closed because its server has ended.
+    pub(crate) fn connect(&self) -> io::Result<Option<(OwnedFd, u64)>> {
+        let Some(listening) = &mut *self.lock() else {
+            return Ok(None);
+        };
+        let connection = listening.connect()?;
+        Ok(Some((connection, listening.connected)))
+    }
+
+    /// The server has replied on the connection with this number.
+    pub(crate) fn on_answered(&self, number: u64) {
+        if let Some(listening) = &mut *self.lock() {
+            listening.answered = listening.answered.max(number);
+        }
+    }
+
+    /// Whether a connection is waiting for the server to accept it.
+    pub(crate) fn has_waiting(&self) -> bool {
+        let listening = self.lock();
+        listening.as_ref().is_some_and(|one| one.socket.has_waiting())
+    }
+
+    /// How long the connections of Hits have waited without a reply on a newer one. The time in which the server `is_starting` does not
+    /// count.
+    pub(crate) fn waiting_for(&self, now: Moment, is_starting: bool) -> Duration {
+        let Some(listening) = &mut *self.lock() else {
+            return Duration::ZERO;
+        };
+        // A broadcast connects only if nothing is waiting. So if it made the last connection, no Hit is waiting.
+        let last = listening.broadcast.as_ref();
+        let only_broadcast = last.is_some_and(|last| last.number == listening.connected);
+        let has_answered = listening.answered > listening.waiting_since.1;
+        if is_starting || only_broadcast || has_answered || !listening.socket.has_waiting() {
+            listening.waiting_since = (now, listening.connected);
+        }
+        now.since(listening.waiting_since.0)
+    }
+
+    /// Connects a broadcast, or says why it must wait. This keeps a hung process from collecting broadcasts, each with its own thread.
+    pub(crate) fn connect_broadcast(&self) -> Result<OwnedFd, &'static str> {
+        let takes_no_connection = "has taken no connection";
+        let mut listening = self.lock();
+        let listening = listening.as_mut().ok_or(takes_no_connection)?;
+        if listening.socket.has_waiting() {
+            return Err(takes_no_connection);
+        }
+        let last = listening.broadcast.as_ref();
+        if last.is_some_and(|last| !dial::is_closed(&last.connection)) {
+            return Err("has not ended the last broadcast");
+        }
+        let connection = listening.connect().map_err(|_| takes_no_connection)?;
+        listening.broadcast = Some(LastBroadcast {
+            connection: connection.try_clone().map_err(|_| takes_no_connection)?,
+            number: listening.connected,
+            is_over: false,
+        });
+        Ok(connection)
+    }
+
+    /// Tells the server that nothing more will arrive on the connection of the last broadcast.
+    pub(crate) fn end_broadcast(&self) {
+        if let Some(listening) = &mut *self.lock()
+            && let Some(last) = &mut listening.broadcast
+        {
+            last.is_over = true;
+            // This fails if the server has already closed it.
+            let _ = rustix::net::shutdown(&last.connection, Shutdown::Write);
+        }
+    }
+
+    /// Discards a late answer to the last broadcast. Without a reader, the server could block while it holds a lock that Hits need.
+    pub(crate) fn discard_late_answer(&self) {
+        if let Some(listening) = &*self.lock()
+            && let Some(last) = &listening.broadcast
+            && last.is_over
+        {
+            dial::discard(&last.connection);
+        }
+    }
+
+    /// Refuses the connections that the server has not accepted, so that their Hits move to another server.
+    pub(crate) fn refuse_waiting(&self, refusal: &Refusal, is_sandboxed: bool) {
+        match &*self.lock() {
+            Some(listening) if is_sandboxed => listening.socket.refuse_waiting_apart(*refusal),
+            Some(listening) => listening.socket.refuse_waiting(refusal),
+            None => {}
+        }
+    }
+
+    /// Closes the socket, and refuses the connections that the server has not accepted.
+    pub(crate) fn close(&self, refusal: &Refusal) {
+        let listening = self.lock().take();
+        if let Some(listening) = listening {
+            listening.socket.close(refusal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise a server that has just started would count as hung at once.
+    #[test]
+    fn the_time_of_the_start_does_not_count_as_waiting() {
+        const START: Duration = Duration::from_secs(30);
+        let dir = tempfile::tempdir().unwrap();
+        let began_at = Moment::from_micros(1);
+        let endpoint = Endpoint::new(dir.path().join("server"));
+        let _probe = endpoint.listen(began_at).unwrap();
+        let works_at = began_at + START;
+        assert_eq!(endpoint.waiting_for(works_at, true), Duration::ZERO);
+        let _hit = endpoint.connect().unwrap();
+        assert_eq!(endpoint.waiting_for(works_at, false), Duration::ZERO);
+        assert_eq!(endpoint.waiting_for(works_at + START, false), START);
+    }
+
+    #[test]
+    fn a_late_connection_does_not_reach_the_next_process_at_the_same_path() {
+        let dir = tempfile::tempdir().unwrap();
+        let old = Endpoint::new(dir.path().join("server"));
+        let new = Endpoint::new(dir.path().join("server"));
+        old.listen(Moment::ZERO).unwrap();
+        old.close(&Refusal::default());
+        new.listen(Moment::ZERO).unwrap();
+        assert!(old.connect().unwrap().is_none());
+        assert!(new.connect().unwrap().is_some());
+    }
+}

@@ -1,0 +1,270 @@
+//! The supervisor's only operation: it reports what it has observed, and receives its next tasks.
+
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zhit_core::diagnosis::{self, Symptom};
+use zhit_core::fleet::{Event, Fleet, ServerId, TemplateId};
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::text::human::{size, span};
+
+use super::diagnosis::Diagnosis;
+use super::info::ProcessInfo;
+use super::servers::Servers;
+use super::state::{Advice, LogLine, State};
+use super::task::Task;
+use super::versions::SETTLED_AFTER;
+use crate::worker::crashes::Ending;
+use crate::worker::kept;
+use crate::worker::server::loan::Memory;
+
+/// How long an unused connection to an address waits for a Hit. Some servers allow only a few connections.
+const SPARE_MAX: Duration = Duration::from_secs(10);
+
+/// An observation of the supervisor, or the result of one of its tasks.
+pub(crate) enum News {
+    /// The last non-blank line of the current attempt to start has changed.
+    LastLine(Option<String>),
+    Started(ServerId, Arc<ProcessInfo>, Origin),
+    /// A task could not create the socket or the process. `is_being_written` means that another process is still writing the program.
+    NotStarted {
+        id: ServerId,
+        why: String,
+        is_being_written: bool,
+    },
+    /// A probe has succeeded. `connection` is the probe's, if it is still open, and `bytes` is the resident memory of the process.
+    Works {
+        id: ServerId,
+        connection: Option<OwnedFd>,
+        bytes: u64,
+    },
+    Measured {
+        id: ServerId,
+        bytes: u64,
+    },
+    Symptom(ServerId, Symptom),
+    /// The report about a hung process has begun at this path.
+    StacksRead(Box<Diagnosis>, Option<PathBuf>),
+    /// A server has closed the connection of a finished Hit.
+    ConnectionClosed(Arc<OwnedFd>),
+    /// A process has not closed the connection of a finished Hit in time.
+    ConnectionOverdue(Arc<OwnedFd>),
+    /// A server that should have been ended was spared, because a debugger is attached.
+    Debugged(ServerId),
+    /// A server that should have been stopped has no process, so it has already ended.
+    Gone(ServerId),
+    Exited(ServerId, Exited),
+    /// The process of this server has loaded its code. `fitness` says why it must not fork, if anything does.
+    TemplateLoaded {
+        id: ServerId,
+        fitness: Result<(), String>,
+    },
+    /// The process of this server has accepted a connection instead of becoming a template.
+    NoTemplate(ServerId),
+    /// A template is running, but has failed to make a copy. `why` completes the sentence "the template ...".
+    TemplateBroken {
+        template: TemplateId,
+        pid: u32,
+        why: String,
+    },
+    /// `how` describes the exit for the log.
+    TemplateExited {
+        template: TemplateId,
+        how: String,
+        report: Option<PathBuf>,
+    },
+}
+
+/// How a server got its process.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The process runs the server's program.
+    Program,
+    /// The process is loading the code, and will become a template.
+    Template,
+    /// The process is a copy of a template.
+    Copy,
+}
+
+/// How the process of a server ended.
+pub(crate) struct Exited {
+    pub(crate) process: Arc<ProcessInfo>,
+    pub(crate) status: Status,
+    pub(crate) ending: Ending,
+    pub(crate) report: Option<PathBuf>,
+}
+
+/// What the supervisor needs to know until its next report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Outlook {
+    /// When the next report is due at the latest. The control thread is woken whenever this changes.
+    pub(crate) deadline: Option<Moment>,
+    /// Whether `--max-memory` applies.
+    pub(crate) limits_memory: bool,
+}
+
+impl Servers {
+    /// Applies the supervisor's observations in order, lets the fleet do what is due, and returns all tasks that are waiting.
+    pub(crate) fn report(&self, all_news: Vec<News>) -> (Vec<Task>, Outlook) {
+        self.update(|state| {
+            for news in all_news {
+                state.on_news(news);
+            }
+            state.replace_retiring();
+            state.close_old_spares();
+            state.change_fleet(Fleet::on_tick);
+            let outlook = Outlook {
+                deadline: state.fleet().next_deadline(),
+                limits_memory: state.memory_limit().is_some(),
+            };
+            (std::mem::take(state.tasks()), outlook)
+        })
+    }
+}
+
+impl State {
+    fn on_news(&mut self, news: News) {
+        match news {
+            News::LastLine(line) => self.attempt.last_line = line,
+            News::Started(id, process, origin) => self.on_started(id, process, origin),
+            News::NotStarted {
+                id,
+                why,
+                is_being_written,
+            } => self.on_not_started(id, why, is_being_written),
+            News::Works { id, connection, bytes } => self.on_works(id, connection, bytes),
+            News::Measured { id, bytes } => {
+                if self.memory_limit().is_some_and(|limit| bytes > limit) {
+                    self.on_symptom(id, Symptom::Grown { bytes });
+                }
+            }
+            News::Symptom(id, symptom) => self.on_symptom(id, symptom),
+            News::StacksRead(diagnosis, report) => self.conclude(*diagnosis, report.as_deref()),
+            News::ConnectionClosed(connection) => self.on_connection_closed(&connection),
+            News::ConnectionOverdue(connection) => self.on_connection_overdue(&connection),
+            News::Debugged(id) => _ = self.on_event(id, Event::Debugged),
+            News::Gone(id) => _ = self.on_event(id, Event::Failed),
+            News::Exited(id, exited) => self.on_exited(id, &exited),
+            News::TemplateLoaded { id, fitness } => self.on_template_loaded(id, fitness),
+            News::NoTemplate(id) => self.on_no_template(id),
+            News::TemplateBroken { template, pid, why } => self.on_template_broken(template, pid, &why),
+            News::TemplateExited { template, how, report } => self.on_template_exited(template, how, report.as_deref()),
+        }
+    }
+
+    fn memory_limit(&self) -> Option<u64> {
+        self.wanted.as_ref()?.upkeep().max_memory
+    }
+
+    fn close_old_spares(&mut self) {
+        for entry in self.entries.values_mut() {
+            entry.spare.take_if(|(_, since)| self.now.since(*since) >= SPARE_MAX);
+        }
+    }
+
+    fn on_started(&mut self, id: ServerId, process: Arc<ProcessInfo>, origin: Origin) {
+        if origin == Origin::Copy {
+            self.change_fleet(|fleet, _, _| fleet.on_copied(id));
+        }
+        if origin != Origin::Template {
+            self.history.on_start();
+        }
+        self.attempt.is_announced = false;
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.process = Some(process);
+        }
+    }
+
+    fn on_not_started(&mut self, id: ServerId, why: String, is_being_written: bool) {
+        // If the server has been replaced since its task was queued, the failure does not matter, and a task to stop it is on its way.
+        if !self.fleet().position(id).is_starting(id) {
+            return;
+        }
+        if is_being_written && self.fleet().is_only_attempt(id) {
+            // A last write through a memory mapping is not noticed as a change, so try again without waiting for one.
+            self.restart(self.fleet().policy(), SETTLED_AFTER);
+        } else {
+            self.on_symptom(id, Symptom::NotStarted(why));
+        }
+    }
+
+    fn on_works(&mut self, id: ServerId, connection: Option<OwnedFd>, bytes: u64) {
+        let is_starting = self.fleet().position(id).is_starting(id);
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let address = entry.server.address();
+        if address.is_some() {
+            // Some servers ban hosts that connect and send nothing, so the next Hit uses the probe's connection.
+            entry.spare = connection.map(|connection| (connection, self.now));
+        }
+        let shown_pid = if self.context.processes > 1 { entry.pid() } else { 0 };
+        let name = diagnosis::name(address, shown_pid);
+        let memory = entry.process.as_ref().and_then(|process| process.memory.as_ref());
+        let has_old_header = memory.is_some_and(Memory::has_old_header);
+        let memory_limit = entry.server.upkeep().max_memory;
+        if is_starting {
+            self.check_size_at_start(bytes, memory_limit);
+        }
+        if self.on_event(id, Event::Works) {
+            self.log(LogLine::Info(format!("{name} works")));
+            self.check_start_time(id);
+            if self.fleet().is_renewed() && std::mem::take(&mut self.attempt.is_awaited) {
+                self.log(LogLine::Foreground("the new code works".to_owned()));
+            }
+        }
+        if has_old_header {
+            let text = format!(
+                "{name} was compiled with the zhit.h of release 0.2.0, so its requests pass the worker; to make it faster, \
+                 compile it again with the zhit.h of this release"
+            );
+            self.advise_once(Advice::OldHeader, text);
+        }
+    }
+
+    /// Remembers whether a new server already exceeds `--max-memory`, and logs that when it first happens.
+    fn check_size_at_start(&mut self, bytes: u64, limit: Option<u64>) {
+        let Some(limit) = limit.filter(|limit| bytes > *limit) else {
+            self.oversize = None;
+            return;
+        };
+        let excess = kept::wording("already has more than --max-memory", "already has more than max_memory");
+        let text = format!(
+            "a new server {excess} ({}), so each one is replaced after its first Hit; raise the limit",
+            size(limit)
+        );
+        if self.oversize.as_ref() != Some(&text) {
+            self.log(LogLine::Warning(format!("{text} above {}", size(bytes))));
+        }
+        self.oversize = Some(text);
+    }
+
+    /// Warns if the first caller of a sleeping pool would give up before its server works.
+    fn check_start_time(&mut self, id: ServerId) {
+        let took = self.fleet().position(id).start_time();
+        let may_all_sleep = self.demand().is_some_and(|demand| demand.minimum == 0);
+        if let Some(wait) = self.context.client_wait
+            && may_all_sleep
+            && took > wait
+        {
+            let text = format!(
+                "the server needs {} to start, and clients wait only {}, so the first page for a sleeping pool gets no slot; raise --wait, \
+                 or use --min-processes 1",
+                span(took),
+                span(wait)
+            );
+            self.advise_once(Advice::SlowWake, text);
+        }
+    }
+
+    fn on_exited(&mut self, id: ServerId, exited: &Exited) {
+        let Exited { status, ending, .. } = *exited;
+        let report = exited.report.as_deref();
+        self.history.on_end(self.now, &exited.process, status, ending, report);
+        let symptom = match ending {
+            Ending::TooLarge(excess) => Symptom::TooLarge { limit: excess.limit() },
+            _ => Symptom::Exited(status),
+        };
+        self.on_symptom(id, symptom);
+    }
+}

@@ -1,0 +1,195 @@
+//! Questions about the servers, for the slots, the broker, `zhit ping` and `zhit reload`.
+
+use zhit_core::fleet::{ServerId, Standing};
+use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
+use zhit_core::protocol::message::{Outcome, Processes, ServerProcess, ServerState};
+use zhit_core::text::human::count;
+
+use super::diagnosis::Trouble;
+use super::history;
+use super::readiness::Readiness;
+use super::servers::Servers;
+use super::state::State;
+use crate::worker::handler;
+
+impl Servers {
+    /// How many servers are asleep; `None` if they never sleep.
+    pub fn asleep(&self) -> Option<u32> {
+        self.read(|state| state.demand().map(|demand| demand.asleep))
+    }
+
+    /// Why no server will start until its files change; `None` if one is running or will start.
+    pub fn failure(&self) -> Option<String> {
+        self.read(|state| state.attempt.failure.clone())
+    }
+
+    /// The process id of the server that gets new Hits, if the worker started it.
+    pub fn pid(&self) -> Option<u32> {
+        self.read(|state| {
+            let id = state.fleet().vacant(None).or_else(|| state.fleet().current())?;
+            Some(state.entries.get(&id)?.process.as_ref()?.pid)
+        })
+    }
+
+    /// Whether every process of the latest version has worked, or the worker starts none.
+    pub fn have_started(&self) -> bool {
+        self.read(|state| !state.starts_processes() || state.fleet().is_renewed())
+    }
+
+    /// How far the servers of the last [`set`](Self::set) have come, and their problem, which may be empty.
+    pub fn renewal(&self) -> (Outcome, String) {
+        self.read(State::renewal)
+    }
+
+    /// Whether only a failing version is left, so that other workers should get the Hits.
+    pub fn is_failing(&self) -> bool {
+        self.read(|state| state.fleet().is_failing())
+    }
+
+    /// Whether no server and no template is left.
+    pub fn have_ended(&self) -> bool {
+        self.read(|state| state.fleet().is_empty())
+    }
+
+    /// Whether a new Hit can be served, or told about the [failure](Self::failure).
+    pub fn can_serve(&self) -> bool {
+        self.read(|state| state.needs_no_server() || state.fleet().vacant(None).is_some())
+    }
+
+    /// Whether the servers can serve new Hits, and why not.
+    pub fn readiness(&self) -> Readiness {
+        self.read(State::readiness)
+    }
+
+    /// Lists the processes for `zhit ping`. `process_of` returns the pid and the resident bytes of a server's process.
+    pub(crate) fn describe(&self, process_of: impl Fn(ServerId) -> Option<(u32, u64)>) -> Processes {
+        let now = (self.clock)();
+        let (_, last_memory_kill) = handler::memory_kills();
+        self.read(|state| {
+            let mut history = state.history.describe(now);
+            if state.wanted.is_none()
+                && let Some(killed_at) = last_memory_kill
+            {
+                history.last = Some(history::memory_kill(now.since(killed_at)));
+            }
+            Processes {
+                list: state.list_processes(process_of),
+                unstarted: state.unstarted(),
+                stuck: state.stuck.len() as u32,
+                is_exiting: self.context.is_ending(),
+                is_sandboxed: self.context.sandbox.is_some(),
+                history: Some(Box::new(history)),
+                demand: state.demand().map(Box::new),
+                failing_grace_ms: state.failing_grace_ms(),
+            }
+        })
+    }
+}
+
+impl State {
+    fn starts_processes(&self) -> bool {
+        self.wanted.as_ref().is_some_and(|server| server.address().is_none())
+    }
+
+    /// Whether Hits should reach the slots even though no server works. After a failed attempt, each Hit checks for changed files, and
+    /// otherwise gets the reason at once.
+    const fn needs_no_server(&self) -> bool {
+        self.wanted.is_none() || self.attempt.failure.is_some()
+    }
+
+    /// The grace in milliseconds, if only a failing version is left.
+    fn failing_grace_ms(&self) -> Option<u32> {
+        if !self.fleet().is_failing() {
+            return None;
+        }
+        let millis = self.fleet().policy().grace.as_millis();
+        Some(u32::try_from(millis).unwrap_or(u32::MAX))
+    }
+
+    fn list_processes(&self, process_of: impl Fn(ServerId) -> Option<(u32, u64)>) -> Vec<ServerProcess> {
+        let listed = self.fleet().summaries().filter_map(|summary| {
+            let process = process_of(summary.id);
+            if process.is_none() && !self.starts_processes() {
+                return None;
+            }
+            let (pid, memory_bytes) = process.unwrap_or_default();
+            Some(ServerProcess {
+                number: self.fleet().number_of(summary.id),
+                pid,
+                state: summary.state,
+                busy: summary.open,
+                hits: summary.begun,
+                memory_bytes,
+            })
+        });
+        listed.take(LISTED_PROCESSES_MAX).collect()
+    }
+
+    fn renewal(&self) -> (Outcome, String) {
+        if self.wanted.is_none() {
+            return (Outcome::Done, String::new());
+        }
+        let fleet = self.fleet();
+        let cause = match fleet.standing() {
+            Standing::Starting => Some("its new servers are starting".to_owned()),
+            Standing::CannotStart => {
+                let failed = self.troubles.iter().filter(|one| one.state == ServerState::Failed);
+                // The old template's servers may have troubles of their own, so prefer the server on trial.
+                let best = failed.min_by_key(|trouble| !fleet.has_fallback(trouble.id));
+                let trouble = best.or(self.troubles.first());
+                trouble.map(|trouble| self.describe_trouble(trouble))
+            }
+            _ => fleet.trouble(),
+        };
+        (fleet.renewal(), cause.unwrap_or_default())
+    }
+
+    /// Whether a successor is ready and merely waits for a Hit to prove itself. A quiet pool needs no alarm until then. With `raw`, however,
+    /// an address accepts connections even if its server hangs.
+    fn awaits_proof(&self, trouble: &Trouble) -> bool {
+        let untried = self.fleet().position(trouble.id).untried();
+        let entry = untried.and_then(|id| self.entries.get(&id));
+        entry.is_some_and(|entry| entry.server.address().is_none() || entry.server.framing == SocketFraming::Zhit)
+    }
+
+    pub(super) fn readiness(&self) -> Readiness {
+        let fleet = self.fleet();
+        let demand = self.demand();
+        let troubles: Vec<&Trouble> = self.troubles.iter().filter(|one| !self.awaits_proof(one)).collect();
+        let is_dormant = demand.is_some_and(|demand| demand.waking + demand.wakeable > 0) && fleet.has_worked();
+        let state = if self.needs_no_server() || fleet.current().is_some() || is_dormant {
+            ServerState::Working
+        } else {
+            // Between two copies of the old template, clients must wait, whatever is wrong with the new version.
+            let decisive = troubles.iter().find(|trouble| !fleet.has_fallback(trouble.id));
+            decisive.map_or(ServerState::Starting, |trouble| trouble.state)
+        };
+        let problems = [
+            fleet.trouble(),
+            self.describe_stuck(),
+            troubles.first().map(|trouble| self.describe_trouble(trouble)),
+            self.oversize.clone(),
+        ];
+        let trouble = problems.into_iter().flatten().find(|text| !text.is_empty());
+        Readiness {
+            state,
+            trouble: trouble.unwrap_or_default(),
+            places: fleet.places(),
+            unstarted: self.unstarted(),
+            is_exiting: self.context.is_ending(),
+            demand,
+            existing: if demand.is_some() { self.entries.len() } else { 0 },
+        }
+    }
+
+    fn describe_stuck(&self) -> Option<String> {
+        if self.stuck.is_empty() {
+            return None;
+        }
+        let slots = count(self.stuck.len() as u64, "slot");
+        Some(format!(
+            "the server still runs calls that were given up, so {slots} cannot serve; if these calls hang, restart it"
+        ))
+    }
+}

@@ -1,0 +1,67 @@
+//! The supervisor's tasks. Each carries everything that is needed to perform it, so the supervisor never looks back into the state.
+
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Weak};
+
+use zhit_core::fleet::{ServerId, TemplateId};
+use zhit_core::protocol::Moment;
+
+use super::diagnosis::Diagnosis;
+use super::endpoint::Endpoint;
+use crate::layout::Server;
+
+/// The supervisor performs these in order.
+pub(crate) enum Task {
+    /// Forget the output of earlier starts, because all servers are being replaced.
+    BeginAttempt,
+    /// Probe the server at an address. If it `has_hung`, it must prove that it closes connections again.
+    Connect {
+        id: ServerId,
+        server: Arc<Server>,
+        has_hung: bool,
+    },
+    /// Create the socket and start the process. With `--preload`, a `Load` or `Copy` provides the process later.
+    Start(Launch),
+    /// Probe a working server again, because it closed a Hit's connection without a reply.
+    Recheck(ServerId),
+    /// Refuse the connections that a running process has not accepted.
+    MoveWaiting(Arc<Endpoint>),
+    /// Discard the output on the connection of a finished Hit, and report when the server closes it or misses the deadline.
+    AwaitClose {
+        connection: Weak<OwnedFd>,
+        until: Option<Moment>,
+    },
+    /// Begin the report about a hung process, then hand the diagnosis back.
+    ReadStacks(Box<Diagnosis>),
+    Stop(ServerId),
+    Abort(ServerId),
+    Kill(ServerId),
+    /// The server has failed and will start again: close its socket.
+    Refuse(ServerId, Option<Arc<Endpoint>>),
+    /// The server has ended for good: close its socket and forget it.
+    Remove(ServerId, Option<Arc<Endpoint>>),
+    /// Start a template as the process of this server.
+    Load(Launch),
+    /// The template that this server loaded now has an id.
+    KeepTemplate(ServerId, TemplateId),
+    /// Order a copy of the template for this server.
+    Copy(TemplateId, Launch),
+    /// A copy is overdue: report the template as broken, unless a debugger holds it.
+    InspectTemplate(TemplateId),
+    EndTemplate(TemplateId),
+    KillTemplate(TemplateId),
+}
+
+/// Everything that the supervisor needs to give a server its process.
+pub(crate) struct Launch {
+    pub(crate) id: ServerId,
+    pub(crate) server: Arc<Server>,
+    pub(crate) endpoint: Arc<Endpoint>,
+    /// The number of its position, from 1.
+    pub(crate) number: u32,
+    pub(crate) slots: u32,
+    /// Whether the same program has just worked in this position, so that a shorter probe is enough.
+    pub(crate) is_trusted: bool,
+    /// Whether the fleet gives up if this start fails.
+    pub(crate) is_only_attempt: bool,
+}

@@ -1,0 +1,92 @@
+//! Applies the supervisor's news about the templates of `--preload`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use zhit_core::diagnosis::Symptom;
+use zhit_core::dialogue::with_report;
+use zhit_core::fleet::{ServerId, TemplateId};
+
+use super::state::{Advice, LogLine, State};
+use super::task::Task;
+use crate::worker::kept;
+
+/// Ends the message about the loss of an old template.
+const IRREPLACEABLE: &str = "no more servers of its version can start, because a new template would load the new files";
+
+impl State {
+    pub(super) fn on_template_loaded(&mut self, id: ServerId, fitness: Result<(), String>) {
+        let server = self.entries.get(&id).map(|entry| Arc::clone(&entry.server));
+        let earlier_tasks = self.tasks().len();
+        let template = self.change_fleet(|fleet, now, actions| fleet.on_loaded(now, id, fitness.is_ok(), actions));
+        // The supervisor must learn the id before any task uses it.
+        self.tasks().insert(earlier_tasks, Task::KeepTemplate(id, template));
+        if let Some(server) = server {
+            self.templates.insert(template, server);
+        }
+        match fitness {
+            Ok(()) => self.check_sandbox_separates_hits(),
+            Err(why) => self.fail_preload(id, &why),
+        }
+    }
+
+    fn check_sandbox_separates_hits(&mut self) {
+        let policy = self.fleet().policy();
+        if self.context.sandbox.is_some() && policy.max_hits == Some(1) && !policy.belongs_to_hit {
+            let text = kept::wording(
+                "a process can get several Hits despite --max-hits 1, so the sandbox does not separate them; give --processes, and no --slots",
+                "a process can get several pages despite max_hits=1, so the sandbox does not separate them; remove the argument slots",
+            );
+            self.advise_once(Advice::SharedSandbox, text.to_owned());
+        }
+    }
+
+    pub(super) fn on_no_template(&mut self, id: ServerId) {
+        let fix = kept::wording("or remove --preload", "or remove preload");
+        let why = format!(
+            "the program serves without becoming a template; use zhit.h, zhit.hpp or zhit.serve of this release, {fix}"
+        );
+        self.fail_preload(id, &why);
+    }
+
+    pub(super) fn on_template_broken(&mut self, template: TemplateId, pid: u32, why: &str) {
+        let loss = self.change_fleet(|fleet, now, actions| fleet.on_template_broken(now, template, actions));
+        let Some(loss) = loss else { return };
+        if loss.failed.is_empty() {
+            let next = if loss.is_replaceable {
+                "starting another one"
+            } else {
+                IRREPLACEABLE
+            };
+            self.log(LogLine::Warning(format!("the template (pid {pid}) {why}; {next}")));
+        }
+        for id in loss.failed {
+            self.fail_preload(id, &format!("the template {why}"));
+        }
+    }
+
+    pub(super) fn on_template_exited(&mut self, template: TemplateId, how: String, report: Option<&Path>) {
+        self.templates.remove(&template);
+        let loss = self.change_fleet(|fleet, now, actions| fleet.on_template_exited(now, template, actions));
+        let Some(loss) = loss else {
+            self.log(LogLine::Info(how));
+            return;
+        };
+        let next = if loss.is_replaceable {
+            "the next server starts another one"
+        } else {
+            IRREPLACEABLE
+        };
+        self.log(LogLine::Warning(with_report(format!("{how}; {next}"), report)));
+        for id in loss.failed {
+            self.fail_preload(
+                id,
+                "the template has ended before its first copy; its output is in the log",
+            );
+        }
+    }
+
+    fn fail_preload(&mut self, id: ServerId, why: &str) {
+        self.on_symptom(id, Symptom::NotStarted(format!("cannot preload the server: {why}")));
+    }
+}

@@ -1,0 +1,366 @@
+//! Drives the operations of [`Servers`] in random order, with real sockets but without processes, threads or a real clock.
+//!
+//! The test plays both sides: slots that claim and release servers, and a control thread that takes a turn only if it was woken, a deadline
+//! has passed or it has observed something. Slots may act between any two steps of that turn.
+
+#[path = "../../../../tests/support/rng.rs"]
+mod rng;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, VecDeque};
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zhit_core::diagnosis::Symptom;
+use zhit_core::fleet::{ServerId, TemplateId};
+use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, WorkerId};
+
+use self::rng::Rng;
+use super::info::ProcessInfo;
+use super::readiness::Readiness;
+use super::state::State;
+use super::{Context, Exited, Launch, News, Origin, Outlook, Servers, Task};
+use crate::layout::{Handler, Upkeep};
+use crate::os::Waker;
+use crate::runtime::state::{WorkerFile, WorkerInfo};
+use crate::sockets::Stream;
+use crate::worker::crashes::{self, CrashReports, Ending};
+use crate::worker::server::Claim;
+
+const SEEDS: u64 = 150;
+const STEPS: u32 = 400;
+const SLOTS: u32 = 4;
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Linux never assigns ids this high, so the test cannot touch a real process.
+const FIRST_PID: u32 = 5_000_000;
+
+thread_local! {
+    static NOW: Cell<Moment> = const { Cell::new(Moment::from_micros(1)) };
+}
+
+fn now() -> Moment {
+    NOW.get()
+}
+
+/// What the control thread reads after a turn, and passes on to the slots and the broker.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct View {
+    readiness: Readiness,
+    is_failing: bool,
+    have_ended: bool,
+    deadline: Option<Moment>,
+}
+
+struct FakeProcess {
+    info: Arc<ProcessInfo>,
+    /// What it reports once it is ready; `None` afterwards.
+    becomes: Option<Origin>,
+    ending: Ending,
+}
+
+#[derive(Default)]
+struct ControlThread {
+    processes: BTreeMap<ServerId, FakeProcess>,
+    /// The templates that were told to end.
+    ending_templates: Vec<TemplateId>,
+    started: u32,
+    news: Vec<News>,
+    /// The rest of the current turn; `None` while the thread sleeps.
+    turn: Option<VecDeque<Task>>,
+    outlook: Outlook,
+    seen: View,
+}
+
+struct World {
+    rng: Rng,
+    servers: Arc<Servers>,
+    waker: Waker,
+    handler: Handler,
+    control: ControlThread,
+    hits: BTreeMap<u32, (Stream, Claim)>,
+    broadcasts: Vec<Claim>,
+    /// How many Hits have been given a server.
+    served: u32,
+    _dir: tempfile::TempDir,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let processes = rng.pick(&[(1, None), (1, Some(2)), (2, Some(SLOTS))]);
+        let upkeep = Upkeep {
+            processes,
+            max_hits: rng.pick(&[(2, None), (1, Some(1)), (1, Some(3))]),
+            min_processes: processes.and(rng.pick(&[(3, None), (1, Some(0)), (1, Some(1))])),
+            stops_first: rng.chance(20.0),
+            preloads: rng.chance(30.0),
+            ..Upkeep::default()
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let context = Context {
+            dir: dir.path().to_owned(),
+            worker: WorkerId(1),
+            pool: "pool".to_owned(),
+            host: "host".to_owned(),
+            slots: SLOTS,
+            processes: processes.unwrap_or(1),
+            timing: Timing::default(),
+            client_wait: None,
+            has_no_deadlines: false,
+            foreground: None,
+            sandbox: None,
+        };
+        let info = WorkerInfo {
+            slots: SLOTS,
+            pool: String::new(),
+            votes: true,
+        };
+        let file = WorkerFile::in_memory(Incarnation(1), &info);
+        let waker = Waker::new().unwrap();
+        let archive = crashes::archive(dir.path().join("crashes"));
+        let reports = CrashReports::new(archive, WorkerId(1), file, None, waker.clone());
+        Self {
+            rng,
+            servers: Servers::with_clock(context, waker.clone(), reports, now).unwrap(),
+            waker,
+            handler: Handler::started(Handler::Shell("never started".into()), upkeep),
+            control: ControlThread::default(),
+            hits: BTreeMap::new(),
+            broadcasts: Vec::new(),
+            served: 0,
+            _dir: dir,
+        }
+    }
+
+    fn view(&self) -> View {
+        View {
+            readiness: self.servers.readiness(),
+            is_failing: self.servers.is_failing(),
+            have_ended: self.servers.have_ended(),
+            deadline: self.servers.read(|state| state.fleet().next_deadline()),
+        }
+    }
+
+    fn is_woken(&self) -> bool {
+        let is_woken = rustix::io::read(&self.waker, &mut [0; 8]).is_ok();
+        if is_woken {
+            self.waker.wake();
+        }
+        is_woken
+    }
+
+    fn has_work(&self) -> bool {
+        let is_due = self.control.outlook.deadline.is_some_and(|at| at <= now());
+        self.control.turn.is_some() || !self.control.news.is_empty() || is_due || self.is_woken()
+    }
+
+    /// Takes one step of the control thread, if it has a reason to run.
+    fn step_control(&mut self) {
+        if !self.has_work() {
+            return;
+        }
+        if self.control.turn.is_none() {
+            self.waker.drain();
+        }
+        if let Some(task) = self.control.turn.as_mut().and_then(VecDeque::pop_front) {
+            self.perform(task);
+            return;
+        }
+        let (tasks, outlook) = self.servers.report(std::mem::take(&mut self.control.news));
+        self.control.outlook = outlook;
+        if tasks.is_empty() {
+            self.control.turn = None;
+            self.control.seen = self.view();
+        } else {
+            self.control.turn = Some(tasks.into());
+        }
+    }
+
+    fn perform(&mut self, task: Task) {
+        match task {
+            Task::Start(launch) => {
+                launch.endpoint.listen(now()).unwrap();
+                if !launch.server.upkeep().preloads {
+                    self.spawn(&launch, Origin::Program);
+                }
+            }
+            Task::Load(launch) => self.spawn(&launch, Origin::Template),
+            Task::Copy(_, launch) => self.spawn(&launch, Origin::Copy),
+            Task::Stop(id) | Task::Abort(id) | Task::Kill(id) => match self.control.processes.get_mut(&id) {
+                Some(process) => process.ending = Ending::Asked,
+                None => self.control.news.push(News::Gone(id)),
+            },
+            Task::Refuse(id, endpoint) | Task::Remove(id, endpoint) => {
+                self.control.processes.remove(&id);
+                if let Some(endpoint) = endpoint {
+                    endpoint.close(self.servers.refusal());
+                }
+            }
+            Task::AwaitClose { connection, .. } => {
+                let news = self
+                    .rng
+                    .pick(&[(3, News::ConnectionClosed as fn(_) -> _), (1, News::ConnectionOverdue)]);
+                self.control.news.extend(connection.upgrade().map(news));
+            }
+            Task::ReadStacks(diagnosis) => self.control.news.push(News::StacksRead(diagnosis, None)),
+            Task::EndTemplate(template) | Task::KillTemplate(template) => self.control.ending_templates.push(template),
+            _ => {}
+        }
+    }
+
+    fn spawn(&mut self, launch: &Launch, origin: Origin) {
+        if origin != Origin::Copy && self.rng.chance(5.0) {
+            self.control.news.push(News::NotStarted {
+                id: launch.id,
+                why: "no such program".to_owned(),
+                is_being_written: false,
+            });
+            return;
+        }
+        self.control.started += 1;
+        let info = Arc::new(ProcessInfo::new(FIRST_PID + self.control.started, None));
+        let news = News::Started(launch.id, Arc::clone(&info), origin);
+        self.control.news.push(news);
+        let process = FakeProcess {
+            info,
+            becomes: Some(origin),
+            ending: Ending::No,
+        };
+        let earlier = self.control.processes.insert(launch.id, process);
+        assert!(earlier.is_none(), "server {} got a second process", launch.id);
+    }
+
+    /// Lets the sleeping control thread observe what each process does next. With `has_faults`, some crash or hang.
+    fn observe(&mut self, has_faults: bool) {
+        if self.control.turn.is_some() {
+            return;
+        }
+        let ControlThread { processes, news, .. } = &mut self.control;
+        processes.retain(|&id, process| {
+            if process.ending == Ending::Asked || (has_faults && self.rng.chance(4.0)) {
+                let exited = Exited {
+                    process: Arc::clone(&process.info),
+                    status: Status::Signal(15),
+                    ending: process.ending,
+                    report: None,
+                };
+                news.push(News::Exited(id, exited));
+                return false;
+            }
+            match process.becomes.take() {
+                Some(Origin::Template) => {
+                    news.push(News::TemplateLoaded { id, fitness: Ok(()) });
+                    return false;
+                }
+                Some(_) => news.push(News::Works {
+                    id,
+                    connection: None,
+                    bytes: 0,
+                }),
+                None if has_faults && self.rng.chance(2.0) => {
+                    let waited = Duration::from_secs(60);
+                    news.push(News::Symptom(id, Symptom::HitsWait { waited, held_ago: None }));
+                }
+                None => {}
+            }
+            true
+        });
+        for template in self.control.ending_templates.drain(..) {
+            let how = "the template has ended".to_owned();
+            let report = None;
+            self.control.news.push(News::TemplateExited { template, how, report });
+        }
+    }
+
+    fn step_slot(&mut self) {
+        let slot = self.rng.within(1..u64::from(SLOTS) + 1) as u32;
+        let Some((stream, claim)) = self.hits.remove(&slot) else {
+            if let Some(connecting) = self.servers.connect(slot) {
+                self.hits.insert(slot, connecting.into_parts());
+                self.served += 1;
+            }
+            return;
+        };
+        match self.rng.within(0..10) {
+            0..3 => {
+                claim.report_output(now(), true);
+                claim.report_success();
+                self.hits.insert(slot, (stream, claim));
+            }
+            3 => {
+                claim.report_lost_request();
+                claim.report_lost();
+            }
+            4 => {
+                let moved = claim.connect_again(SocketFraming::Zhit);
+                self.hits.extend(moved.map(|hit| (slot, hit)));
+            }
+            5 => {
+                let connection = stream.as_fd().try_clone_to_owned().unwrap();
+                claim.keep_place(Arc::new(connection), now() + GRACE);
+            }
+            _ => {}
+        }
+    }
+
+    fn step(&mut self) {
+        match self.rng.within(0..100) {
+            0..35 => self.step_slot(),
+            35..75 => self.step_control(),
+            75..87 => self.observe(true),
+            87..95 => NOW.set(now() + self.rng.millis(1..1500)),
+            95 if self.rng.chance(50.0) => self.servers.set(&self.handler, GRACE),
+            95..98 => self.servers.on_wakes(Some(self.served + 1)),
+            _ if self.broadcasts.is_empty() => self.broadcasts = Claim::for_broadcast(&self.servers),
+            _ => self.broadcasts.clear(),
+        }
+    }
+
+    /// A control thread that sleeps without a pending wake-up must have nothing to do, and must know the current state.
+    fn check_wake_ups(&self, seed: u64) {
+        if self.control.turn.is_some() || self.is_woken() {
+            return;
+        }
+        let waiting_tasks = self.servers.read(State::waiting_tasks);
+        assert_eq!(waiting_tasks, 0, "seed {seed}: tasks are waiting for a sleeping thread");
+        assert_eq!(self.view(), self.control.seen, "seed {seed}: a change woke nobody");
+    }
+
+    /// Releases all claims and shuts down. Time stands still, so a leaked claim would keep its server forever.
+    fn check_shutdown(mut self, seed: u64) {
+        self.servers.drain();
+        self.hits.clear();
+        self.broadcasts.clear();
+        self.servers.leave();
+        for _ in 0..STEPS {
+            self.step_control();
+            self.observe(false);
+            self.check_wake_ups(seed);
+        }
+        let left = self.servers.describe(|_| None).list;
+        assert!(self.servers.have_ended(), "seed {seed}: servers are left: {left:?}");
+        assert!(self.control.processes.is_empty(), "seed {seed}: a process is left");
+        let is_empty = self
+            .servers
+            .read(|state| state.entries.is_empty() && state.templates.is_empty());
+        assert!(is_empty, "seed {seed}: an entry outlived its server");
+    }
+}
+
+#[test]
+fn no_claim_leaks_and_no_wake_up_is_lost() {
+    let mut served = 0;
+    for seed in 0..SEEDS {
+        let mut world = World::new(seed);
+        world.servers.set(&world.handler, GRACE);
+        for _ in 0..STEPS {
+            world.step();
+            world.check_wake_ups(seed);
+        }
+        served += u64::from(world.served);
+        world.check_shutdown(seed);
+    }
+    assert!(served > 10 * SEEDS, "only {served} Hits got a server");
+}

@@ -1,0 +1,145 @@
+//! Acts on the symptoms of servers as [`diagnose`] decides, and remembers why a server cannot be used.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use zhit_core::diagnosis::{Facts, Level, Symptom, diagnose};
+use zhit_core::dialogue::with_report;
+use zhit_core::fleet::{Event, ServerId};
+use zhit_core::protocol::message::ServerState;
+
+use super::diagnosis::{Diagnosis, Trouble};
+use super::entry::Entry;
+use super::state::{LogLine, State};
+use super::task::Task;
+use crate::layout::ServerAddress;
+use crate::sandbox::explain;
+use crate::worker::server::loan::Memory;
+
+impl State {
+    /// Acts on a symptom. `address` is set if the server is not a process of this worker.
+    ///
+    /// If the verdict asks for the stacks of the process, this changes nothing and returns the diagnosis instead. The caller must begin
+    /// reading the stacks and then [`conclude`](Self::conclude) it, because the fleet could otherwise end the process first.
+    #[must_use]
+    pub(super) fn treat(
+        &mut self,
+        id: ServerId,
+        address: Option<&ServerAddress>,
+        symptom: Symptom,
+    ) -> Option<Diagnosis> {
+        let entry = self.entries.get(&id);
+        let process = entry.and_then(|entry| entry.process.clone());
+        let memory = process.as_ref().and_then(|process| process.memory.as_ref());
+        let facts = Facts {
+            id,
+            address: address.map(ToString::to_string),
+            pid: entry.map_or(0, Entry::pid),
+            has_library: memory.is_some_and(Memory::is_known),
+            timing: self.context.timing,
+            has_no_deadlines: self.context.has_no_deadlines,
+        };
+        let diagnosis = Diagnosis {
+            id,
+            is_rejection: matches!(symptom, Symptom::Unreachable(_) | Symptom::Closes),
+            verdict: diagnose(self.fleet(), &facts, symptom),
+            process,
+        };
+        if diagnosis.verdict.reads_stacks {
+            return Some(diagnosis);
+        }
+        self.conclude(diagnosis, None);
+        None
+    }
+
+    /// Acts on a symptom, and leaves it to the supervisor to read the stacks if they are needed.
+    pub(super) fn on_symptom(&mut self, id: ServerId, symptom: Symptom) {
+        let Some(entry) = self.entries.get(&id) else { return };
+        let server = Arc::clone(&entry.server);
+        if let Some(diagnosis) = self.treat(id, server.address(), symptom) {
+            self.tasks().push(Task::ReadStacks(Box::new(diagnosis)));
+        }
+    }
+
+    /// Carries out a verdict. `report` is the path of the report with the stacks.
+    pub(super) fn conclude(&mut self, diagnosis: Diagnosis, report: Option<&Path>) {
+        let Diagnosis { id, verdict, .. } = diagnosis;
+        if verdict.moves_waiting
+            && let Some(endpoint) = self.entries.get(&id).and_then(|entry| entry.endpoint.clone())
+        {
+            self.tasks().push(Task::MoveWaiting(endpoint));
+        }
+        let is_news = verdict.event.is_some_and(|event| self.on_event(id, event));
+        let is_hang = matches!(
+            verdict.event,
+            Some(Event::Hung | Event::Silent | Event::StuckHit | Event::Overdue)
+        );
+        if is_news && is_hang && !diagnosis.is_rejection {
+            self.history.on_hang(self.now, diagnosis.process.as_deref(), report);
+        }
+        let message = if is_news { verdict.if_news } else { verdict.otherwise };
+        let Some((level, text)) = message else { return };
+        let text = with_report(text, report);
+        match level {
+            Level::Trouble(state) => self.add_trouble(id, state, text),
+            Level::Info => self.log(LogLine::Info(text)),
+            Level::Warning => self.log(LogLine::Warning(text)),
+            Level::Repeated => self.log(LogLine::Repeated(text)),
+        }
+    }
+
+    /// Replaces the processes that have asked for it.
+    pub(super) fn replace_retiring(&mut self) {
+        let mut retiring = Vec::new();
+        for (&id, entry) in &self.entries {
+            let memory = entry.process.as_ref().and_then(|process| process.memory.as_ref());
+            if memory.is_some_and(Memory::retires) && self.fleet().position(id).is_in_use(id) {
+                retiring.push(id);
+            }
+        }
+        for id in retiring {
+            self.on_symptom(id, Symptom::Retires);
+        }
+    }
+
+    /// Stores and logs why a server cannot be used. A recurring problem is logged once.
+    fn add_trouble(&mut self, id: ServerId, state: ServerState, text: String) {
+        let has_given_up = self.fleet().has_given_up();
+        let text = if has_given_up { self.fail_attempt(&text) } else { text };
+        let trouble = Trouble { id, state, text };
+        let is_known = self.troubles.iter().any(|known| known.text == trouble.text);
+        if !is_known && !has_given_up {
+            self.log(LogLine::Warning(self.describe_trouble(&trouble)));
+        }
+        let mut troubles = std::mem::take(&mut self.troubles);
+        troubles.retain(|known| !self.fleet().position(id).owns(known.id));
+        troubles.push(trouble);
+        troubles.sort_by_key(|trouble| self.fleet().number_of(trouble.id));
+        self.troubles = troubles;
+    }
+
+    /// The fleet has given up. Returns the reason for callers and `zhit ping`, which remains that of the first failure.
+    fn fail_attempt(&mut self, why: &str) -> String {
+        if let Some(failure) = &self.attempt.failure {
+            return failure.clone();
+        }
+        let was_ready = self.context.was_ready();
+        if was_ready {
+            self.log(LogLine::Error(format!("{why}; waiting for the next change")));
+        }
+        let failure = self.attempt.describe_failure(why, was_ready);
+        let failure = explain(self.context.sandbox.as_ref(), failure);
+        self.attempt.failure = Some(failure.clone());
+        failure
+    }
+
+    /// Describes a trouble together with its current consequences.
+    pub(super) fn describe_trouble(&self, trouble: &Trouble) -> String {
+        let text = self.fleet().with_consequences(trouble.id, &trouble.text);
+        if trouble.state == ServerState::Failed {
+            explain(self.context.sandbox.as_ref(), text)
+        } else {
+            text
+        }
+    }
+}

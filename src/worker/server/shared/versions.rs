@@ -1,0 +1,143 @@
+//! The operations that affect all servers: a new handler, changed files, demand from the broker, and shutdown.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use zhit_core::fleet::{Fleet, Policy, Preload, Shrinking};
+use zhit_core::protocol::limits::SHRINK_AFTER;
+
+use super::servers::Servers;
+use super::state::{LogLine, State};
+use super::task::Task;
+use crate::layout::{Handler, Server, Upkeep};
+use crate::term::log;
+use crate::worker::kept;
+
+/// Servers start once their files have been unchanged for this long, because editors and compilers write in several steps.
+pub(super) const SETTLED_AFTER: Duration = Duration::from_millis(100);
+
+/// The same while a named file is missing. A linker removes the old program before it begins to write the new one.
+const MISSING_SETTLED_AFTER: Duration = Duration::from_secs(2);
+
+impl Servers {
+    /// Sets the handler for new Hits. A server is replaced even if its settings are unchanged, because its program may be a new version. The
+    /// old server keeps getting Hits until the new one works.
+    pub fn set(&self, handler: &Handler, grace: Duration) {
+        let Handler::Server(server) = handler else {
+            self.update(|state| {
+                state.want(None);
+                state.change_fleet(Fleet::leave);
+            });
+            return;
+        };
+        log::mark_own_lines(server.upkeep().has_plain_output);
+        let policy = self.policy(&server.upkeep(), grace);
+        self.update(|state| {
+            state.want(Some(server));
+            if server.address().is_none() && self.context.has_one_attempt() {
+                state.restart(policy, Duration::ZERO);
+            } else {
+                state.change_fleet(|fleet, now, actions| fleet.renew(now, policy, actions));
+            }
+        });
+    }
+
+    fn policy(&self, upkeep: &Upkeep, grace: Duration) -> Policy {
+        let slots = self.context.slots.div_ceil(self.context.processes);
+        Policy {
+            slots,
+            max_hits: upkeep.max_hits,
+            stops_first: upkeep.stops_first,
+            belongs_to_hit: upkeep.processes.is_some() && slots == 1,
+            grace,
+            has_keeper: kept::is_kept(),
+            shrinking: upkeep.min_processes.map(|minimum| Shrinking {
+                minimum,
+                after: upkeep.shrink_after.unwrap_or(SHRINK_AFTER),
+            }),
+            preload: upkeep.preloads.then_some(Preload {
+                patience: self.context.timing.patience,
+            }),
+        }
+    }
+
+    /// Restarts the servers if a watched file has changed. After this call, no Hit gets a server that is older than the files.
+    pub(crate) fn check_files(&self) {
+        let Some(files) = self.context.foreground.as_ref().and_then(|one| one.files.as_ref()) else {
+            return;
+        };
+        if self.is_draining.load(Ordering::Acquire) {
+            // Leave the change for the worker's next entry.
+            return;
+        }
+        // Other slots must wait until the fleet knows about the change, because their own check will not find it again.
+        let mut files = files.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(change) = files.take_change() else { return };
+        let pause = if change.is_incomplete {
+            MISSING_SETTLED_AFTER
+        } else {
+            SETTLED_AFTER
+        };
+        self.update(|state| {
+            if state.wanted.is_none() {
+                return;
+            }
+            if !std::mem::replace(&mut state.attempt.is_announced, true) {
+                let text = format!("{} has changed; starting the server again", change.path.display());
+                state.log(LogLine::Foreground(text));
+            }
+            state.attempt.is_awaited = self.context.was_ready();
+            state.restart(state.fleet().policy(), pause);
+        });
+    }
+
+    /// The broker has ordered this many wakes in total. `None` means that its release is too old to order any.
+    pub fn on_wakes(&self, wakes: Option<u32>) {
+        self.update(|state| state.change_fleet(|fleet, now, actions| fleet.on_wakes(now, wakes, actions)));
+    }
+
+    /// Once one server works, gives the others more than one attempt to start. Returns whether one works.
+    pub fn keep_trying(&self) -> bool {
+        self.update(|state| state.change_fleet(|fleet, _, _| fleet.keep_trying()))
+    }
+
+    /// The worker has stopped accepting Hits.
+    pub fn drain(&self) {
+        self.is_draining.store(true, Ordering::Release);
+        self.update(|state| state.change_fleet(Fleet::drain));
+    }
+
+    /// Lets each server end after its last Hit, and starts no more.
+    pub fn leave(&self) {
+        self.update(|state| state.change_fleet(Fleet::leave));
+    }
+
+    /// From now on, each server has at most this long between SIGTERM and SIGKILL.
+    pub fn hurry(&self, grace: Duration) {
+        self.update(|state| state.change_fleet(|fleet, now, _| fleet.hurry(now, grace)));
+    }
+}
+
+impl State {
+    /// Records the server for new Hits, and forgets the problems of the previous one.
+    fn want(&mut self, server: Option<&Server>) {
+        self.troubles.clear();
+        self.attempt.failure = None;
+        self.oversize = None;
+        let old_address = self.wanted.as_deref().and_then(Server::address);
+        if server.is_none_or(|server| server.address() != old_address) {
+            self.stuck.clear();
+            self.count_stuck();
+        }
+        self.wanted = server.cloned().map(Arc::new);
+    }
+
+    /// Replaces all servers with ones that start after this pause, and get a single attempt.
+    pub(super) fn restart(&mut self, policy: Policy, pause: Duration) {
+        self.troubles.clear();
+        self.attempt.failure = None;
+        self.tasks().push(Task::BeginAttempt);
+        self.change_fleet(|fleet, now, actions| fleet.restart(now, policy, now + pause, actions));
+    }
+}

@@ -1,0 +1,145 @@
+//! The states of a server, as the supervisor sees them.
+//!
+//! ```text
+//!                  ┌──► Loading ──┐
+//!                  │              ▼
+//! with --preload:  AwaitingTemplate ◄──► AwaitingCopy
+//!                                             │
+//!                                             ▼
+//! without it:                              Starting ──► Running
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use zhit_core::fleet::TemplateId;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::time::earliest;
+
+use super::channel::Loading;
+use super::probe::Probe;
+use super::process::Process;
+use super::template::Order;
+use crate::layout::{Server, ServerAddress};
+use crate::net::{Interest, Poll};
+use crate::os::clock;
+use crate::worker::server::shared::Launch;
+use crate::worker::server::shared::endpoint::Endpoint;
+
+/// How often to check whether the group of a stopped wrapper has ended, if the kernel cannot report it.
+const GROUP_EVERY: Duration = Duration::from_millis(10);
+
+pub(super) enum Watched {
+    /// A server that runs elsewhere.
+    Address { server: Arc<Server>, probe: Option<Probe> },
+    /// Its socket exists, but no template can take its order yet. The probe rests until it has a process.
+    AwaitingTemplate(Probe),
+    /// Its process is loading the code, and will become a template.
+    Loading(Box<LoadingTemplate>),
+    /// A template is forking its process.
+    AwaitingCopy(Box<OrderedCopy>),
+    /// Its process exists, and its first probe is under way.
+    Starting(Box<ListeningProcess>, Probe),
+    /// Its first probe is over. It is probed again if it closes a connection without a reply.
+    Running(Box<ListeningProcess>, Option<Probe>),
+}
+
+/// A server process and the socket from which it accepts connections.
+pub(super) struct ListeningProcess {
+    pub(super) process: Process,
+    pub(super) endpoint: Arc<Endpoint>,
+}
+
+pub(super) struct LoadingTemplate {
+    pub(super) launch: Launch,
+    pub(super) process: Process,
+    pub(super) loading: Loading,
+    /// Succeeds only if the program serves instead of becoming a template.
+    pub(super) probe: Probe,
+}
+
+pub(super) struct OrderedCopy {
+    pub(super) launch: Launch,
+    pub(super) template: TemplateId,
+    pub(super) order: Order,
+    pub(super) probe: Probe,
+}
+
+impl Watched {
+    pub(super) fn process(&self) -> Option<&Process> {
+        match self {
+            Self::Loading(template) => Some(&template.process),
+            Self::Starting(listening, _) | Self::Running(listening, _) => Some(&listening.process),
+            Self::Address { .. } | Self::AwaitingTemplate(_) | Self::AwaitingCopy(_) => None,
+        }
+    }
+
+    pub(super) fn process_mut(&mut self) -> Option<&mut Process> {
+        match self {
+            Self::Loading(template) => Some(&mut template.process),
+            Self::Starting(listening, _) | Self::Running(listening, _) => Some(&mut listening.process),
+            Self::Address { .. } | Self::AwaitingTemplate(_) | Self::AwaitingCopy(_) => None,
+        }
+    }
+
+    /// The probe, unless there is none or it is resting.
+    pub(super) fn active_probe(&self) -> Option<&Probe> {
+        match self {
+            Self::Address { probe, .. } | Self::Running(_, probe) => probe.as_ref(),
+            Self::Loading(template) => Some(&template.probe),
+            Self::Starting(_, probe) => Some(probe),
+            Self::AwaitingTemplate(_) | Self::AwaitingCopy(_) => None,
+        }
+    }
+
+    /// Gives up an order for a copy, if there is one.
+    pub(super) fn without_order(self) -> Self {
+        match self {
+            Self::AwaitingCopy(copy) => Self::AwaitingTemplate(copy.probe),
+            other => other,
+        }
+    }
+
+    /// Keeps the address of a host name fresh, and discards a late answer to a broadcast.
+    pub(super) fn maintain_connections(&self) {
+        match self {
+            Self::Address { server, .. } => {
+                if let Some(ServerAddress::Tcp(name)) = server.address() {
+                    // This begins a lookup if the last one is old. The next connection reports any error.
+                    let _ = name.addresses();
+                }
+            }
+            Self::Starting(listening, _) | Self::Running(listening, _) => listening.endpoint.discard_late_answer(),
+            Self::AwaitingTemplate(_) | Self::Loading(_) | Self::AwaitingCopy(_) => {}
+        }
+    }
+
+    pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
+        if let Some(process) = self.process() {
+            poll.fd(&process.leader, Interest::READ.when(!process.lingers));
+            if let Some(member) = &process.last_member {
+                poll.fd(member, Interest::READ);
+            }
+            process.output.outlet.add_to(poll, true);
+        }
+        if let Some(connection) = self.active_probe().and_then(Probe::awaited) {
+            poll.fd(connection, Interest::READ);
+        }
+        let channel = match self {
+            Self::Loading(template) => template.loading.channel.as_ref(),
+            Self::AwaitingCopy(copy) => Some(&copy.order.link),
+            _ => None,
+        };
+        if let Some(channel) = channel {
+            poll.fd(channel, Interest::READ);
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        let polls_group = self
+            .process()
+            .is_some_and(|one| one.lingers && one.last_member.is_none());
+        let group_check = polls_group.then(|| clock::now() + GROUP_EVERY);
+        earliest(self.active_probe().map(Probe::next_deadline), group_check)
+    }
+}
