@@ -53,7 +53,7 @@ pub struct Sandbox {
     /// Has the private directories.
     base: Mutex<Arc<TemporaryBase>>,
     homes: AtomicU64,
-    /// The number under which a template has its private directory open. `None` if the user passes on their own `SQLITE_TMPDIR`, or
+    /// The number under which a template has its private directory open. `None` if the program may choose SQLite's directory itself, or
     /// if the limit of open files is too low.
     home_fd: Option<ReservedNumber>,
     has_advised: Once,
@@ -121,11 +121,10 @@ impl Sandbox {
             )
         })?;
         let base = Arc::new(base);
-        let passes_sqlite_dir = allowed.env.iter().any(|name| name == sqlite::VARIABLE);
-        let home_fd = if passes_sqlite_dir && std::env::var_os(sqlite::VARIABLE).is_some() {
-            None
-        } else {
+        let home_fd = if sqlite::may_redirect(allowed) {
             ReservedNumber::new().ok()
+        } else {
+            None
         };
         let sandbox = Self {
             allowed: allowed.clone(),

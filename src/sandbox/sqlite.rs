@@ -9,12 +9,25 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
 
+use crate::layout::Allowed;
+
 /// `SQLite` prefers this variable to `TMPDIR`.
 pub(super) const VARIABLE: &str = "SQLITE_TMPDIR";
 
 /// The lowest number for the descriptor. A child process is unlikely to reuse it for another directory, and it still fits within a
 /// limit of 32 open files.
 const NUMBER_MIN: RawFd = 30;
+
+/// Whether zhit can set [`VARIABLE`] without overriding a choice of the user or the program.
+///
+/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see. Only the servers of a
+/// Python pool are known to restore that choice in each copy.
+/// Needed by: preloaded servers of 0.9.0 and earlier that set their own `TMPDIR`.
+pub(super) fn may_redirect(allowed: &Allowed) -> bool {
+    let is_passed_on = allowed.env.iter().any(|name| name == VARIABLE) && std::env::var_os(VARIABLE).is_some();
+    let is_python_pool = allowed.keeper.is_some();
+    !is_passed_on && (is_python_pool || allowed.write.is_empty())
+}
 
 /// Reserves the descriptor's number in the worker, so that nothing else that a template inherits can have it.
 #[derive(Debug)]

@@ -712,6 +712,19 @@ def test_sqlite_sorts_in_the_copies_of_a_c_server(site):
         equal(site.run("zhit", "client", "--wait", f"{PATIENCE}s", directory).strip(), "sorted")
 
 
+@pytest.mark.needs("cc")
+def test_a_c_server_that_may_write_elsewhere_keeps_its_own_choice_for_sqlite(site):
+    if not (library := ctypes.util.find_library("sqlite3")):
+        pytest.skip("needs libsqlite3")
+    server = fixtures.c(SORTING_SERVER, f"-l:{library}", name="sorting.c")
+    scratch = site.write("scratch/file", "").parent.resolve()
+    script = f'echo "${{SQLITE_TMPDIR-unset}}" > {scratch}/file; TMPDIR={scratch} exec {server}'
+    sandbox = "--sandbox", "--allow-write", scratch, "--allow-read", server
+    site.worker(*sandbox, "--preload", "--processes", "1", "--server", "--", "sh", "-c", script)
+    equal(site.run("zhit", "client", "--wait", f"{PATIENCE}s", ".").strip(), "sorted")
+    equal((scratch / "file").read_text(), "unset\n")
+
+
 def test_a_sandbox_with_more_slots_warns(site):
     user = User(site, "'lib:Lib', preload=True, sandbox=True, max_hits=1, slots=2")
     assert isinstance(user(), int)
