@@ -10,13 +10,14 @@
 //! | `error`, `position` | describe errors, and find their line and column |
 //! | `listed` | adds the hosts that name servers list |
 //! | `tracker` | notices that the file has changed since a process has read it |
-//! | `cluster`, `changes`, `permissions` | answer questions about a layout |
+//! | `cluster`, `changes`, `digest` | answer questions about a layout |
 
 mod addresses;
 mod changes;
 mod check;
 mod cluster;
 mod commands;
+mod digest;
 mod entries;
 mod error;
 mod files;

@@ -3,32 +3,11 @@
 use std::collections::BTreeMap;
 
 use zhit_core::permissions::{Access, AccessRole, Principal};
-use zhit_core::protocol::mesh::LayoutDigest;
 
 use super::{Host, Layout};
 use crate::net::{Address, Remote, is_own};
 
-/// How the fields that 0.7.0 lacks are printed if a layout does not use them. They do not count for the hash.
-/// Needed by: brokers of 0.7.0, which would warn of a different layout although the files are equal.
-const UNUSED_NEW_FIELDS: [&str; 4] = [
-    " min_processes: None, shrink_after: None,",
-    ", preloads: false",
-    " home: [],",
-    " ignores_chmod: false,",
-];
-
 impl Layout {
-    /// A hash, by which hosts notice that their layouts differ. The previous release has the same hash for the same layout.
-    pub fn digest(&self) -> LayoutDigest {
-        let file = Self {
-            hosts: self.entries(),
-            listings: BTreeMap::new(),
-            ..self.clone()
-        };
-        let text = (UNUSED_NEW_FIELDS.iter()).fold(format!("{file:?}"), |text, field| text.replace(field, ""));
-        xxhash_rust::xxh3::xxh3_128(text.as_bytes()).to_be_bytes()
-    }
-
     /// Where the brokers of its hosts listen. Hosts without an address are left out.
     pub fn remotes(&self) -> BTreeMap<String, Remote> {
         let hosts = self.hosts.iter();

@@ -81,23 +81,12 @@ pub enum Framing {
 }
 
 /// How the requests and replies of a co-process end.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ends {
     /// The program speaks this framing.
     Framed(Framing),
     /// The program is interactive, and prints a marker after each reply.
     Marked(Arc<Marks>),
-}
-
-/// The digest of a layout hashes this text, so it omits the variant's name.
-/// Needed by: hosts of 0.8.0 and earlier, which compare their digests with ours.
-impl fmt::Debug for Ends {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Framed(framing) => framing.fmt(f),
-            Self::Marked(marks) => marks.fmt(f),
-        }
-    }
 }
 
 /// A value of `framing`: how pipes or sockets separate requests and replies.

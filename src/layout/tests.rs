@@ -15,7 +15,8 @@ fn topics() -> impl Iterator<Item = PathBuf> {
         .map(|top| top.join("tests/layouts"))
         .find(|room| room.exists())
         .expect("the folder tests/layouts");
-    fs::read_dir(room).unwrap().map(|entry| entry.unwrap().path())
+    let files = fs::read_dir(room).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| !path.ends_with("digests.txt"))
 }
 
 /// A case is a line `== NAME`, the layout, and `=> MESSAGE`. The layout has exactly the bytes between them, so if it has no last line
@@ -323,15 +324,18 @@ fn a_server_can_be_stopped_before_the_next_one_starts() {
     assert!(stops_first(", stop_first: true") && !stops_first(""));
 }
 
-/// The digest hashes this text, and hosts of different releases compare their digests.
+/// Hosts of different releases compare their digests.
 #[test]
-fn a_coprocess_keeps_its_digest() {
-    let layout = parse(
-        "layout",
-        "cluster: a\npools: {b: {handler: [bc], framing: lines}}",
-        None,
-    )
-    .expect("a layout");
-    let released = r#"Coprocess { program: Command(["bc"]), framing: Lines, warm: 0, frame_max: 1048576 }"#;
-    assert_eq!(format!("{:?}", layout.pools["b"].handler), released);
+fn layouts_keep_the_digests_that_releases_computed() {
+    let file = include_str!("../../tests/layouts/digests.txt");
+    let cases: Vec<&str> = file.split("\n== ").skip(1).collect();
+    assert!(cases.len() >= 50, "{}", cases.len());
+    for case in cases {
+        let (name, rest) = case.split_once('\n').unwrap();
+        let (text, expected) = rest.rsplit_once("=> ").unwrap();
+        let (layouts, _) = parse_stored(name, text).unwrap();
+        let hex = |layout: &Layout| format!("{:032x}", u128::from_be_bytes(layout.digest()));
+        let digests: Vec<String> = layouts.values().map(hex).collect();
+        assert_eq!(digests.join(" "), expected.trim_end(), "{name}");
+    }
 }

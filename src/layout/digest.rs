@@ -1,0 +1,253 @@
+//! The hash by which hosts notice that their layouts differ.
+//!
+//! Hosts of different releases compare digests, so the hashed text is part of the protocol. **Never change the text for a layout that
+//! a release has accepted**; `tests/layouts/digests.txt` checks this. The text looks like Rust's `Debug` output because 0.9.0 hashed
+//! that, but all names are spelled out here, and only types of the standard library are formatted with `{:?}`.
+//!
+//! Needed by: hosts of 0.9.0 and earlier, which compare their digests with ours.
+
+use std::collections::BTreeMap;
+
+use zhit_core::key::PublicKey;
+use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::mesh::LayoutDigest;
+
+use super::{
+    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Kept, Layout, Listen, Pool, Recording, ServerAddress,
+    ServerSource, Upkeep,
+};
+use crate::net::Address;
+
+/// 0.8.0 added these fields, and omitted them when unused in order to agree with 0.7.0. It also deleted them from users' texts.
+const OMITTED: [&str; 4] = [
+    " min_processes: None, shrink_after: None,",
+    ", preloads: false",
+    " home: [],",
+    " ignores_chmod: false,",
+];
+
+impl Layout {
+    /// A hash of the layout's meaning. Every release that accepts a layout computes the same hash for it.
+    pub fn digest(&self) -> LayoutDigest {
+        let mut text = layout(self);
+        for omitted in OMITTED {
+            text = text.replace(omitted, "");
+        }
+        xxhash_rust::xxh3::xxh3_128(text.as_bytes()).to_be_bytes()
+    }
+}
+
+fn layout(layout: &Layout) -> String {
+    let timing = format!(
+        "TimingDefaults {{ interval: {:?}, liveness: {:?}, patience: {:?} }}",
+        layout.timing.interval, layout.timing.liveness, layout.timing.patience
+    );
+    let client = format!(
+        "ClientDefaults {{ pool: {:?}, wait: {:?}, timeout: {:?}, ttl: {:?} }}",
+        layout.client.pool, layout.client.wait, layout.client.timeout, layout.client.ttl
+    );
+    format!(
+        "Layout {{ cluster: {:?}, hosts: {}, listings: {{}}, pools: {}, timing: {timing}, client: {client}, access: {}, \
+         insecure: {} }}",
+        layout.cluster,
+        by_name(&layout.entries(), host),
+        by_name(&layout.pools, pool),
+        by_name(&layout.access, guest),
+        layout.insecure
+    )
+}
+
+fn host(host: &Host) -> String {
+    format!(
+        "Host {{ address: {}, srv: {:?}, keys: {}, direct_ports: {:?}, tags: {:?} }}",
+        optional(host.address.as_ref(), address),
+        host.srv,
+        keys(&host.keys),
+        host.direct_ports,
+        host.tags
+    )
+}
+
+fn guest(guest: &Guest) -> String {
+    format!(
+        "Guest {{ keys: {}, pools: {:?}, hits: {:?}, operator: {} }}",
+        keys(&guest.keys),
+        guest.pools,
+        guest.hits,
+        guest.operator
+    )
+}
+
+fn pool(pool: &Pool) -> String {
+    let journals = format!(
+        "Journals {{ access_log: {:?}, record: {}, crashes: {:?} }}",
+        pool.journals.access_log,
+        optional(pool.journals.record.as_ref(), recording),
+        pool.journals.crashes
+    );
+    format!(
+        "Pool {{ handler: {}, slots: {:?}, grace: {:?}, tags: {:?}, timeout: {:?}, kill_memory: {:?}, journals: {journals}, \
+         on_broadcast: {:?}, broadcast_to_server: {}, sandbox: {}, listen: {} }}",
+        handler(&pool.handler),
+        pool.slots,
+        pool.grace,
+        pool.tags,
+        pool.timeout,
+        pool.kill_memory,
+        pool.on_broadcast,
+        pool.broadcast_to_server,
+        optional(pool.sandbox.as_ref(), sandbox),
+        optional(pool.listen.as_ref(), listen)
+    )
+}
+
+fn handler(value: &Handler) -> String {
+    match value {
+        Handler::Builtin(name) => format!("Builtin({})", builtin(*name)),
+        Handler::Command(words) => format!("Command({words:?})"),
+        Handler::Shell(text) => format!("Shell({text:?})"),
+        Handler::Coprocess {
+            program,
+            framing,
+            warm,
+            frame_max,
+        } => format!(
+            "Coprocess {{ program: {}, framing: {}, warm: {warm}, frame_max: {frame_max} }}",
+            handler(program),
+            ends(framing)
+        ),
+        Handler::Server(server) => format!(
+            "Server(Server {{ source: {}, framing: {} }})",
+            server_source(&server.source),
+            socket_framing(server.framing)
+        ),
+    }
+}
+
+const fn builtin(builtin: Builtin) -> &'static str {
+    match builtin {
+        Builtin::Hello => "Hello",
+        Builtin::Echo => "Echo",
+        Builtin::Whoami => "Whoami",
+        Builtin::Sleep => "Sleep",
+        Builtin::Sink => "Sink",
+        Builtin::Source => "Source",
+    }
+}
+
+fn ends(ends: &Ends) -> String {
+    match ends {
+        Ends::Framed(Framing::Lines) => "Lines".to_owned(),
+        Ends::Framed(Framing::Netstring) => "Netstring".to_owned(),
+        Ends::Framed(Framing::U32) => "U32".to_owned(),
+        Ends::Marked(marks) => format!(
+            "Marks {{ request_end: {:?}, reply_end: {:?}, fails_on_stderr: {} }}",
+            marks.request_end, marks.reply_end, marks.fails_on_stderr
+        ),
+    }
+}
+
+const fn socket_framing(framing: SocketFraming) -> &'static str {
+    match framing {
+        SocketFraming::Zhit => "Zhit",
+        SocketFraming::Raw => "Raw",
+    }
+}
+
+fn server_source(source: &ServerSource) -> String {
+    match source {
+        ServerSource::Started { program, upkeep: value } => {
+            format!("Started {{ program: {}, upkeep: {} }}", handler(program), upkeep(value))
+        }
+        ServerSource::Connected(address) => format!("Connected({})", server_address(address)),
+    }
+}
+
+fn upkeep(upkeep: &Upkeep) -> String {
+    format!(
+        "Upkeep {{ processes: {:?}, min_processes: {:?}, shrink_after: {:?}, max_hits: {:?}, max_memory: {:?}, kill_memory: {:?}, \
+         stops_first: {}, kill_after: {:?}, has_plain_output: {}, preloads: {} }}",
+        upkeep.processes,
+        upkeep.min_processes,
+        upkeep.shrink_after,
+        upkeep.max_hits,
+        upkeep.max_memory,
+        upkeep.kill_memory,
+        upkeep.stops_first,
+        upkeep.kill_after,
+        upkeep.has_plain_output,
+        upkeep.preloads
+    )
+}
+
+fn recording(recording: &Recording) -> String {
+    let kept = match recording.kept {
+        Kept::All => "All",
+        Kept::Failed => "Failed",
+        Kept::FailedOrRaised => "FailedOrRaised",
+    };
+    format!(
+        "Recording {{ dir: {:?}, kept: {kept}, document_bytes: {} }}",
+        recording.dir, recording.document_bytes
+    )
+}
+
+fn sandbox(allowed: &Allowed) -> String {
+    format!(
+        "Allowed {{ read: {:?}, write: {:?}, home: {:?}, list: [], env: {:?}, network: {}, ignores_chmod: {}, keeper: None }}",
+        allowed.read, allowed.write, allowed.home, allowed.env, allowed.network, allowed.ignores_chmod
+    )
+}
+
+fn listen(listen: &Listen) -> String {
+    format!(
+        "Listen {{ address: {}, mode: {:?}, group: {:?}, tls: {:?}, insecure: {}, framing: {}, server_speaks_first: {}, wait: {:?}, \
+         timeout: {:?}, ttl: {:?}, idle: {:?}, limit: {:?} }}",
+        optional(listen.address.as_ref(), server_address),
+        listen.mode,
+        listen.group,
+        listen.tls,
+        listen.insecure,
+        optional(listen.framing, |framing| socket_framing(framing).to_owned()),
+        listen.server_speaks_first,
+        listen.wait,
+        listen.timeout,
+        listen.ttl,
+        listen.idle,
+        listen.limit
+    )
+}
+
+fn server_address(value: &ServerAddress) -> String {
+    match value {
+        ServerAddress::Path(path) => format!("Path({path:?})"),
+        ServerAddress::Tcp(tcp) => format!("Tcp({})", address(tcp)),
+    }
+}
+
+fn address(address: &Address) -> String {
+    match address {
+        Address::Ip(address) => format!("Ip({address})"),
+        Address::Name { host, port } => format!("Name {{ host: {host:?}, port: {port} }}"),
+    }
+}
+
+fn keys(keys: &[PublicKey]) -> String {
+    let texts: Vec<String> = keys.iter().map(PublicKey::to_string).collect();
+    format!("[{}]", texts.join(", "))
+}
+
+fn optional<T>(value: Option<T>, text_of: impl Fn(T) -> String) -> String {
+    match value {
+        Some(value) => format!("Some({})", text_of(value)),
+        None => "None".to_owned(),
+    }
+}
+
+fn by_name<T>(entries: &BTreeMap<String, T>, text_of: fn(&T) -> String) -> String {
+    let texts: Vec<String> = entries
+        .iter()
+        .map(|(name, entry)| format!("{name:?}: {}", text_of(entry)))
+        .collect();
+    format!("{{{}}}", texts.join(", "))
+}
