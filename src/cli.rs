@@ -22,6 +22,7 @@ mod metrics;
 mod mistakes;
 mod orders;
 mod ping;
+mod resolve;
 pub mod roles;
 mod serve;
 mod settings;
@@ -48,7 +49,7 @@ use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
 use crate::client::ClientOptions;
 use crate::inspect::{HopsOptions, PingOptions};
-use crate::layout::{Kind as _, Name, Place};
+use crate::layout::{Kind as _, Name, Place, Settings};
 use crate::listener::ListenOptions;
 use crate::serve::ServeOptions;
 use crate::worker::WorkerOptions;
@@ -63,9 +64,9 @@ pub enum Command {
     /// `zhit broker --stop`.
     StopBroker(Place),
     /// `zhit worker`.
-    Worker(WorkerOptions),
-    /// `zhit client`.
-    Client(Box<ClientOptions>),
+    Worker(Box<WorkerOptions>),
+    /// `zhit client`, and the settings for the worker of `--local`.
+    Client(Box<ClientOptions>, Box<Settings>),
     /// `zhit listen`.
     Listen(ListenOptions),
     /// `zhit broadcast`.

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `files` | finds and reads the file |
 //! | `read` | turns its YAML into a [`Layout`] |
-//! | `entries`, `pools`, `handler`, `journals`, `listen`, `marks`, `sandbox` | read hosts, pools and guests |
+//! | `entries`, `pools`, `handler`, `listen`, `marks` | read hosts, pools and guests |
+//! | `settings` | declares the settings of a pool, each with its flag and its key |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
 //! | `check` | checks what the keys mean for each other |
 //! | `error`, `position` | describe errors, and find their line and column |
@@ -22,7 +23,6 @@ mod entries;
 mod error;
 mod files;
 mod handler;
-mod journals;
 mod kind;
 mod listed;
 mod listen;
@@ -31,36 +31,36 @@ mod place;
 mod pools;
 mod position;
 mod read;
-mod sandbox;
 mod scalars;
+mod settings;
 mod tracker;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::Deserialize;
 
 pub use changes::changes;
-pub use check::{Misplaced, odd_modes, sample_keys};
+pub use check::{Misplaced, check_workers_start, odd_modes, sample_keys};
 pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_file};
 pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Ends, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
-    Upkeep,
 };
-pub use journals::{Journals, Kept, RecordBytes, Recording};
 pub use kind::Kind;
 pub use listen::{Listen, ListenAddress, Mode};
-pub use marks::{EndText, Marks};
+pub use marks::Marks;
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
-pub use sandbox::{Allowed, VariableName};
 pub use scalars::{
     AtLeastOne, Count, Liveness, MemoryBytes, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration,
+};
+pub use settings::{
+    Allowed, Change, Kept, Key, Listing, ProgramSettings, RecordSettings, Recording, Role, Setting, Settings, Shape,
+    Source, Syntax, Upkeep, WorkerSettings,
 };
 pub use tracker::Tracker;
 
@@ -145,24 +145,12 @@ pub struct Host {
 pub struct Pool {
     /// The handler, with its framing.
     pub handler: Handler,
-    /// Number of slots of each worker.
-    pub slots: Option<u32>,
-    /// Time for running Hits to finish after SIGTERM, and for a handler between SIGTERM and SIGKILL.
-    pub grace: Option<Duration>,
+    /// The keys that are also flags, including those in `handler`.
+    pub settings: Settings,
     /// Names for `broadcast --to @TAG`.
     pub tags: Vec<String>,
     /// Deadline of each request.
     pub timeout: Option<Duration>,
-    /// `--kill-memory`, from the keys of the pool or of its server.
-    pub kill_memory: Option<u64>,
-    /// Where its workers write their access log, records and crash reports.
-    pub journals: Journals,
-    /// The shell command that answers broadcasts.
-    pub on_broadcast: Option<OsString>,
-    /// Whether the server of `handler` answers broadcasts.
-    pub broadcast_to_server: bool,
-    /// The rights of its sandbox; `None`: it has none.
-    pub sandbox: Option<Allowed>,
     /// Defaults for the flags of its listener.
     pub listen: Option<Listen>,
 }

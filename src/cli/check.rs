@@ -40,6 +40,7 @@ pub(super) fn options(
     let name = layout::name_of(file);
     let check = |layout: &Layout| {
         settings::check_layout(layout)?;
+        layout::check_workers_start(layout)?;
         let mut doubts = shell::check(layout, &place.host)?;
         doubts.extend(layout::sample_keys(layout));
         doubts.extend(layout::odd_modes(layout));

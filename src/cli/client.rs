@@ -13,13 +13,13 @@ use zhit_core::protocol::{Timing, limits};
 use zhit_core::session::HitName;
 use zhit_core::text;
 
-use super::flags::{HitArgs, JsonArgs, MarkArgs, SandboxArgs, TimingArgs};
+use super::flags::{HasSettings, HitArgs, JsonArgs, SettingArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
-use super::{Command, ping, texts};
+use super::{Command, ping, resolve, texts};
 use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
 use crate::inspect::{PingOptions, Target, Task};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role};
 use crate::net::{Others, Remote};
 use crate::os::memory;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
@@ -98,9 +98,7 @@ pub(super) struct ClientArgs {
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]
     kill_memory: Option<u64>,
     #[command(flatten)]
-    marks: MarkArgs,
-    #[command(flatten)]
-    sandbox: SandboxArgs,
+    settings: SettingArgs<Self>,
     #[command(flatten)]
     hit_use: HitUseArgs,
     #[command(flatten)]
@@ -136,6 +134,10 @@ struct HitUseArgs {
     close: Option<HitToClose>,
 }
 
+impl HasSettings for ClientArgs {
+    const ROLE: Role = Role::Local;
+}
+
 impl ClientArgs {
     /// Whether `--local` answers with its default builtin.
     pub(super) const fn lacks_local_handler(&self) -> bool {
@@ -152,7 +154,7 @@ impl ClientArgs {
         let (lacks_handler, has_limit) = (self.handler.is_none(), self.kill_memory.is_some());
         if lacks_handler && self.framing.is_some() {
             Err("--framing needs a --handler")
-        } else if lacks_handler && self.sandbox.is_given() {
+        } else if lacks_handler && self.settings.values.mentions_sandbox() {
             Err("a client has a sandbox only with --local --handler; for a pool, give --sandbox to its workers")
         } else if lacks_handler && has_limit {
             Err("a client limits the memory only with --local --handler; for a pool, give --kill-memory to its workers")
@@ -175,7 +177,7 @@ pub(super) fn options(
     layout: &Layout,
 ) -> Result<Command, String> {
     args.check_flags_of_handler()?;
-    let marks = args.marks.marks()?;
+    let marks = args.settings.values.program.marks()?;
     if marks.is_some() && args.handler.is_none() {
         return Err(
             "--request-end and --reply-end need --local --handler; for a pool, give them to its workers".to_owned(),
@@ -239,11 +241,13 @@ pub(super) fn options(
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,
         (None, None) => Handler::default(),
     };
-    Ok(Command::Client(Box::new(ClientOptions {
+    let mut settings = args.settings.values;
+    settings.upkeep.kill_memory = args.kill_memory;
+    let options = ClientOptions {
         timing,
         hit,
         input,
-        sandbox: args.sandbox.or(None, &handler)?,
+        sandbox: resolve::sandbox(&settings, &handler)?,
         local: args.local.then_some(handler),
         kill_memory: args.kill_memory,
         others,
@@ -252,7 +256,8 @@ pub(super) fn options(
         hit_use,
         expected,
         place,
-    })))
+    };
+    Ok(Command::Client(Box::new(options), Box::new(settings)))
 }
 
 /// The host of `--on`, if the client can run its Hit there.

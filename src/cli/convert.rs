@@ -112,7 +112,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
         CommandArgs::Reload(args) => orders::reload(place, args, timing, &layout).map(Command::Ping),
         CommandArgs::Drain(args) => orders::drain(place, args, timing, &layout).map(Command::Ping),
         CommandArgs::Resume(args) => orders::resume(place, args, timing, &layout).map(Command::Ping),
-        CommandArgs::Worker(args) => worker::options(place, *args, timing, &layout).map(Command::Worker),
+        CommandArgs::Worker(args) => worker::options(place, *args, timing, &layout)
+            .map(Box::new)
+            .map(Command::Worker),
         CommandArgs::Listen(args) => listen::options(place, *args, timing, &layout).map(Command::Listen),
         CommandArgs::Broker(args) if args.stop => Ok(Command::StopBroker(place)),
         CommandArgs::Broker(args) => Ok(Command::Broker(broker::options(place, &args, timing, &layout))),
@@ -120,7 +122,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
         CommandArgs::Keygen(_) | CommandArgs::Completions(_) => Err("this command does not use a layout".to_owned()),
     }?;
     let reads_stdin = match &command {
-        Command::Client(options) => matches!(options.input, Input::Stdin | Input::Lines),
+        Command::Client(options, _) => matches!(options.input, Input::Stdin | Input::Lines),
         Command::Broadcast(options) => options.request.is_none(),
         _ => false,
     };

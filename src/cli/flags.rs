@@ -6,15 +6,11 @@
 mod hit;
 mod json;
 mod listener;
-mod marks;
-mod sandbox;
+mod settings;
 mod timing;
-mod worker;
 
 pub(super) use hit::HitArgs;
 pub(super) use json::JsonArgs;
 pub(super) use listener::ListenerArgs;
-pub(super) use marks::MarkArgs;
-pub(super) use sandbox::SandboxArgs;
+pub(super) use settings::{HasSettings, SettingArgs, of_started_server};
 pub(super) use timing::TimingArgs;
-pub(super) use worker::{SlotArgs, absolute};

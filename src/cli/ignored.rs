@@ -75,7 +75,7 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
         Command::Worker(options) => rules.worker(options),
         Command::Broker(options) => rules.place(&options.place),
         Command::StopBroker(place) => rules.place(place),
-        Command::Client(options) => rules.client(options),
+        Command::Client(options, _) => rules.client(options),
         Command::Listen(options) => {
             rules.place(&options.place);
             if options.timing.patience != configured_timing(layout).patience {

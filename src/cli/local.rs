@@ -9,7 +9,7 @@ use zhit_core::Exit;
 
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
-use crate::layout::{Handler, Layout};
+use crate::layout::{Handler, Layout, Settings};
 use crate::net::{Context, Dealer};
 use crate::os::RoleThread;
 use crate::os::signals::Stop;
@@ -25,7 +25,12 @@ const GRACE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If the client, the broker or the worker cannot start.
-pub(super) fn run(options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
+pub(super) fn run(
+    options: ClientOptions,
+    handler: Handler,
+    settings: Settings,
+    stop: &Arc<Stop>,
+) -> Result<Exit, Failure> {
     let parent = std::env::temp_dir();
     let base = runtime::TemporaryBase::make(&parent).map_err(|error| {
         format!(
@@ -33,10 +38,16 @@ pub(super) fn run(options: ClientOptions, handler: Handler, stop: &Arc<Stop>) ->
             parent.display()
         )
     })?;
-    run_in(base.path(), options, handler, stop)
+    run_in(base.path(), options, handler, settings, stop)
 }
 
-fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<Stop>) -> Result<Exit, Failure> {
+fn run_in(
+    base: &Path,
+    mut options: ClientOptions,
+    handler: Handler,
+    settings: Settings,
+    stop: &Arc<Stop>,
+) -> Result<Exit, Failure> {
     let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
     // So the threads do not look for another name, and no error asks for a key.
@@ -67,6 +78,7 @@ fn run_in(base: &Path, mut options: ClientOptions, handler: Handler, stop: &Arc<
         handler,
         lacks_handler: false,
         sandbox: options.sandbox.take(),
+        settings,
         elects: false,
         direct: None,
         guests: BTreeSet::new(),

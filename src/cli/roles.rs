@@ -14,7 +14,7 @@ use crate::broker::{self, BrokerOptions, Origin};
 use crate::client::ClientOptions;
 use crate::inspect::HopsOptions;
 use crate::inspect::{self, PingOptions, Task};
-use crate::layout::{self, Layout, Place};
+use crate::layout::{self, Layout, Place, Settings};
 use crate::leadership::takeover;
 use crate::listener::ListenOptions;
 use crate::net::keys::file as keys;
@@ -63,7 +63,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::Broker(_) => ("broker", Hangup::of_server()),
         Command::StopBroker(_) => ("broker", Hangup::End),
         Command::Worker(_) => ("worker", Hangup::of_server()),
-        Command::Client(_) => ("client", Hangup::End),
+        Command::Client(..) => ("client", Hangup::End),
         // SIGHUP is for the listener's command, if there is one.
         Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
         Command::Listen(_) => ("listen", Hangup::of_server()),
@@ -74,7 +74,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::Keygen(_) => ("keygen", Hangup::End),
         Command::Completions(_) => ("completions", Hangup::End),
     };
-    if matches!(&command, Command::Client(options) if options.local.is_none()) {
+    if matches!(&command, Command::Client(options, _) if options.local.is_none()) {
         // This saves time in clients that run for about a millisecond. It must happen before the first thread starts.
         net::share_one_heap();
     }
@@ -84,7 +84,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Broker(options) => broker(&options, &stop),
             Command::StopBroker(place) => stop_broker(&place, &stop),
             Command::Worker(options) => worker(&options, &stop),
-            Command::Client(options) => client(*options, &stop),
+            Command::Client(options, settings) => client(*options, *settings, &stop),
             Command::Listen(options) => listen(&options, &stop),
             Command::Broadcast(options) => broadcast(&options, &stop),
             Command::Ping(options) => ping(&options, &stop),
@@ -149,7 +149,7 @@ fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
     log();
     info!("{}", layout_in_force(&options.place));
     let reread = || match parse_again()? {
-        Command::Worker(options) => Ok(options),
+        Command::Worker(options) => Ok(*options),
         _ => Err("the command line does not start a worker".to_owned()),
     };
     let context = Context::new()?.with_key(key_of(&options.place));
@@ -157,9 +157,9 @@ fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
     Ok(exit_of(stop))
 }
 
-fn client(mut options: ClientOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
+fn client(mut options: ClientOptions, settings: Settings, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     if let Some(handler) = options.local.take() {
-        return local::run(options, handler, stop);
+        return local::run(options, handler, settings, stop);
     }
     let dealer = Dealer::new(&Context::small()?.with_key(key_of(&options.place)))?;
     let home = runtime_path(&options.place)?;

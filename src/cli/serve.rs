@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::{Arg, ArgGroup, Args};
 use zhit_core::protocol::{SocketFraming, Timing};
 
-use super::flags::{ListenerArgs, SlotArgs, TimingArgs, absolute};
-use super::{texts, values, worker};
+use super::flags::{HasSettings, ListenerArgs, SettingArgs, TimingArgs, of_started_server};
+use super::{resolve, texts, values, worker};
 use crate::layout::{
-    AnyFraming, Handler, Kind as _, Layout, Name, Place, Server, ServerAddress, ServerSource, SpanOrZero, Upkeep,
+    AnyFraming, Handler, Kind as _, Layout, Name, Place, Role, Server, ServerAddress, ServerSource, SpanOrZero, Upkeep,
 };
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
@@ -57,7 +57,7 @@ pub(super) struct ServeArgs {
     ///
     /// Callers wait until this server answers. Set --slots to the number of Hits that it can serve at the same time.
     #[arg(hide_short_help = true, long, value_name = "ADDRESS", value_parser = ServerAddress::read)]
-    #[arg(conflicts_with_all = ["cmd", "reload", "watch"], conflicts_with_all = &worker::OF_STARTED_SERVER[1..])]
+    #[arg(conflicts_with_all = ["cmd", "reload", "watch"], conflicts_with_all = of_started_server())]
     connect: Option<ServerAddress>,
     /// Protocol that the server and its callers speak [default: zhit]
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "source")]
@@ -74,12 +74,16 @@ pub(super) struct ServeArgs {
     #[command(flatten)]
     listener: ListenerArgs,
     #[command(flatten)]
-    slots: SlotArgs,
+    settings: SettingArgs<Self>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
     /// The server, and its arguments
     #[arg(last = true, value_name = "CMD", required_unless_present_any = ["pool", "connect"])]
     pub(super) cmd: Vec<OsString>,
+}
+
+impl HasSettings for ServeArgs {
+    const ROLE: Role = Role::Serve;
 }
 
 /// Changes the help of the shared flags whose defaults differ here.
@@ -113,6 +117,7 @@ pub(super) fn options(
         Some(address) => Some(Handler::connected(address)),
         None => worker::program(args.cmd)?.map(|program| Handler::started(program, Upkeep::default())),
     };
+    let names_handler = named.is_some();
     let server = server(named, args.framing, args.pool.as_deref(), layout)?;
     let is_private = args.pool.is_none();
     if !is_private {
@@ -127,14 +132,15 @@ pub(super) fn options(
     let reloads = args.reload || !args.watch.is_empty();
     let watched = reloads.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
     let mut handler = Handler::Server(server);
-    // A keeper cannot pass the flag, because it must also work with releases that lack it.
-    handler.override_upkeep(Upkeep {
-        has_plain_output: args.kept,
-        ..Upkeep::default()
-    });
-    let mut worker = args
-        .slots
-        .options(place, listen.hit.pool.clone(), handler, timing, layout)?;
+    let pool = listen.hit.pool.clone();
+    let mut keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
+    if handler.is_started_server() {
+        keys.upkeep.processes.get_or_insert(PROCESSES);
+        // A keeper cannot pass the flag, because it must also work with releases that lack it.
+        keys.upkeep.has_plain_output |= args.kept;
+    }
+    let settings = resolve::settings(&args.settings.values, keys, &mut handler)?;
+    let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
     listen.hit.timeout.get_or_insert(worker.timeout_max.unwrap_or(TIMEOUT));
     worker.client_wait = listen.hit.wait.filter(|_| args.start_wait.is_none());
     listen.grace = worker.grace;
@@ -158,7 +164,7 @@ fn server(
     layout: &Layout,
 ) -> Result<Server, String> {
     let pool = pool.unwrap_or_default();
-    let mut handler = match named {
+    let handler = match named {
         Some(handler) => handler.framed(framing.map(AnyFraming::Socket), None, None, None)?,
         None if layout.pools.is_empty() => {
             return Err(format!(
@@ -167,10 +173,6 @@ fn server(
         }
         None => worker::handler_of(pool, layout)?,
     };
-    handler.override_upkeep(Upkeep {
-        processes: handler.upkeep().processes.or(Some(PROCESSES)),
-        ..Upkeep::default()
-    });
     if let Handler::Server(server) = handler {
         return Ok(server);
     }
@@ -201,7 +203,7 @@ fn watched(server: &Server, named: &[PathBuf], is_reload: bool) -> Result<Vec<Pa
     let files = words.iter().filter(|word| word.is_file()).chain(&module);
     let paths: Vec<PathBuf> = files
         .chain(named)
-        .map(|path| absolute(path))
+        .map(|path| resolve::absolute(path))
         .collect::<Result<_, _>>()?;
     if is_reload {
         return Ok(paths);

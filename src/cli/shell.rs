@@ -21,7 +21,7 @@ pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<Misplaced>, Mispl
             let keys = ["pools", name, key].map(str::to_owned);
             (keys.to_vec(), format!("{}: {cause}", keys.join(".")))
         };
-        if let Some(text) = &pool.on_broadcast {
+        if let Some(text) = &pool.settings.worker.on_broadcast {
             refusal(text).map_or(Ok(()), |cause| Err(at("on_broadcast", cause)))?;
             doubts.extend(unknown_command(text, host).map(|cause| at("on_broadcast", cause)));
         }

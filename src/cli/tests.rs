@@ -26,14 +26,14 @@ fn error_of(line: &str) -> String {
 
 fn client(line: &str) -> ClientOptions {
     match read(line).expect(line) {
-        Command::Client(options) => *options,
+        Command::Client(options, _) => *options,
         other => panic!("{line}: {other:?}"),
     }
 }
 
 fn worker(line: &str) -> WorkerOptions {
     match read(line).expect(line) {
-        Command::Worker(options) => options,
+        Command::Worker(options) => *options,
         other => panic!("{line}: {other:?}"),
     }
 }
@@ -219,7 +219,7 @@ fn requests_keep_their_bytes_and_order() {
     for odd in [vec![0xff], vec![]] {
         let words = ["zhit".into(), "client".into(), OsString::from_vec(odd.clone())];
         match convert::parse(words, true, false) {
-            Ok(Command::Client(options)) => assert_eq!(options.input, Input::Arguments(vec![odd])),
+            Ok(Command::Client(options, _)) => assert_eq!(options.input, Input::Arguments(vec![odd])),
             other => panic!("{other:?}"),
         }
     }

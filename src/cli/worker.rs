@@ -3,31 +3,14 @@
 use std::ffi::OsString;
 
 use clap::{ArgGroup, Args};
-use zhit_core::protocol::{Timing, limits};
+use zhit_core::protocol::Timing;
 use zhit_core::text::choice::nearest;
 
-use super::flags::{MarkArgs, SlotArgs, TimingArgs};
-use super::texts;
+use super::flags::{HasSettings, SettingArgs, TimingArgs, of_started_server};
 use super::values::choice;
-use crate::layout::{
-    AnyFraming, Builtin, Count, Handler, Kind as _, Layout, Name, Place, ServerAddress, Upkeep, names,
-};
+use super::{resolve, texts};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place, Role, ServerAddress, Upkeep, names};
 use crate::worker::WorkerOptions;
-
-/// The flags that need a server that the worker starts.
-pub(super) const OF_STARTED_SERVER: [&str; 11] = [
-    "server",
-    "processes",
-    "min_processes",
-    "shrink_after",
-    "kill_after",
-    "max_memory",
-    "max_hits",
-    "stop_first",
-    "plain_output",
-    "preload",
-    "broadcast_to_server",
-];
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("worker"), after_long_help = texts::after_long_help("worker"))]
@@ -43,28 +26,27 @@ pub(super) struct WorkerArgs {
     #[arg(long, requires = "cmd")]
     server: bool,
     /// Use an already running server: the path of its Unix socket, or HOST:PORT
-    #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], conflicts_with_all = OF_STARTED_SERVER)]
+    #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     connect: Option<ServerAddress>,
     /// Serve with a builtin instead of a program [default: the pool's handler in the layout, or hello]
-    #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines"], conflicts_with_all = OF_STARTED_SERVER)]
+    #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     builtin: Option<Builtin>,
     /// Start CMD once for each Hit; HOW separates its requests and replies
     ///
     /// With --server and --connect: the socket protocol, zhit or raw [default: zhit].
     #[arg(long, value_name = "HOW", value_parser = choice::<AnyFraming>(), conflicts_with = "builtin")]
     framing: Option<AnyFraming>,
-    /// With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start
-    #[arg(hide_short_help = true, long, value_name = "N", value_parser = Count::<0, { limits::WARM_MAX }>::read, requires = "ends", conflicts_with = "builtin")]
-    warm: Option<u32>,
     #[command(flatten)]
-    marks: MarkArgs,
-    #[command(flatten)]
-    slots: SlotArgs,
+    settings: SettingArgs<Self>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
     /// Program that serves the requests, and its arguments
     #[arg(last = true, value_name = "CMD")]
     pub(super) cmd: Vec<OsString>,
+}
+
+impl HasSettings for WorkerArgs {
+    const ROLE: Role = Role::Worker;
 }
 
 impl WorkerArgs {
@@ -83,11 +65,13 @@ pub(super) fn options(
     if args.framing.is_some() && args.cmd.is_empty() && args.connect.is_none() {
         return Err("--framing needs a CMD after --, or --connect".to_owned());
     }
-    let marks = args.marks.marks()?;
+    let flags = &args.settings.values;
+    let marks = flags.program.marks()?;
     if marks.is_some() && (args.cmd.is_empty() || args.server) {
         return Err("--request-end and --reply-end need a CMD after --, without --server".to_owned());
     }
-    let lacks_handler = !args.has_handler() && layout.pools.is_empty();
+    let names_handler = args.has_handler();
+    let lacks_handler = !names_handler && layout.pools.is_empty();
     let from_flags = match (args.builtin, args.connect, program(args.cmd)?) {
         (Some(builtin), ..) => Some(Handler::Builtin(builtin)),
         (_, Some(address), _) => Some(Handler::connected(address)),
@@ -95,14 +79,16 @@ pub(super) fn options(
         (.., program) => program,
     };
     warn_if_unreachable(&place, layout);
-    let handler = match from_flags {
-        Some(handler) => handler.framed(args.framing, marks, args.warm, None)?,
+    let mut handler = match from_flags {
+        Some(handler) => handler.framed(args.framing, marks, flags.program.warm, None)?,
         None if lacks_handler => Handler::default(),
         None => handler_of(&args.pool, layout)?,
     };
+    let keys = resolve::inherited_keys(layout.pools.get(&args.pool), &handler, names_handler, &place);
+    let settings = resolve::settings(flags, keys, &mut handler)?;
     Ok(WorkerOptions {
         lacks_handler,
-        ..args.slots.options(place, args.pool, handler, timing, layout)?
+        ..resolve::worker_options(settings, place, args.pool, handler, timing, layout)?
     })
 }
 

@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::SocketFraming;
-use zhit_core::text::human::size;
-use zhit_core::text::quoted;
 
-use super::{Guest, Host, Journals, Kept, Layout, Pool, Recording};
+use super::{Change, Guest, Host, Layout, Pool};
 
 /// Describes what changes if a cluster gets the layout `next` instead of `now`: a line for each change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
@@ -109,58 +107,44 @@ fn differences(now: Facts, next: Facts) -> Option<String> {
 
 /// A line for each way in which the changes of a pool take effect.
 fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
-    let for_new_hits = |pool: &Pool| Pool {
-        journals: Journals::default(),
-        on_broadcast: None,
-        broadcast_to_server: false,
-        listen: None,
-        sandbox: None,
-        ..pool.clone()
-    };
-    let reload = (for_new_hits(now) != for_new_hits(next)).then(|| {
-        format!("pool {name} has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them")
-    });
-    let workers = differences(worker_facts(now), worker_facts(next));
-    let listeners = differences(listener_facts(now), listener_facts(next));
-    let lines = [
-        reload,
-        workers.map(|text| format!("pool {name}: {text}: restart its workers")),
-        listeners.map(|text| format!("listen of pool {name}: {text}: restart its zhit serve or zhit listen")),
-    ];
-    lines.into_iter().flatten().collect()
+    let mut restarts = now.settings.restart_differences(&next.settings);
+    let changes_processes = restarts.iter().any(|difference| difference.name == "processes");
+    // The line about reloads also explains the slots.
+    restarts.retain(|difference| difference.name != "slots");
+    let changes_slots = now.settings.worker.slots != next.settings.worker.slots;
+    // `processes: 1` keeps the number of processes, but a process with one slot then belongs to its Hit.
+    let changes_ownership = !changes_processes && now.settings.upkeep.processes != next.settings.upkeep.processes;
+
+    let mut lines = Vec::new();
+    if changes_slots || changes_ownership || reloaded_part(now) != reloaded_part(next) {
+        lines.push(format!(
+            "pool {name} has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them"
+        ));
+    }
+    if !restarts.is_empty() {
+        let texts: Vec<String> = restarts
+            .iter()
+            .map(|difference| format!("{} {} instead of {}", difference.name, difference.next, difference.now))
+            .collect();
+        lines.push(format!("pool {name}: {}: restart its workers", texts.join("; ")));
+    }
+    if let Some(text) = differences(listener_facts(now), listener_facts(next)) {
+        lines.push(format!(
+            "listen of pool {name}: {text}: restart its zhit serve or zhit listen"
+        ));
+    }
+    lines
 }
 
-/// The keys that a worker reads only at its start.
-fn worker_facts(pool: &Pool) -> Facts {
-    let recording = pool.journals.record.as_ref();
-    let record = |only_failed| {
-        let record = recording.filter(|record| (record.kept != Kept::All) == only_failed);
-        path(record.map(|record| &record.dir))
-    };
-    let keeps_raised = recording.is_some_and(|record| record.kept == Kept::FailedOrRaised);
-    let command = pool.on_broadcast.as_ref().map(|text| quoted(&text.to_string_lossy()));
-    let allowed = pool.sandbox.clone().unwrap_or_default();
-    let paths = |paths: &[PathBuf]| list(paths.iter().map(|path| path.display()));
-    vec![
-        ("sandbox", pool.sandbox.is_some().to_string()),
-        ("allow_read", paths(&allowed.read)),
-        ("allow_write", paths(&allowed.write)),
-        ("allow_home", paths(&allowed.home)),
-        ("allow_env", list(&allowed.env)),
-        ("allow_network", allowed.network.to_string()),
-        ("ignore_chmod", allowed.ignores_chmod.to_string()),
-        ("access_log", path(pool.journals.access_log.as_ref())),
-        ("record", record(false)),
-        ("record_failed", record(true)),
-        ("record_raised", keeps_raised.to_string()),
-        (
-            "record_max",
-            size(recording.map_or(Recording::DOCUMENT_BYTES, |record| record.document_bytes)),
-        ),
-        ("crashes", path(pool.journals.crashes.as_ref())),
-        ("on_broadcast", list(&command)),
-        ("broadcast_to_server", pool.broadcast_to_server.to_string()),
-    ]
+/// The pool without the keys that only a restart applies.
+fn reloaded_part(pool: &Pool) -> Pool {
+    let mut pool = pool.clone();
+    pool.listen = None;
+    pool.settings.clear(|setting| setting.change == Change::Restart);
+    if let Some(upkeep) = pool.handler.upkeep_mut() {
+        *upkeep = pool.settings.upkeep;
+    }
+    pool
 }
 
 fn listener_facts(pool: &Pool) -> Facts {
@@ -241,6 +225,23 @@ mod tests {
                 "guest web1 is removed: Hits opened with its key end, and callers connected with its certificate may finish"
             ]
         );
+    }
+
+    #[test]
+    fn another_number_of_processes_needs_a_restart() {
+        let advice = |now: &str, next: &str| {
+            let layout = |keys| {
+                let text = format!("cluster: a\npools: {{one: {{handler: {{server: [cat], {keys}}}}}}}");
+                parse("layout", &text, None).unwrap()
+            };
+            changes(&layout(now), &layout(next))
+        };
+        let reload = "pool one has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them";
+        let restart = "pool one: processes 4 instead of 1: restart its workers";
+        assert_eq!(advice("processes: 1", "processes: 4"), [restart]);
+        assert_eq!(advice("", "processes: 4"), [restart]);
+        assert_eq!(advice("", "processes: 4, max_hits: 9"), [reload, restart]);
+        assert_eq!(advice("", "processes: 1"), [reload]);
     }
 
     #[test]

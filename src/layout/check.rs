@@ -119,6 +119,20 @@ fn keys(layout: &Layout) -> impl Iterator<Item = (&String, &PublicKey, Vec<Strin
     })
 }
 
+/// Finds a pool whose workers cannot start on any host. Only `zhit check` refuses such a layout, since its other pools still work.
+///
+/// # Errors
+/// The value that the workers would refuse.
+pub fn check_workers_start(layout: &Layout) -> Result<(), Misplaced> {
+    for (name, pool) in &layout.pools {
+        if let Err((index, cause)) = pool.settings.allowed.check_write() {
+            let keys = path(["pools", name, "allow_write", &index.to_string()]);
+            return Err((keys, format!("pools.{name}.allow_write: {cause}")));
+        }
+    }
+    Ok(())
+}
+
 /// Finds keys that were copied from an example.
 pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = Misplaced> {
     let copied = keys(layout).filter(|(_, key, _)| SAMPLE_KEYS.contains(&key.to_string().as_str()));

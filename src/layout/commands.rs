@@ -5,7 +5,7 @@
 //! no-break spaces and the invisible characters of other scripts are usual.
 
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use zhit_core::text::{
     Looks, Misleading, all_misleading, has_other_scripts, is_dash, misleading, misleading_dash, quoted, shortened,
@@ -52,6 +52,39 @@ impl Kind for Program {
 
     fn stored(text: &str) -> Option<OsString> {
         Some(text.into())
+    }
+}
+
+/// A command for `/bin/sh -c`.
+pub(super) struct ShellText;
+
+impl Kind for ShellText {
+    type Value = OsString;
+    const EXPECTED: &'static str = "a string for /bin/sh -c, such as 'cat VERSION'";
+
+    fn read(text: &str) -> Result<OsString, String> {
+        if text.trim().is_empty() {
+            return Err("the command is empty: write something like 'cat VERSION'".to_owned());
+        }
+        check_shell_text(text).map(|()| text.into())
+    }
+}
+
+/// The path of a file or a directory.
+impl Kind for PathBuf {
+    type Value = Self;
+    const EXPECTED: &'static str = "a path";
+    const IS_LITERAL: bool = true;
+
+    fn parse(text: &str) -> Result<Self, String> {
+        if text.is_empty() {
+            return Err("the path is empty: write one, or remove the key".to_owned());
+        }
+        // These would name a file, but their writer means a switch.
+        if bool::parse(text).is_ok() {
+            return Err(format!("{text} is not a path: write one, or remove the key"));
+        }
+        check_plain_path(text).map(|()| text.into())
     }
 }
 

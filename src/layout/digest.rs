@@ -4,7 +4,14 @@
 //! a release has accepted**; `tests/layouts/digests.txt` checks this. The text looks like Rust's `Debug` output because 0.9.0 hashed
 //! that, but all names are spelled out here, and only types of the standard library are formatted with `{:?}`.
 //!
+//! A new setting needs no change here: it is appended to the text, but only if it is set.
+//!
 //! Needed by: hosts of 0.9.0 and earlier, which compare their digests with ours.
+
+#![allow(
+    clippy::unnecessary_debug_formatting,
+    reason = "the quotes and escapes are part of the text"
+)]
 
 use std::collections::BTreeMap;
 
@@ -26,6 +33,45 @@ const OMITTED: [&str; 4] = [
     " ignores_chmod: false,",
 ];
 
+/// The settings that the fixed part of the text covers for every pool. Do not add to this list.
+const FIXED_FOR_POOLS: [&str; 22] = [
+    "warm",
+    "request_end",
+    "reply_end",
+    "fail_on_stderr",
+    "slots",
+    "grace",
+    "on_broadcast",
+    "broadcast_to_server",
+    "kill_memory",
+    "access_log",
+    "record",
+    "record_failed",
+    "record_raised",
+    "record_max",
+    "crashes",
+    "sandbox",
+    "allow_read",
+    "allow_write",
+    "allow_home",
+    "allow_env",
+    "allow_network",
+    "ignore_chmod",
+];
+
+/// Those that it covers only for a server that the worker starts. Do not add to this list either.
+const FIXED_FOR_SERVERS: [&str; 9] = [
+    "processes",
+    "min_processes",
+    "shrink_after",
+    "max_memory",
+    "max_hits",
+    "kill_after",
+    "preload",
+    "stop_first",
+    "plain_output",
+];
+
 impl Layout {
     /// A hash of the layout's meaning. Every release that accepts a layout computes the same hash for it.
     pub fn digest(&self) -> LayoutDigest {
@@ -33,8 +79,26 @@ impl Layout {
         for omitted in OMITTED {
             text = text.replace(omitted, "");
         }
+        for (name, pool) in &self.pools {
+            text.push_str(&newer_settings(name, pool));
+        }
         xxhash_rust::xxh3::xxh3_128(text.as_bytes()).to_be_bytes()
     }
+}
+
+/// A line for each setting of this pool that is set, and that the fixed part of the text does not cover.
+fn newer_settings(name: &str, pool: &Pool) -> String {
+    let mut lines = Vec::new();
+    for setting in pool.settings.given() {
+        let is_fixed_for_server = pool.handler.is_started_server() && FIXED_FOR_SERVERS.contains(&setting.name);
+        if !is_fixed_for_server && !FIXED_FOR_POOLS.contains(&setting.name) {
+            let value = setting.exact_value(&pool.settings);
+            lines.push(format!("\n{name}.{}: {value}", setting.name));
+        }
+    }
+    // The order of the declarations must not matter.
+    lines.sort();
+    lines.concat()
 }
 
 fn layout(layout: &Layout) -> String {
@@ -79,24 +143,25 @@ fn guest(guest: &Guest) -> String {
 }
 
 fn pool(pool: &Pool) -> String {
+    let settings = &pool.settings;
     let journals = format!(
         "Journals {{ access_log: {:?}, record: {}, crashes: {:?} }}",
-        pool.journals.access_log,
-        optional(pool.journals.record.as_ref(), recording),
-        pool.journals.crashes
+        settings.records.access_log,
+        optional(settings.records.recording().as_ref(), recording),
+        settings.records.crashes
     );
     format!(
         "Pool {{ handler: {}, slots: {:?}, grace: {:?}, tags: {:?}, timeout: {:?}, kill_memory: {:?}, journals: {journals}, \
          on_broadcast: {:?}, broadcast_to_server: {}, sandbox: {}, listen: {} }}",
         handler(&pool.handler),
-        pool.slots,
-        pool.grace,
+        settings.worker.slots,
+        settings.worker.grace,
         pool.tags,
         pool.timeout,
-        pool.kill_memory,
-        pool.on_broadcast,
-        pool.broadcast_to_server,
-        optional(pool.sandbox.as_ref(), sandbox),
+        settings.upkeep.kill_memory,
+        settings.worker.on_broadcast,
+        settings.worker.broadcast_to_server,
+        optional(settings.sandbox(), sandbox),
         optional(pool.listen.as_ref(), listen)
     )
 }

@@ -129,7 +129,6 @@ macro_rules! read_keys {
         }
     };
 }
-pub(super) use read_keys;
 
 read_keys!(HostKeys of Host: address, srv, key, direct_ports, tags);
 read_keys!(GuestKeys of Guest: key, pools, hits, operator);

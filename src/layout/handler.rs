@@ -3,20 +3,18 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
 
-use serde::Deserialize;
-use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess};
 use zhit_core::protocol::{SocketFraming, limits};
 use zhit_core::text::Choice;
-use zhit_core::text::human::count;
 
 use super::commands::{Program, check_shell_command, check_shell_text};
-use super::kind::{Kind, Parsed, is_stored, optional};
+use super::entries::optional;
+use super::kind::{Kind, Parsed, is_stored};
 use super::marks::Marks;
-use super::scalars::{AtLeastOne, Count, MemoryBytes, OneOf, Span, SpanOrZero};
+use super::scalars::OneOf;
+use super::settings::{Key, KeyReader, SettingKeys, Upkeep, key_names};
 use crate::net::Address;
 
 /// Most slots of a worker. Each is a thread with its own sockets.
@@ -187,86 +185,6 @@ pub enum ServerSource {
     Connected(ServerAddress),
 }
 
-/// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Upkeep {
-    /// `None`: one process, which never belongs to a Hit.
-    pub processes: Option<u32>,
-    /// So many processes stay, and the others run only on demand; `None`: all stay.
-    pub min_processes: Option<u32>,
-    /// Such a process ends after this time without a Hit.
-    pub shrink_after: Option<Duration>,
-    /// After this number of Hits, the worker replaces a process.
-    pub max_hits: Option<u32>,
-    /// The same for a process that has more resident bytes.
-    pub max_memory: Option<u64>,
-    /// The worker kills a process that allocates more bytes.
-    pub kill_memory: Option<u64>,
-    /// The old process ends before the new one starts, because both cannot run at the same time.
-    pub stops_first: bool,
-    /// How long a process that belongs to its Hit may go on after a deadline.
-    pub kill_after: Option<Duration>,
-    /// The output of the processes reaches stderr unchanged, and not as lines of the log.
-    pub has_plain_output: bool,
-    /// A template loads the code once, and each process is a copy of it.
-    pub preloads: bool,
-}
-
-impl Upkeep {
-    /// These values, and those of `defaults` where these have none.
-    #[must_use]
-    pub fn or(self, defaults: Self) -> Self {
-        Self {
-            processes: self.processes.or(defaults.processes),
-            min_processes: self.min_processes.or(defaults.min_processes),
-            shrink_after: self.shrink_after.or(defaults.shrink_after),
-            max_hits: self.max_hits.or(defaults.max_hits),
-            max_memory: self.max_memory.or(defaults.max_memory),
-            kill_memory: self.kill_memory.or(defaults.kill_memory),
-            stops_first: self.stops_first || defaults.stops_first,
-            kill_after: self.kill_after.or(defaults.kill_after),
-            has_plain_output: self.has_plain_output || defaults.has_plain_output,
-            preloads: self.preloads || defaults.preloads,
-        }
-    }
-
-    /// The slots of a worker, if the user has asked for `slots`.
-    ///
-    /// # Errors
-    /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would have no effect.
-    pub fn slots(&self, slots: Option<u32>) -> Result<u32, String> {
-        let processes = self.processes.unwrap_or(1);
-        let slots = slots.unwrap_or(processes);
-        if !slots.is_multiple_of(processes) {
-            let next = slots.next_multiple_of(processes).min(SLOTS_MAX / processes * processes);
-            return Err(format!(
-                "cannot divide {} among {processes} processes: slots is the total; write {next}, or remove slots",
-                count(slots.into(), "slot")
-            ));
-        }
-        if self.kill_after.is_some() && self.processes != Some(slots) {
-            return Err(format!(
-                "cannot kill a process after a deadline, because it may serve other Hits; set processes to {slots}, or remove \
-                 --kill-after (kill_after in the layout)"
-            ));
-        }
-        if let Some(minimum) = self.min_processes.filter(|minimum| *minimum > processes) {
-            return Err(format!(
-                "cannot keep {minimum} processes, because the pool has at most {processes}; raise --processes, or lower \
-                 --min-processes (min_processes in the layout)"
-            ));
-        }
-        if self.shrink_after.is_some() && self.min_processes.is_none() {
-            return Err(
-                "cannot shrink the pool, because it has no minimum; add --min-processes (min_processes in the layout), or remove \
-                 --shrink-after"
-                    .to_owned(),
-            );
-        }
-        Ok(slots)
-    }
-}
-
 /// The address of a server that already runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerAddress {
@@ -344,37 +262,68 @@ impl Handler {
         is_same_program && one.framing == other.framing
     }
 
-    /// Changes how the worker keeps its server. Returns false if it starts none.
-    pub fn override_upkeep(&mut self, new: Upkeep) -> bool {
-        let Self::Server(Server {
-            source: ServerSource::Started { upkeep, .. },
-            ..
-        }) = self
-        else {
-            return false;
-        };
-        *upkeep = new.or(*upkeep);
-        true
+    /// Whether it is a server that the worker starts.
+    pub fn is_started_server(&self) -> bool {
+        matches!(self, Self::Server(server) if server.address().is_none())
     }
 
-    /// Gives a server this `--kill-memory`.
+    /// How the worker keeps its server; `None`: it starts none.
+    pub fn upkeep_mut(&mut self) -> Option<&mut Upkeep> {
+        match self {
+            Self::Server(Server {
+                source: ServerSource::Started { upkeep, .. },
+                ..
+            }) => Some(upkeep),
+            _ => None,
+        }
+    }
+
+    /// Gives these settings to a server that the worker starts.
     ///
     /// # Errors
-    /// If there is a limit, and the worker starts no process for this handler.
-    pub fn limit_memory(&mut self, kill_memory: Option<u64>) -> Result<(), String> {
-        let is_started = self.override_upkeep(Upkeep {
-            kill_memory,
-            ..Upkeep::default()
-        });
+    /// If they limit the memory, but the worker starts no process for this handler.
+    pub fn set_upkeep(&mut self, new: Upkeep) -> Result<(), String> {
+        if let Some(upkeep) = self.upkeep_mut() {
+            *upkeep = new;
+            return Ok(());
+        }
+        if new.kill_memory.is_none() {
+            return Ok(());
+        }
         let what = match self {
             Self::Builtin(_) => "a builtin",
-            Self::Server(_) if !is_started => "a server that zhit only connects to",
+            Self::Server(_) => "a server that zhit only connects to",
             _ => return Ok(()),
         };
-        let text = format!(
+        Err(format!(
             "cannot limit the memory of {what}; name a program, or remove --kill-memory (kill_memory in the layout)"
-        );
-        kill_memory.map_or(Ok(()), |_| Err(text))
+        ))
+    }
+
+    /// The [`Command`](Self::Command) or [`Shell`](Self::Shell) that it starts; `None`: it starts no program.
+    pub fn started_program(&self) -> Option<&Self> {
+        match self {
+            Self::Command(_) | Self::Shell(_) => Some(self),
+            Self::Coprocess { program, .. }
+            | Self::Server(Server {
+                source: ServerSource::Started { program, .. },
+                ..
+            }) => Some(program),
+            _ => None,
+        }
+    }
+
+    /// # Errors
+    /// If zhit does not start this handler, and so cannot put it into a sandbox.
+    pub fn check_sandbox(&self) -> Result<(), String> {
+        let why = match self {
+            Self::Builtin(builtin) => format!("the builtin {builtin} is part of zhit; name a program"),
+            Self::Server(server) if server.address().is_some() => {
+                "zhit only connects to this server; let zhit start it".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(format!("cannot use a sandbox: {why}, or remove the sandbox"))
     }
 
     /// A server that already runs.
@@ -439,36 +388,7 @@ impl Handler {
 }
 
 /// The keys of a handler that is neither a list of words nor a text for the shell.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Named {
-    #[serde(default, deserialize_with = "optional::<OneOf<Builtin>, _>")]
-    builtin: Option<Builtin>,
-    #[serde(default, deserialize_with = "optional::<Handler, _>")]
-    server: Option<Handler>,
-    #[serde(default, deserialize_with = "optional::<ServerAddress, _>")]
-    connect: Option<ServerAddress>,
-    #[serde(default, deserialize_with = "optional::<AtLeastOne, _>")]
-    max_hits: Option<u32>,
-    #[serde(default, deserialize_with = "optional::<bool, _>")]
-    stop_first: Option<bool>,
-    #[serde(default, deserialize_with = "optional::<Count<1, SLOTS_MAX>, _>")]
-    processes: Option<u32>,
-    #[serde(default, deserialize_with = "optional::<Count<0, SLOTS_MAX>, _>")]
-    min_processes: Option<u32>,
-    #[serde(default, deserialize_with = "optional::<Span, _>")]
-    shrink_after: Option<Duration>,
-    #[serde(default, deserialize_with = "optional::<MemoryBytes, _>")]
-    max_memory: Option<u64>,
-    #[serde(default, deserialize_with = "optional::<MemoryBytes, _>")]
-    kill_memory: Option<u64>,
-    #[serde(default, deserialize_with = "optional::<SpanOrZero, _>")]
-    kill_after: Option<Duration>,
-    #[serde(default, deserialize_with = "optional::<bool, _>")]
-    plain_output: Option<bool>,
-    #[serde(default, deserialize_with = "optional::<bool, _>")]
-    preload: Option<bool>,
-}
+static KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| key_names(&["builtin", "server", "connect"], Key::Server));
 
 impl Kind for Handler {
     type Value = Self;
@@ -504,23 +424,23 @@ impl Kind for Handler {
         Ok(Self::Command(command))
     }
 
-    fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
-        let named = Named::deserialize(MapAccessDeserializer::new(keys))?;
-        let upkeep = Upkeep {
-            processes: named.processes,
-            min_processes: named.min_processes,
-            shrink_after: named.shrink_after,
-            max_hits: named.max_hits,
-            max_memory: named.max_memory,
-            kill_memory: named.kill_memory,
-            stops_first: named.stop_first.unwrap_or(false),
-            kill_after: named.kill_after,
-            has_plain_output: named.plain_output.unwrap_or(false),
-            preloads: named.preload.unwrap_or(false),
-        };
-        let has_upkeep =
-            upkeep != Upkeep::default() || named.stop_first.or(named.plain_output).or(named.preload).is_some();
-        match (named.builtin, named.server, named.connect, has_upkeep) {
+    fn of_keys<'de, A: MapAccess<'de>>(mut map: A) -> Result<Self, A::Error> {
+        let mut builtin = None;
+        let mut server = None;
+        let mut connect = None;
+        let mut settings = SettingKeys::default();
+        let mut reader = KeyReader::new(&KEYS);
+        while let Some(name) = reader.next(&mut map)? {
+            match name {
+                "builtin" => builtin = optional::<OneOf<Builtin>>(map.next_value()?),
+                "server" => server = optional::<Self>(map.next_value()?),
+                "connect" => connect = optional::<ServerAddress>(map.next_value()?),
+                setting => settings.read(setting, &mut map)?,
+            }
+        }
+        let upkeep = settings.values.upkeep;
+        let has_upkeep = !settings.is_empty();
+        match (builtin, server, connect, has_upkeep) {
             (Some(builtin), None, None, false) => Ok(Self::Builtin(builtin)),
             (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, _) => Ok(Self::started(program, upkeep)),
             (None, None, Some(address), false) => Ok(Self::connected(address)),

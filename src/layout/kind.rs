@@ -90,6 +90,14 @@ pub(super) fn is_stored() -> bool {
     IS_STORED.get()
 }
 
+/// Reads the text of a value in a layout.
+pub(super) fn read_key<K: Kind>(text: &str) -> Result<K::Value, String> {
+    match K::read(text) {
+        Err(cause) if is_stored() => K::stored(text).ok_or(cause),
+        result => result,
+    }
+}
+
 /// A value of this kind, for serde.
 pub(super) struct Parsed<K: Kind>(pub(super) K::Value);
 
@@ -115,8 +123,7 @@ impl<'de, K: Kind> Visitor<'de> for Reader<K> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<K::Value, E> {
-        let stored = || K::stored(text).filter(|_| is_stored());
-        K::read(text).or_else(|cause| stored().ok_or(cause)).map_err(E::custom)
+        read_key::<K>(text).map_err(E::custom)
     }
 
     visit_scalars!(self, value => self.visit_str(&value.to_string()));

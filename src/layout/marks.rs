@@ -73,7 +73,7 @@ impl Marks {
 
 /// A `request_end` or `reply_end`. Its quotes and white space belong to the program's language, so they are kept.
 #[derive(Debug)]
-pub struct EndText;
+pub(super) struct EndText;
 
 impl Kind for EndText {
     type Value = String;

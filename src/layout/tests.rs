@@ -59,7 +59,7 @@ fn the_examples_are_read() {
     let read = |cluster| parse("examples.yaml", text, Some(cluster)).unwrap();
     let desk = read("desk");
     assert!(desk.hosts.is_empty(), "one host, whatever its name");
-    let render = &desk.pools["render"];
+    let render = &desk.pools["render"].settings.worker;
     assert_eq!((render.slots, render.grace), (Some(4), Some(Duration::from_secs(30))));
     assert!(matches!(
         &desk.pools["sessions"].handler,
@@ -230,7 +230,7 @@ fn doubtful_values_are_errors_only_in_new_layouts() {
     let pool = &layouts["a"].pools["p"];
     let path = ServerAddress::Path("http://localhost:80".into());
     assert_eq!(pool.handler, Handler::connected(path));
-    assert_eq!(pool.grace, Some(Duration::from_secs(13_150_080)));
+    assert_eq!(pool.settings.worker.grace, Some(Duration::from_secs(13_150_080)));
     assert!(parse("l", text, None).is_err(), "the next layout is new again");
     assert!(parse_stored("l", "cluster: a\nclient: {wait: 5}\n").is_err());
 }
@@ -338,4 +338,48 @@ fn layouts_keep_the_digests_that_releases_computed() {
         let digests: Vec<String> = layouts.values().map(hex).collect();
         assert_eq!(digests.join(" "), expected.trim_end(), "{name}");
     }
+}
+
+/// No layout can say this yet. It stands for a key that a later release adds.
+#[test]
+fn a_newer_setting_changes_the_digest_with_its_value_and_its_pool() {
+    let plain = parse("l", "cluster: a\npools: {b: {handler: [bc]}, c: {handler: [bc]}}", None).unwrap();
+    let digest = |pool: &str, max_memory: u64| {
+        let mut layout = plain.clone();
+        layout.pools.get_mut(pool).unwrap().settings.upkeep.max_memory = Some(max_memory);
+        layout.digest()
+    };
+    let gib = 1 << 30;
+    let digests = [plain.digest(), digest("b", gib), digest("b", gib + 1), digest("c", gib)];
+    assert_eq!(std::collections::BTreeSet::from(digests).len(), digests.len());
+}
+
+/// A declaration that was copied from another one could still name that one's field.
+#[test]
+fn each_setting_has_a_field_of_its_own() {
+    for setting in Setting::all() {
+        let mut settings = Settings::default();
+        let mut samples = ["true", "1", "1s", "2MB"].into_iter();
+        let is_read = samples.any(|sample| setting.read_flag(&mut settings, sample.as_ref()).is_ok());
+        assert!(is_read, "no sample fits {}", setting.name);
+        let given: Vec<&str> = settings.given().map(|setting| setting.name).collect();
+        assert_eq!(given, [setting.name]);
+        // A handler keeps nothing else of its keys.
+        if matches!(setting.key, Key::Server | Key::PoolOrServer) {
+            assert_ne!(settings.upkeep, Upkeep::default(), "{}", setting.name);
+        }
+    }
+}
+
+#[test]
+fn false_and_empty_lists_override_a_merged_key() {
+    let settings = |keys: &str| {
+        let base = "{sandbox: true, allow_network: true, allow_env: [A], slots: 2}";
+        let text = format!("cluster: a\npools: {{b: {{handler: [cat], {keys}, <<: {base}}}}}");
+        parse("l", &text, None).unwrap().pools["b"].settings.clone()
+    };
+    let overridden = settings("allow_network: false, allow_env: []");
+    assert_eq!(overridden.sandbox(), Some(&Allowed::default()));
+    assert_eq!(settings("sandbox: false").sandbox(), None);
+    assert_eq!(settings("slots: null").worker.slots, Some(2));
 }

@@ -1,4 +1,4 @@
-//! The options of a worker. `cli/flags/worker.rs` fills them from the flags and the layout.
+//! The options of a worker. `cli/resolve.rs` fills them from the flags and the layout.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,7 +11,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{Allowed, Handler, Place, Recording};
+use crate::layout::{Allowed, Handler, Place, Recording, Settings};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 
@@ -49,6 +49,8 @@ pub struct WorkerOptions {
     pub timing: Timing,
     /// Name of its pool.
     pub pool: String,
+    /// Its flags, combined with the keys of its pool. Read a setting here unless a field below has its resolved value.
+    pub settings: Settings,
     /// Number of slots, 1 to [`SLOTS_MAX`](crate::layout::SLOTS_MAX).
     pub slots: u32,
     /// Further slots, for which the limit of open files has [no room](slots_max).

@@ -106,10 +106,11 @@ impl Reloads {
         if is_changed || !is_layout_only {
             worker.servers.set(&options.handler, options.grace);
         }
-        let limits = |options: &WorkerOptions| (options.grace, options.timeout_max, options.kill_memory);
         options.warn_of_memory_limit();
         let has_layout = options.place.layout.is_some();
-        let is_same = limits(&before) == limits(&options) && before.handler == options.handler;
+        let is_same = before.handler == options.handler
+            && before.timeout_max == options.timeout_max
+            && !before.settings.needs_reload(&options.settings);
         worker.set_options(options);
         worker.program.forget_failure();
         // Log only now, because a script that reads the log may send its next request at once.
@@ -149,6 +150,21 @@ impl Reloads {
     }
 }
 
+/// The settings for which [`changes_after_restart`] compares the resolved options instead. For example, `slots` has a default that
+/// depends on `processes`.
+const COMPARED_AS_OPTIONS: [&str; 10] = [
+    "access_log",
+    "crashes",
+    "record",
+    "record_failed",
+    "record_raised",
+    "record_max",
+    "on_broadcast",
+    "broadcast_to_server",
+    "slots",
+    "processes",
+];
+
 /// The options that differ and cannot change in a running worker, as text: "slots 4 (now 2)".
 fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String {
     let values = |options: &WorkerOptions| {
@@ -182,8 +198,19 @@ fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String 
             ("patience", span(options.timing.patience)),
         ]
     };
-    let both = values(now).into_iter().zip(values(wanted));
-    let changed = both.filter(|(now, wanted)| now != wanted);
-    let texts = changed.map(|((what, now), (_, wanted))| format!("{what} {wanted} (now {now})"));
-    texts.collect::<Vec<_>>().join(", ")
+    let mut texts = Vec::new();
+    for ((what, now), (_, wanted)) in values(now).into_iter().zip(values(wanted)) {
+        if now != wanted {
+            texts.push(format!("{what} {wanted} (now {now})"));
+        }
+    }
+    for difference in now.settings.restart_differences(&wanted.settings) {
+        if !COMPARED_AS_OPTIONS.contains(&difference.name) {
+            texts.push(format!(
+                "{} {} (now {})",
+                difference.name, difference.next, difference.now
+            ));
+        }
+    }
+    texts.join(", ")
 }

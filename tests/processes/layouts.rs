@@ -416,3 +416,20 @@ fn check_prints_json() {
         assert!(object["kind"] == "check" && object["pools"] == 1, "{text}");
     }
 }
+
+#[test]
+fn check_refuses_a_sandbox_that_every_worker_refuses() {
+    let host = Host::new();
+    let layout = "cluster: default\npools:\n  a: {handler: [cat], sandbox: true, allow_write: [/tmp, .]}\n  b: {handler: [cat]}\n";
+    let cause = "cannot let the sandbox write \".\"";
+    let check = host.zhit(&["check", "-"]).stdin(layout).run();
+    check.code(2).says(&format!(":3:58: pools.a.allow_write: {cause}"));
+
+    let file = host.room().join("sandbox.yaml");
+    fs::write(&file, layout).expect("a layout");
+    let worker = host.zhit(&["worker", "--pool", "a", "--layout"]).arg(&file);
+    worker.run().code(2).says(cause);
+    // Other commands can still use the layout.
+    let client = host.zhit(&["client", "--local", "x", "--layout"]).arg(&file);
+    client.run().code(0);
+}

@@ -1,0 +1,144 @@
+//! Combines a worker's flags with the keys of its pool, for `zhit worker` and `zhit serve`. A flag comes first, then the key, then the
+//! default.
+
+use std::path::{Path, PathBuf};
+
+use zhit_core::protocol::{Timing, limits};
+
+use crate::layout::{Allowed, Handler, Key, Layout, Place, Pool, Settings, Source};
+use crate::os::{descriptors_max, memory};
+use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
+
+/// The keys of its pool that apply to a worker. `names_handler`: whether the command line replaces the pool's handler.
+pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handler: bool, place: &Place) -> Settings {
+    let Some(pool) = pool else {
+        return Settings::default();
+    };
+    let mut keys = pool.settings.clone();
+    if names_handler {
+        keys.clear(|setting| setting.belongs_to_handler);
+    }
+    // A builtin may stand in for the pool's handler in a test.
+    if matches!(handler, Handler::Builtin(_)) {
+        keys.upkeep.kill_memory = None;
+    }
+    // Another server than the layout's may not know broadcasts, and would run them as requests.
+    if !pool.handler.is_same_server(handler) {
+        keys.worker.broadcast_to_server = false;
+    }
+    for path in keys.records.paths_mut() {
+        *path = place.layout_directory().join(&path);
+    }
+    keys
+}
+
+/// Applies the flags to the [inherited keys](inherited_keys), and checks the result for this handler.
+pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) -> Result<Settings, String> {
+    flags.worker.check_broadcasts(handler, Source::Flags)?;
+    if !handler.is_started_server()
+        && let Some(setting) = flags.given().find(|setting| setting.key == Key::Server)
+    {
+        return Err(format!("--{} works only with --server -- CMD", setting.flag.long));
+    }
+    let mut settings = merge(flags, keys);
+    handler.set_upkeep(settings.upkeep)?;
+    if settings.upkeep.kill_memory.is_some() && !memory::can_measure() {
+        let text = "cannot limit the memory: /proc does not show the memory and the children of processes here, as in gVisor; \
+                    remove --kill-memory (kill_memory in the layout)";
+        return Err(text.to_owned());
+    }
+    if settings.worker.has_no_deadlines && !matches!(handler, Handler::Server(_)) {
+        return Err("--no-deadlines needs --server or --connect".to_owned());
+    }
+    settings.worker.grace.get_or_insert(limits::GRACE);
+    for path in settings.records.paths_mut() {
+        *path = absolute(path)?;
+    }
+    Ok(settings)
+}
+
+/// Of two settings that exclude each other, the flag for either one replaces both keys.
+fn merge(flags: &Settings, mut keys: Settings) -> Settings {
+    if flags.records.record.is_some() || flags.records.record_failed.is_some() {
+        keys.records.record = None;
+        keys.records.record_failed = None;
+    }
+    if flags.worker.on_broadcast.is_some() || flags.worker.broadcast_to_server {
+        keys.worker.on_broadcast = None;
+        keys.worker.broadcast_to_server = false;
+    }
+    keys.apply(flags);
+    keys
+}
+
+/// The options of a worker in the pool `name`, with these [`settings`].
+pub(super) fn worker_options(
+    settings: Settings,
+    place: Place,
+    name: String,
+    handler: Handler,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<WorkerOptions, String> {
+    let slots = handler.upkeep().slots(settings.worker.slots)?;
+    let used_slots = slots.min(slots_max(&handler, descriptors_max()));
+    settings.records.check(Source::Flags)?;
+    let pool = layout.pools.get(&name);
+    let here = layout.hosts.get(&place.host);
+    let mut guests = layout.principals();
+    guests.retain(|_, guest| guest.may_use(&name));
+    Ok(WorkerOptions {
+        direct: here.and_then(|host| Some((host.remote_here(&place.host)?, host.direct_ports.clone()?))),
+        guests: guests.into_keys().collect(),
+        place,
+        timing,
+        pool: name,
+        slots: used_slots,
+        unused_slots: slots - used_slots,
+        grace: settings.worker.grace.unwrap_or(limits::GRACE),
+        has_no_deadlines: settings.worker.has_no_deadlines,
+        sandbox: sandbox(&settings, &handler)?,
+        handler,
+        lacks_handler: false,
+        timeout_max: pool.and_then(|pool| pool.timeout),
+        client_wait: pool.and_then(|pool| pool.listen.as_ref()?.wait).or(layout.client.wait),
+        kill_memory: settings.upkeep.kill_memory,
+        record: settings.records.recording(),
+        access_log: settings.records.access_log.clone(),
+        crashes: settings.records.crashes.clone().or_else(crashes_of_service),
+        on_broadcast: on_broadcast(&settings),
+        elects: true,
+        settings,
+    })
+}
+
+/// The rights of this handler's sandbox; `None`: it has none.
+pub(super) fn sandbox(settings: &Settings, handler: &Handler) -> Result<Option<Allowed>, String> {
+    settings.check_needs_no_sandbox(Source::Flags)?;
+    let Some(allowed) = settings.sandbox() else {
+        return Ok(None);
+    };
+    handler.check_sandbox()?;
+    allowed.check_here()?;
+    Ok(Some(allowed.clone()))
+}
+
+fn on_broadcast(settings: &Settings) -> OnBroadcast {
+    match &settings.worker.on_broadcast {
+        Some(command) => OnBroadcast::Command(command.clone()),
+        None if settings.worker.broadcast_to_server => OnBroadcast::Servers,
+        None => OnBroadcast::Stats,
+    }
+}
+
+/// The absolute path, for messages to people who are elsewhere.
+pub(super) fn absolute(path: &Path) -> Result<PathBuf, String> {
+    std::path::absolute(path).map_err(|error| format!("cannot use the path {}: {error}", path.display()))
+}
+
+/// systemd names the directories of `StateDirectory=`, which survive a reboot.
+fn crashes_of_service() -> Option<PathBuf> {
+    let state = std::env::split_paths(&std::env::var_os("STATE_DIRECTORY")?).next()?;
+    let is_writable = rustix::fs::access(&state, rustix::fs::Access::WRITE_OK).is_ok();
+    is_writable.then(|| state.join("crashes"))
+}

@@ -1,0 +1,141 @@
+//! The settings of a pool, which flags and layout keys share.
+//!
+//! Each setting is a field and a [`Setting`] in one of the files below. The flag, the key, merging, the advice of `zhit check`, reloads
+//! and the digest all follow from that declaration.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `program`, `worker`, `server`, `records`, `sandbox` | the settings, and the rules for combining them |
+//! | `declaration` | what a declaration can say |
+//! | `field` | reads, copies and describes a value of any type |
+//! | `keys` | reads settings from a layout; `cli/flags/settings.rs` reads them from flags |
+
+mod declaration;
+mod field;
+mod keys;
+mod program;
+mod records;
+mod sandbox;
+mod server;
+mod worker;
+
+use std::sync::LazyLock;
+
+pub use declaration::{Change, Key, Listing, Role, Setting};
+pub use field::{Shape, Syntax};
+pub(super) use keys::{KeyReader, SettingKeys, key_names};
+pub use program::ProgramSettings;
+pub use records::{Kept, RecordSettings, Recording};
+pub use sandbox::Allowed;
+pub use server::Upkeep;
+pub use worker::WorkerSettings;
+
+/// All declarations, in the order of `--help`.
+static GROUPS: LazyLock<[Vec<Setting>; 5]> = LazyLock::new(|| {
+    [
+        program::declarations(),
+        worker::declarations(),
+        server::declarations(),
+        records::declarations(),
+        sandbox::declarations(),
+    ]
+});
+
+/// The values of all settings. A setting is *set* unless it is `None`, false or empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// For a program that is not a server.
+    pub program: ProgramSettings,
+    /// For the worker itself.
+    pub worker: WorkerSettings,
+    /// The number and lifetime of processes.
+    pub upkeep: Upkeep,
+    /// The files that a worker writes.
+    pub records: RecordSettings,
+    /// Whether programs run in a sandbox.
+    pub has_sandbox: bool,
+    /// What that sandbox allows.
+    pub allowed: Allowed,
+}
+
+/// Where the user wrote some settings. An error names either flags or keys accordingly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// On the command line.
+    Flags,
+    /// In a layout.
+    Layout,
+}
+
+/// A setting that has changed, with both values as text for people.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The name of the setting.
+    pub name: &'static str,
+    /// The current value.
+    pub now: String,
+    /// The new value.
+    pub next: String,
+}
+
+impl Setting {
+    /// All settings, in the order of `--help`.
+    pub fn all() -> impl Iterator<Item = &'static Self> {
+        GROUPS.iter().flatten()
+    }
+}
+
+impl Settings {
+    /// The settings that are set.
+    pub fn given(&self) -> impl Iterator<Item = &'static Setting> {
+        Setting::all().filter(|setting| setting.field.is_set(self))
+    }
+
+    /// Applies the settings that are set in `other`. Lists are extended, and other values are replaced.
+    pub fn apply(&mut self, other: &Self) {
+        for setting in other.given() {
+            setting.field.apply(other, self);
+        }
+    }
+
+    /// Unsets the chosen settings.
+    pub fn clear(&mut self, is_chosen: impl Fn(&Setting) -> bool) {
+        for setting in Setting::all().filter(|setting| is_chosen(setting)) {
+            setting.field.copy(&Self::default(), self);
+        }
+    }
+
+    /// Unsets the settings that make no difference, so that layouts with the same meaning are equal.
+    pub(super) fn normalize(&mut self) {
+        self.program.normalize();
+        self.records.normalize();
+        if !self.has_sandbox {
+            self.allowed = Allowed::default();
+        }
+    }
+
+    /// Whether a setting that a reload applies has another value in `next`.
+    pub fn needs_reload(&self, next: &Self) -> bool {
+        let mut reloaded = Setting::all().filter(|setting| setting.change == Change::Reload);
+        reloaded.any(|setting| !setting.field.is_equal(self, next))
+    }
+
+    /// The changes in `next` that need a restart. Those of the sandbox come first, because they block all others.
+    pub fn restart_differences(&self, next: &Self) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        for setting in GROUPS.iter().rev().flatten() {
+            if setting.change != Change::Restart {
+                continue;
+            }
+            let difference = Difference {
+                name: setting.name,
+                now: setting.describe(self),
+                next: setting.describe(next),
+            };
+            if difference.now != difference.next {
+                differences.push(difference);
+            }
+        }
+        differences
+    }
+}

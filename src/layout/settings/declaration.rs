@@ -1,0 +1,208 @@
+//! Everything that zhit knows about one setting of a pool.
+
+use std::ffi::OsStr;
+
+use super::Settings;
+use super::field::{Field, Shape, Syntax};
+
+/// A command that can have a setting's flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// `zhit worker`.
+    Worker,
+    /// `zhit serve`.
+    Serve,
+    /// `zhit client --local`.
+    Local,
+}
+
+/// Where a layout has a setting's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Key {
+    /// Among the keys of the pool.
+    Pool,
+    /// Beside `server` in the handler. The setting works only for a server that zhit starts, and its field must be in `Upkeep`.
+    Server,
+    /// In both places; the handler's key wins. The field must be in `Upkeep`.
+    PoolOrServer,
+    /// There is only a flag.
+    Nowhere,
+}
+
+/// How a changed key reaches a running worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A reload applies it to new Hits.
+    Reload,
+    /// The worker reads it only when it starts.
+    Restart,
+}
+
+/// Which help lists a flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// `-h` and `--help`.
+    Short,
+    /// Only `--help`.
+    Long,
+    /// Neither.
+    Hidden,
+}
+
+/// The defaults for the settings in one file.
+pub(super) struct Group {
+    pub(super) heading: Option<&'static str>,
+    pub(super) roles: &'static [Role],
+    pub(super) key: Key,
+    pub(super) belongs_to_handler: bool,
+}
+
+impl Group {
+    /// Declares a setting. `name` is its key, and with hyphens its flag.
+    pub(super) fn setting(&self, name: &'static str, change: Change, field: Box<dyn Field>) -> Setting {
+        Setting {
+            name,
+            field,
+            change,
+            key: self.key,
+            belongs_to_handler: self.belongs_to_handler,
+            default: None,
+            flag: Flag {
+                long: name.replace('_', "-"),
+                roles: self.roles,
+                heading: self.heading,
+                listing: Listing::Long,
+                help: "",
+                details: None,
+                conflicts_with: None,
+                requires: None,
+            },
+        }
+    }
+}
+
+/// The declaration of a setting.
+pub struct Setting {
+    /// Its key, and the id of its flag.
+    pub name: &'static str,
+    /// Whether a change needs a reload or a restart.
+    pub change: Change,
+    /// Where a layout has it.
+    pub key: Key,
+    /// Whether it describes the pool's own handler. A worker that names another program does not inherit such a key.
+    pub belongs_to_handler: bool,
+    /// Its flag.
+    pub flag: Flag,
+    pub(super) field: Box<dyn Field>,
+    /// How a list of changes shows it when it is unset.
+    default: Option<String>,
+}
+
+/// The flag of a setting.
+pub struct Flag {
+    /// Its name, without the leading hyphens.
+    pub long: String,
+    /// The commands that have it.
+    pub roles: &'static [Role],
+    /// Its section in the help.
+    pub heading: Option<&'static str>,
+    /// Which help lists it.
+    pub listing: Listing,
+    /// The first line of its help.
+    pub help: &'static str,
+    /// The further paragraphs of `--help`.
+    pub details: Option<&'static str>,
+    /// The id of a flag that excludes it.
+    pub conflicts_with: Option<&'static str>,
+    /// The id of a flag that it needs.
+    pub requires: Option<&'static str>,
+}
+
+// The optional parts of a declaration.
+impl Setting {
+    pub(super) fn help(mut self, help: &'static str) -> Self {
+        self.flag.help = help;
+        self
+    }
+
+    pub(super) fn details(mut self, details: &'static str) -> Self {
+        self.flag.details = Some(details);
+        self
+    }
+
+    pub(super) fn listing(mut self, listing: Listing) -> Self {
+        self.flag.listing = listing;
+        self
+    }
+
+    pub(super) fn heading(mut self, heading: Option<&'static str>) -> Self {
+        self.flag.heading = heading;
+        self
+    }
+
+    pub(super) fn roles(mut self, roles: &'static [Role]) -> Self {
+        self.flag.roles = roles;
+        self
+    }
+
+    pub(super) fn conflicts_with(mut self, id: &'static str) -> Self {
+        self.flag.conflicts_with = Some(id);
+        self
+    }
+
+    pub(super) fn requires(mut self, id: &'static str) -> Self {
+        self.flag.requires = Some(id);
+        self
+    }
+
+    pub(super) fn key(mut self, key: Key) -> Self {
+        self.key = key;
+        self
+    }
+
+    /// Workers of the pool inherit the key even if they name another program.
+    pub(super) fn for_any_handler(mut self) -> Self {
+        self.belongs_to_handler = false;
+        self
+    }
+
+    /// The value that applies when the setting is unset. Writing this value out then does not ask for a restart.
+    pub(super) fn shown_default(mut self, text: String) -> Self {
+        self.default = Some(text);
+        self
+    }
+}
+
+impl Setting {
+    /// Whether it is a switch, a value or a list.
+    pub fn shape(&self) -> Shape {
+        self.field.shape()
+    }
+
+    /// How its flag's value is written.
+    pub fn syntax(&self) -> Syntax {
+        self.field.syntax()
+    }
+
+    /// Stores one value of its flag.
+    ///
+    /// # Errors
+    /// If the value is invalid.
+    pub fn read_flag(&self, settings: &mut Settings, text: &OsStr) -> Result<(), String> {
+        self.field.read_flag(settings, text)
+    }
+
+    /// Its value as the digest hashes it.
+    pub(in crate::layout) fn exact_value(&self, settings: &Settings) -> String {
+        self.field.exact(settings)
+    }
+
+    /// Its value, for people.
+    pub(super) fn describe(&self, settings: &Settings) -> String {
+        let texts = self.field.describe(settings);
+        if texts.is_empty() {
+            return self.default.as_deref().unwrap_or("none").to_owned();
+        }
+        texts.join(", ")
+    }
+}

@@ -1,0 +1,204 @@
+//! The settings for the files that a worker writes: its access log, records and crash reports.
+
+use std::path::{Path, PathBuf};
+
+use zhit_core::text::human::size;
+use zhit_core::text::quoted;
+
+use super::Source;
+use super::declaration::{Change, Group, Key, Listing, Role, Setting};
+use super::field::{SettingKind, switch, value};
+use crate::layout::kind::Kind;
+use crate::layout::scalars::parse_bytes;
+
+const MIB: u64 = 1024 * 1024;
+
+/// The name of an access log that goes to stdout.
+const ACCESS_LOG_STDOUT: &str = "-";
+
+/// Where a worker writes its files, and which Hits it records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecordSettings {
+    /// File for a line about each request, or `-` for stdout.
+    pub access_log: Option<PathBuf>,
+    /// Directory for records of all Hits.
+    pub record: Option<PathBuf>,
+    /// Directory for records of failed Hits.
+    pub record_failed: Option<PathBuf>,
+    /// Whether a raised error counts as a failure for `record_failed`.
+    pub record_raised: bool,
+    /// The largest document that a record has whole.
+    pub record_max: Option<u64>,
+    /// Directory for reports about servers that crash or hang.
+    pub crashes: Option<PathBuf>,
+}
+
+const GROUP: Group = Group {
+    heading: Some("Records"),
+    roles: &[Role::Worker, Role::Serve],
+    key: Key::Pool,
+    belongs_to_handler: false,
+};
+
+pub(super) fn declarations() -> Vec<Setting> {
+    vec![
+        GROUP
+            .setting("access_log", Change::Restart, value::<PathBuf>("FILE", |all| &mut all.records.access_log))
+            .listing(Listing::Short)
+            .help("Log each request as a line of JSON; - means stdout")
+            .details(
+                "Each line records the request's client, sizes, timings and status, plus the end of its stderr if it failed. zhit reopens \
+                 the file after logrotate renames it.",
+            ),
+        GROUP
+            .setting("record", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.record))
+            .conflicts_with("record_failed")
+            .help("Record the requests and replies of each Hit in this directory, for zhit client --replay")
+            .details(
+                "The files contain all of your users' data, and only you can read them. zhit keeps up to 10,000 files, 1 GiB in total, for \
+                 7 days. Replies are truncated at 1 MiB.",
+            ),
+        GROUP
+            .setting("record_failed", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.record_failed))
+            .help("Like --record, but keep only Hits that were lost or had a failed request"),
+        GROUP
+            .setting("record_raised", Change::Restart, switch(|all| &mut all.records.record_raised))
+            .help("With --record-failed, also keep Hits in which a method raised an error"),
+        GROUP
+            .setting("record_max", Change::Restart, value::<RecordBytes>("SIZE", |all| &mut all.records.record_max))
+            .shown_default(size(Recording::DOCUMENT_BYTES))
+            .help("Largest document that a record keeps whole [default: 64MiB]")
+            .details(
+                "A request may be 1 MiB larger to fit its other arguments, and a Hit may be twice this size plus 16 MiB. If four such Hits \
+                 exceed 1 GiB, zhit keeps that much instead.",
+            ),
+        GROUP
+            .setting("crashes", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.crashes))
+            .help("Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]")
+            .details(
+                "A report lists the stacks of all threads and the Hits that the server served. It can contain user data. zhit keeps 100 \
+                 reports for 90 days. Under systemd, the default is crashes in the unit's state directory, if it has one.",
+            ),
+    ]
+}
+
+impl RecordSettings {
+    /// # Errors
+    /// If the settings for records contradict each other, or lack a directory.
+    pub fn check(&self, source: Source) -> Result<(), &'static str> {
+        if self.record.is_some() && self.record_failed.is_some() {
+            return Err("\"record\" also keeps failed Hits: remove it, or \"record_failed\"");
+        }
+        let needs_records = self.record_raised || self.record_max.is_some();
+        if needs_records && self.recording().is_none() {
+            return Err(match source {
+                Source::Flags => "--record-raised and --record-max need records: add --record-failed DIR",
+                Source::Layout => "\"record_raised\" and \"record_max\" need records: add record_failed: DIR",
+            });
+        }
+        Ok(())
+    }
+
+    /// The Hits to record.
+    pub fn recording(&self) -> Option<Recording> {
+        let mut recording = Recording::of(self.record.clone(), self.record_failed.clone())?;
+        if self.record_raised && recording.kept == Kept::Failed {
+            recording.kept = Kept::FailedOrRaised;
+        }
+        if let Some(bytes) = self.record_max {
+            recording.document_bytes = bytes;
+        }
+        Some(recording)
+    }
+
+    /// The paths that are set, except for an access log on stdout.
+    pub fn paths_mut(&mut self) -> Vec<&mut PathBuf> {
+        let mut paths = Vec::new();
+        if self.access_log.as_deref() != Some(Path::new(ACCESS_LOG_STDOUT)) {
+            paths.extend(&mut self.access_log);
+        }
+        paths.extend(&mut self.record);
+        paths.extend(&mut self.record_failed);
+        paths.extend(&mut self.crashes);
+        paths
+    }
+
+    pub(super) fn normalize(&mut self) {
+        if self.record.is_some() {
+            self.record_raised = false;
+        }
+        if self.record_max == Some(Recording::DOCUMENT_BYTES) {
+            self.record_max = None;
+        }
+    }
+}
+
+/// The Hits that a worker records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recording {
+    /// The directory of the files.
+    pub dir: PathBuf,
+    /// The Hits whose files stay.
+    pub kept: Kept,
+    /// The largest document that a record has whole.
+    pub document_bytes: u64,
+}
+
+/// The Hits whose records stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kept {
+    /// Each Hit.
+    All,
+    /// Hits that were lost, or had a failed request.
+    Failed,
+    /// These, and Hits in which a method has raised an error.
+    FailedOrRaised,
+}
+
+impl Recording {
+    /// The default of `--record-max`.
+    pub const DOCUMENT_BYTES: u64 = 64 * MIB;
+
+    /// Records of `all` Hits or of `failed` ones in that directory, if there is one.
+    pub fn of(all: Option<PathBuf>, failed: Option<PathBuf>) -> Option<Self> {
+        let kept = if all.is_some() { Kept::All } else { Kept::Failed };
+        let document_bytes = Self::DOCUMENT_BYTES;
+        all.or(failed).map(|dir| Self {
+            dir,
+            kept,
+            document_bytes,
+        })
+    }
+
+    /// Most bytes of a request: a document, and the other arguments of its call.
+    pub const fn request_bytes(&self) -> u64 {
+        self.document_bytes + MIB
+    }
+
+    /// Most bytes of a Hit.
+    pub const fn hit_bytes(&self) -> u64 {
+        2 * self.document_bytes + 16 * MIB
+    }
+}
+
+/// The value of `--record-max`.
+struct RecordBytes;
+
+impl Kind for RecordBytes {
+    type Value = u64;
+    const EXPECTED: &'static str = "a size, such as 200MiB";
+
+    fn parse(text: &str) -> Result<u64, String> {
+        let refuse = |why| format!("invalid size {}: {why}", quoted(text));
+        match parse_bytes(text).map_err(refuse)? {
+            bytes if (1_000_000..=1024 * MIB).contains(&bytes) => Ok(bytes),
+            _ => Err(refuse("write a size from 1MB to 1GiB, such as 200MiB")),
+        }
+    }
+}
+
+impl SettingKind for RecordBytes {
+    fn describe(value: &u64) -> String {
+        size(*value)
+    }
+}

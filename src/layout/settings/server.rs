@@ -1,0 +1,158 @@
+//! The settings for the processes of a server that the worker starts.
+
+use std::time::Duration;
+
+use zhit_core::text::human::count;
+
+use super::declaration::{Change, Group, Key, Listing, Role, Setting};
+use super::field::{switch, value};
+use crate::layout::handler::SLOTS_MAX;
+use crate::layout::scalars::{AtLeastOne, Count, MemoryBytes, Span, SpanOrZero};
+
+/// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Upkeep {
+    /// `None`: one process, which never belongs to a Hit.
+    pub processes: Option<u32>,
+    /// So many processes stay, and the others run only on demand; `None`: all stay.
+    pub min_processes: Option<u32>,
+    /// Such a process ends after this time without a Hit.
+    pub shrink_after: Option<Duration>,
+    /// After this number of Hits, the worker replaces a process.
+    pub max_hits: Option<u32>,
+    /// The same for a process that has more resident bytes.
+    pub max_memory: Option<u64>,
+    /// The worker kills a process that allocates more bytes.
+    pub kill_memory: Option<u64>,
+    /// The old process ends before the new one starts, because both cannot run at the same time.
+    pub stops_first: bool,
+    /// How long a process that belongs to its Hit may go on after a deadline.
+    pub kill_after: Option<Duration>,
+    /// The output of the processes reaches stderr unchanged, and not as lines of the log.
+    pub has_plain_output: bool,
+    /// A template loads the code once, and each process is a copy of it.
+    pub preloads: bool,
+}
+
+const GROUP: Group = Group {
+    heading: Some("Server processes"),
+    roles: &[Role::Worker, Role::Serve],
+    key: Key::Server,
+    belongs_to_handler: true,
+};
+
+pub(super) fn declarations() -> Vec<Setting> {
+    vec![
+        GROUP
+            .setting("processes", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.upkeep.processes))
+            .shown_default(1.to_string())
+            .listing(Listing::Short)
+            .help("Keep N processes of CMD, which share the slots [default slots: N]")
+            .details(
+                "Each process finds its number in $ZHIT_PROCESS, and its number of slots in $ZHIT_SLOTS. A process with one slot belongs \
+                 to its Hit: a crash or a hang costs only this Hit.",
+            ),
+        GROUP
+            .setting("min_processes", Change::Reload, value::<Count<0, SLOTS_MAX>>("N", |all| &mut all.upkeep.min_processes))
+            .listing(Listing::Short)
+            .help("Keep N processes, even 0; start the rest on demand")
+            .details(
+                "The worker begins with N processes, and at least one. A process's start-up time counts towards --wait, but never towards \
+                 a deadline.",
+            ),
+        GROUP
+            .setting("shrink_after", Change::Reload, value::<Span>("TIME", |all| &mut all.upkeep.shrink_after))
+            .help("With --min-processes: end a process after this time without a Hit [default: 5m]"),
+        GROUP
+            .setting("max_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.upkeep.max_memory))
+            .listing(Listing::Short)
+            .help("Replace a process whose resident memory exceeds this, such as 500MiB")
+            .details(
+                "Its descendants count towards the limit. zhit measures ten times a second, and running Hits finish on the old process.",
+            ),
+        GROUP
+            .setting("kill_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.upkeep.kill_memory))
+            .key(Key::PoolOrServer)
+            .for_any_handler()
+            .listing(Listing::Short)
+            .help("Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost")
+            .details(
+                "This also works for programs that are not servers. A process's descendants count towards the limit and are killed with \
+                 it. Named files do not count, and memory shared between forks counts once. A server that exceeds the limit during \
+                 start-up fails to start.",
+            ),
+        GROUP
+            .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.upkeep.max_hits))
+            .listing(Listing::Short)
+            .help("Replace a process after N Hits, to contain leaks")
+            .details(
+                "Running Hits finish on the old process. It keeps accepting Hits until the new one works, except with one slot in each of \
+                 --processes.",
+            ),
+        GROUP
+            .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.upkeep.kill_after))
+            .help("With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]"),
+        GROUP
+            .setting("preload", Change::Reload, switch(|all| &mut all.upkeep.preloads))
+            .listing(Listing::Short)
+            .help("Load the code once, and fork each process from it")
+            .details(
+                "The process that loads the code is the template. A new process then costs milliseconds, and all processes share the \
+                 loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or zhit.host. Start-up fails if the template holds \
+                 something that the processes cannot share, such as a connection. A reload starts a new template.",
+            ),
+        GROUP
+            .setting("stop_first", Change::Reload, switch(|all| &mut all.upkeep.stops_first))
+            .help("Stop the old server before starting a new one, for when two cannot run at the same time")
+            .details(
+                "Use this if the server needs exclusive use of a lock, a port or a licence. New Hits wait in the meantime, or use another \
+                 worker. Running Hits may finish within --grace.",
+            ),
+        GROUP
+            .setting("plain_output", Change::Reload, switch(|all| &mut all.upkeep.has_plain_output))
+            .help("Pass the output of the server to stderr unchanged, for example lines of JSON")
+            .details(
+                "zhit's own lines then begin with \"zhit: \", and the log level affects only those. Without this flag, zhit adds the time \
+                 and process id to each line from the server, escapes control characters, redacts zhit's secret keys and truncates lines \
+                 at 256 KiB.",
+            ),
+    ]
+}
+
+impl Upkeep {
+    /// The slots of a worker, if the user has asked for `slots`.
+    ///
+    /// # Errors
+    /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would have no effect.
+    pub fn slots(&self, slots: Option<u32>) -> Result<u32, String> {
+        let processes = self.processes.unwrap_or(1);
+        let slots = slots.unwrap_or(processes);
+        if !slots.is_multiple_of(processes) {
+            let next = slots.next_multiple_of(processes).min(SLOTS_MAX / processes * processes);
+            return Err(format!(
+                "cannot divide {} among {processes} processes: slots is the total; write {next}, or remove slots",
+                count(slots.into(), "slot")
+            ));
+        }
+        if self.kill_after.is_some() && self.processes != Some(slots) {
+            return Err(format!(
+                "cannot kill a process after a deadline, because it may serve other Hits; set processes to {slots}, or remove \
+                 --kill-after (kill_after in the layout)"
+            ));
+        }
+        if let Some(minimum) = self.min_processes.filter(|minimum| *minimum > processes) {
+            return Err(format!(
+                "cannot keep {minimum} processes, because the pool has at most {processes}; raise --processes, or lower \
+                 --min-processes (min_processes in the layout)"
+            ));
+        }
+        if self.shrink_after.is_some() && self.min_processes.is_none() {
+            return Err(
+                "cannot shrink the pool, because it has no minimum; add --min-processes (min_processes in the layout), or remove \
+                 --shrink-after"
+                    .to_owned(),
+            );
+        }
+        Ok(slots)
+    }
+}

@@ -1,0 +1,92 @@
+//! The settings for the worker itself: its slots, its patience with programs, and its answers to broadcasts.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use super::Source;
+use super::declaration::{Change, Group, Key, Listing, Role, Setting};
+use super::field::{switch, value};
+use crate::layout::commands::ShellText;
+use crate::layout::handler::{Handler, SLOTS_MAX};
+use crate::layout::scalars::{Count, SpanOrZero};
+
+/// The settings that apply whatever the handler is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WorkerSettings {
+    /// Number of slots of each worker.
+    pub slots: Option<u32>,
+    /// Time for running Hits to finish after SIGTERM, and for a handler between SIGTERM and SIGKILL.
+    pub grace: Option<Duration>,
+    /// The shell command that answers broadcasts.
+    pub on_broadcast: Option<OsString>,
+    /// Whether the server answers broadcasts.
+    pub broadcast_to_server: bool,
+    /// Whether servers have unlimited time.
+    pub has_no_deadlines: bool,
+}
+
+const GROUP: Group = Group {
+    heading: None,
+    roles: &[Role::Worker, Role::Serve],
+    key: Key::Pool,
+    belongs_to_handler: false,
+};
+
+pub(super) fn declarations() -> Vec<Setting> {
+    vec![
+        GROUP
+            .setting("slots", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.worker.slots))
+            .listing(Listing::Short)
+            .help("Number of Hits to serve at the same time, each on its own thread [default: the layout's, or 1]"),
+        GROUP
+            .setting("grace", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.worker.grace))
+            .help("Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]")
+            .details(
+                "The grace period also applies in two other cases. A program that zhit stops, for example at a deadline, receives SIGKILL \
+                 this long after SIGTERM. A server counts as hung if it has not ended a Hit this long after a deadline passed or the \
+                 client disconnected.",
+            ),
+        GROUP
+            .setting("on_broadcast", Change::Restart, value::<ShellText>("TEXT", |all| &mut all.worker.on_broadcast))
+            .help("Shell command that answers zhit broadcast [default: answer with statistics]"),
+        GROUP
+            .setting("broadcast_to_server", Change::Restart, switch(|all| &mut all.worker.broadcast_to_server))
+            .conflicts_with("on_broadcast")
+            .help("Let the server itself answer zhit broadcast")
+            .details(
+                "Each server process receives a connection that begins with the option broadcast (docs/sockets.md). Use this only if your \
+                 server supports that option. Otherwise, it would treat the broadcast as an ordinary request.",
+            ),
+        GROUP
+            .setting("no_deadlines", Change::Restart, switch(|all| &mut all.worker.has_no_deadlines))
+            .key(Key::Nowhere)
+            .help("Wait for the server indefinitely while you debug it")
+            .details(
+                "zhit automatically detects gdb and other debuggers that use ptrace(2). It cannot detect valgrind, pdb or jdb.",
+            ),
+    ]
+}
+
+impl WorkerSettings {
+    /// # Errors
+    /// If it is unclear what answers broadcasts, or this handler should answer them but cannot.
+    pub fn check_broadcasts(&self, handler: &Handler, source: Source) -> Result<(), &'static str> {
+        if !self.broadcast_to_server {
+            return Ok(());
+        }
+        if self.on_broadcast.is_some() {
+            return Err("only one can answer broadcasts: remove \"on_broadcast\" or \"broadcast_to_server\"");
+        }
+        if handler.takes_broadcasts() {
+            return Ok(());
+        }
+        Err(match source {
+            Source::Flags => {
+                "--broadcast-to-server works only with a server that the worker starts, and with its framing zhit: add --server -- CMD"
+            }
+            Source::Layout => {
+                "\"broadcast_to_server\" needs handler: {server: [PROGRAM]} with the framing zhit: use \"on_broadcast\" instead"
+            }
+        })
+    }
+}
