@@ -24,6 +24,7 @@ mod error;
 mod files;
 mod handler;
 mod kind;
+mod lifecycle;
 mod listed;
 mod listen;
 mod marks;
@@ -51,6 +52,7 @@ pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Ends, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
 };
 pub use kind::Kind;
+pub use lifecycle::{Lifecycle, Reuse, has_several_lines};
 pub use listen::{Listen, ListenAddress, Mode};
 pub use marks::Marks;
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};

@@ -152,10 +152,13 @@ impl ClientArgs {
     /// Refuses the flags for the `--handler` if they cannot work.
     fn check_flags_of_handler(&self) -> Result<(), &'static str> {
         let (lacks_handler, has_limit) = (self.handler.is_none(), self.kill_memory.is_some());
+        let program = &self.settings.values.program;
         if lacks_handler && self.framing.is_some() {
             Err("--framing needs a --handler")
         } else if lacks_handler && self.settings.values.mentions_sandbox() {
             Err("a client has a sandbox only with --local --handler; for a pool, give --sandbox to its workers")
+        } else if lacks_handler && (program.init.is_some() || program.interrupts || program.exit_wait.is_some()) {
+            Err("--init, --interrupt and --exit-wait need --local --handler; for a pool, give them to its workers")
         } else if lacks_handler && has_limit {
             Err("a client limits the memory only with --local --handler; for a pool, give --kill-memory to its workers")
         } else if has_limit && !memory::can_measure() {
@@ -236,13 +239,14 @@ pub(super) fn options(
     } else {
         Input::Stdin
     };
-    let handler = match (args.builtin, args.handler) {
+    let mut handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
         (None, Some(text)) => Handler::Shell(text).framed(args.framing, marks, None, None)?,
         (None, None) => Handler::default(),
     };
     let mut settings = args.settings.values;
     settings.upkeep.kill_memory = args.kill_memory;
+    handler.set_lifecycle(&settings)?;
     let options = ClientOptions {
         timing,
         hit,

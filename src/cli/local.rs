@@ -73,7 +73,8 @@ fn run_in(
         pool: options.hit.pool.clone(),
         slots: 1,
         unused_slots: 0,
-        grace: GRACE,
+        // The worker exits right after the Hit, and must not cut `--exit-wait` short.
+        grace: GRACE + settings.program.exit_wait.unwrap_or_default(),
         has_no_deadlines: false,
         handler,
         lacks_handler: false,

@@ -176,6 +176,8 @@ fn handler(value: &Handler) -> String {
             framing,
             warm,
             frame_max,
+            // Its settings are among the newer ones.
+            lifecycle: _,
         } => format!(
             "Coprocess {{ program: {}, framing: {}, warm: {warm}, frame_max: {frame_max} }}",
             handler(program),

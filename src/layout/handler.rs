@@ -12,9 +12,10 @@ use zhit_core::text::Choice;
 use super::commands::{Program, check_shell_command, check_shell_text};
 use super::entries::optional;
 use super::kind::{Kind, Parsed, is_stored};
+use super::lifecycle::{Lifecycle, Reuse, refuse_limits};
 use super::marks::Marks;
 use super::scalars::OneOf;
-use super::settings::{Key, KeyReader, SettingKeys, Upkeep, key_names};
+use super::settings::{Key, KeyReader, SettingKeys, Settings, Upkeep, key_names};
 use crate::net::Address;
 
 /// Most slots of a worker. Each is a thread with its own sockets.
@@ -215,7 +216,7 @@ pub enum Handler {
     Command(Vec<OsString>),
     /// A text for `/bin/sh -c`. It starts for each request. Never empty.
     Shell(OsString),
-    /// A program that starts once for each Hit, and gets one request after the other.
+    /// A program that serves a whole Hit, or several with `--reuse`, and gets one request after the other.
     Coprocess {
         /// [`Command`](Self::Command) or [`Shell`](Self::Shell).
         program: Box<Self>,
@@ -225,6 +226,8 @@ pub enum Handler {
         warm: u32,
         /// Longest request, in bytes (rule S4).
         frame_max: usize,
+        /// How it starts, how long it lives and how it ends.
+        lifecycle: Arc<Lifecycle>,
     },
     /// A server. It gets a connection for each Hit.
     Server(Server),
@@ -300,6 +303,30 @@ impl Handler {
         ))
     }
 
+    /// Gives these settings to a co-process.
+    ///
+    /// # Errors
+    /// If one of them cannot work with this handler.
+    pub fn set_lifecycle(&mut self, settings: &Settings) -> Result<(), String> {
+        if let Self::Coprocess { framing, lifecycle, .. } = self {
+            *lifecycle = Arc::new(Lifecycle::new(settings, Some(framing))?);
+        } else {
+            Lifecycle::new(settings, None)?;
+        }
+        if self.is_started_server() || self.reuse().is_some() {
+            return Ok(());
+        }
+        refuse_limits(settings)
+    }
+
+    /// How a co-process is kept for later Hits; `None`: it is not.
+    pub fn reuse(&self) -> Option<&Reuse> {
+        match self {
+            Self::Coprocess { lifecycle, .. } => lifecycle.reuse.as_ref(),
+            _ => None,
+        }
+    }
+
     /// The [`Command`](Self::Command) or [`Shell`](Self::Shell) that it starts; `None`: it starts no program.
     pub fn started_program(&self) -> Option<&Self> {
         match self {
@@ -353,6 +380,7 @@ impl Handler {
             framing,
             warm: warm.unwrap_or(0),
             frame_max: frame_max.unwrap_or(limits::COPROCESS_REQUEST_BYTES_DEFAULT),
+            lifecycle: Arc::default(),
         };
         if let Some(marks) = marks {
             return match self {

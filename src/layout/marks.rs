@@ -5,6 +5,9 @@ use super::kind::Kind;
 /// Longest `request_end` or `reply_end`. This limits the output that a worker holds back while it looks for the end of a reply.
 const END_BYTES_MAX: usize = 1024;
 
+/// A variable of the program itself, as in exiftool. zhit passes it on unchanged.
+const OWN_STATUS: &str = "${status}";
+
 /// How the requests and replies of an interactive program end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marks {
@@ -47,8 +50,8 @@ impl Marks {
         let cause = if has_mark && !command.contains(Self::MARK) {
             "the program never receives the {mark}; set --request-end (request_end in the layout) to a command that prints it, such as \
              'echo {mark}', or set --reply-end to a fixed line"
-        } else if command.contains(Self::STATUS) {
-            "only the program knows the {status}; in --request-end (request_end in the layout), use its own syntax, such as $?"
+        } else if command.replace(OWN_STATUS, "").contains(Self::STATUS) {
+            "only the program knows the {status}; in --request-end (request_end in the layout), use its own syntax, such as $? or ${status}"
         } else if reply_end.contains('\n') {
             "--reply-end (reply_end in the layout) contains a newline; write only the last line, without its newline"
         } else if reply_end.matches(Self::STATUS).count() > 1 {

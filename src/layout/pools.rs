@@ -83,6 +83,7 @@ impl PoolKeys {
         let marks = settings.program.marks()?;
         let mut handler = handler.framed(self.framing, marks, settings.program.warm, optional(limits.frame_max))?;
         handler.set_upkeep(settings.upkeep)?;
+        handler.set_lifecycle(&settings)?;
         handler.upkeep().slots(settings.worker.slots)?;
         settings.records.check(Source::Layout)?;
         settings.worker.check_broadcasts(&handler, Source::Layout)?;

@@ -433,6 +433,13 @@ impl Hit {
         }
     }
 
+    /// A hint or warning from zhit for the client's stderr. It needs [room](Self::output_room), but does not count as the handler's output.
+    pub fn on_remark(&mut self, text: Bytes) {
+        if self.is_running_for_client() {
+            self.replies.write(Channel::Stderr, text, None);
+        }
+    }
+
     /// The handler's state and progress (rule A2). The next WORKING reports them. If a debugger holds the handler, or no longer
     /// does, the client must know it at once. Otherwise it could give up the request.
     pub fn on_handler_state(&mut self, state: WorkState, progress: Option<&Progress>, out: &mut Vec<Action>) {

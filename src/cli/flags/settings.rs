@@ -22,7 +22,7 @@ pub(in crate::cli) struct SettingArgs<C> {
     command: PhantomData<C>,
 }
 
-/// The ids of the flags that need a server that the worker starts.
+/// The ids of the flags that need a server that the worker starts, or else a program of `--reuse`.
 pub(in crate::cli) fn of_started_server() -> Vec<&'static str> {
     let settings = Setting::all().filter(|setting| setting.key == Key::Server);
     let mut ids: Vec<&str> = settings.map(|setting| setting.name).collect();
@@ -32,7 +32,7 @@ pub(in crate::cli) fn of_started_server() -> Vec<&'static str> {
         "preload" => 2,
         _ => 1,
     });
-    ids.push("broadcast_to_server");
+    ids.extend(["broadcast_to_server", "max_hits", "max_memory", "shrink_after"]);
     ids
 }
 

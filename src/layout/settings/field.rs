@@ -12,6 +12,7 @@ use zhit_core::text::quoted;
 use super::Settings;
 use crate::layout::commands::ShellText;
 use crate::layout::kind::{Kind, read_key};
+use crate::layout::lifecycle::HiddenText;
 use crate::layout::marks::EndText;
 use crate::layout::scalars::{Count, MemoryBytes, Time};
 
@@ -234,6 +235,14 @@ impl SettingKind for MemoryBytes {
 }
 
 impl SettingKind for EndText {
+    const SYNTAX: Syntax = Syntax::ProgramText;
+
+    fn describe(value: &String) -> String {
+        quoted(value)
+    }
+}
+
+impl SettingKind for HiddenText {
     const SYNTAX: Syntax = Syntax::ProgramText;
 
     fn describe(value: &String) -> String {

@@ -1,11 +1,14 @@
 //! The settings for a program that is not a server.
 
+use std::time::Duration;
+
 use zhit_core::protocol::limits::WARM_MAX;
 
 use super::declaration::{Change, Group, Key, Listing, Role, Setting};
 use super::field::{switch, value};
+use crate::layout::lifecycle::HiddenText;
 use crate::layout::marks::{EndText, Marks};
-use crate::layout::scalars::Count;
+use crate::layout::scalars::{Count, SpanOrZero};
 
 /// How a worker runs a program, and talks to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +21,16 @@ pub struct ProgramSettings {
     pub reply_end: Option<String>,
     /// Whether a request fails if the program writes to stderr.
     pub fails_on_stderr: bool,
+    /// The hidden request at each start.
+    pub init: Option<String>,
+    /// Whether the user has asked for `reuse` itself; see [`keeps_program`](Self::keeps_program).
+    pub reuses: bool,
+    /// The hidden request between two Hits.
+    pub reset: Option<String>,
+    /// Whether a deadline or a cancel first sends SIGINT.
+    pub interrupts: bool,
+    /// How long the program may run after the end of its input.
+    pub exit_wait: Option<Duration>,
 }
 
 const GROUP: Group = Group {
@@ -28,6 +41,12 @@ const GROUP: Group = Group {
 };
 
 pub(super) fn declarations() -> Vec<Setting> {
+    let mut all = of_requests();
+    all.extend(of_lifecycle());
+    all
+}
+
+fn of_requests() -> Vec<Setting> {
     vec![
         GROUP
             .setting("warm", Change::Reload, value::<Count<0, WARM_MAX>>("N", |all| &mut all.program.warm))
@@ -42,9 +61,10 @@ pub(super) fn declarations() -> Vec<Setting> {
             .conflicts_with("framing")
             .help("Command after each request, such as 'echo {mark}'")
             .details(
-                "The program starts once for each Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a newline. \
-                 {mark} is a new random number each time. TEXT must make the program print the --reply-end. zhit also sends TEXT once at \
-                 start-up, to skip a banner. docs/shell.md lists the settings for sqlite3, bash, Python and others.\n\n\
+                "One program serves all requests of a Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a \
+                 newline. {mark} is a new random number of 15 digits each time. TEXT must make the program print the --reply-end. If that \
+                 has a {mark}, zhit also sends TEXT once at start-up, to skip a banner; otherwise, use --init. docs/programs.md lists the \
+                 settings for sqlite3, bash, Python and others.\n\n\
                  Anyone who may send requests to an interpreter can run code as the worker's user, so consider --sandbox.",
             ),
         GROUP
@@ -62,7 +82,60 @@ pub(super) fn declarations() -> Vec<Setting> {
     ]
 }
 
+fn of_lifecycle() -> Vec<Setting> {
+    vec![
+        GROUP
+            .setting("init", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.init))
+            .help("Hidden request at each start, to set modes, load libraries or discard a banner")
+            .details(
+                "zhit drops its output, and any banner before it. If the request fails, the program has failed to start. With --framing, \
+                 zhit cannot tell a banner from a reply, so the program must not print one.",
+            ),
+        GROUP
+            .setting("reuse", Change::Reload, switch(|all| &mut all.program.reuses))
+            .roles(&[Role::Worker])
+            .listing(Listing::Short)
+            .help("Keep the program, and its state, for later Hits")
+            .details(
+                "Hits share the program's state, $ZHIT_DIR, background jobs and sandbox. A background job's late output can land in a \
+                 later Hit's reply, and a compromised program sees later Hits.\n\n\
+                 Each slot keeps its own program, which counts towards --warm and is used first. zhit replaces it after a deadline, a \
+                 cancel, an interrupt, a client that left during a request, or any output between requests, but not after a request that \
+                 merely failed. --max-hits, --max-memory and --shrink-after limit its life. This flag needs --request-end, --reply-end or \
+                 --framing lines, netstring or u32.",
+            ),
+        GROUP
+            .setting("reset", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.reset))
+            .roles(&[Role::Worker])
+            .help("Hidden request between two Hits; implies --reuse")
+            .details(
+                "zhit sends it once a Hit has ended, and drops its output. If the request fails or takes longer than --grace, the next Hit \
+                 gets a new program.",
+            ),
+        GROUP
+            .setting("interrupt", Change::Reload, switch(|all| &mut all.program.interrupts))
+            .help("At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers")
+            .details(
+                "The signal goes to the program's process group. If the reply ends within --grace, only that request fails, and the Hit \
+                 continues with its state. Otherwise zhit stops the program. This flag needs a {mark}.",
+            ),
+        GROUP
+            .setting("exit_wait", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.program.exit_wait))
+            .help("How long the program may run after the end of its input [default: 1s]")
+            .details(
+                "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \
+                 that ignores the end of its input, such as exiftool, and more for one that saves its work. A worker that is shutting \
+                 down waits no longer than --grace.",
+            ),
+    ]
+}
+
 impl ProgramSettings {
+    /// Whether the program stays alive for later Hits.
+    pub const fn keeps_program(&self) -> bool {
+        self.reuses || self.reset.is_some()
+    }
+
     /// How requests and replies end; `None`: the program is not interactive.
     ///
     /// # Errors
@@ -72,6 +145,7 @@ impl ProgramSettings {
     }
 
     pub(super) fn normalize(&mut self) {
+        self.reuses = self.keeps_program();
         if self.warm == Some(0) {
             self.warm = None;
         }

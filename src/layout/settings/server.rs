@@ -62,13 +62,16 @@ pub(super) fn declarations() -> Vec<Setting> {
             ),
         GROUP
             .setting("shrink_after", Change::Reload, value::<Span>("TIME", |all| &mut all.upkeep.shrink_after))
-            .help("With --min-processes: end a process after this time without a Hit [default: 5m]"),
+            .key(Key::PoolOrServer)
+            .help("With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]"),
         GROUP
             .setting("max_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.upkeep.max_memory))
+            .key(Key::PoolOrServer)
             .listing(Listing::Short)
             .help("Replace a process whose resident memory exceeds this, such as 500MiB")
             .details(
-                "Its descendants count towards the limit. zhit measures ten times a second, and running Hits finish on the old process.",
+                "Its descendants count towards the limit. zhit measures ten times a second, and running Hits finish on the old process. \
+                 With --reuse, zhit measures the program after each Hit.",
             ),
         GROUP
             .setting("kill_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.upkeep.kill_memory))
@@ -83,11 +86,12 @@ pub(super) fn declarations() -> Vec<Setting> {
             ),
         GROUP
             .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.upkeep.max_hits))
+            .key(Key::PoolOrServer)
             .listing(Listing::Short)
             .help("Replace a process after N Hits, to contain leaks")
             .details(
                 "Running Hits finish on the old process. It keeps accepting Hits until the new one works, except with one slot in each of \
-                 --processes.",
+                 --processes. With --reuse, the program ends with its Nth Hit.",
             ),
         GROUP
             .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.upkeep.kill_after))

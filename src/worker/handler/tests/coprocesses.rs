@@ -34,6 +34,7 @@ impl Served {
             framing,
             warm: 0,
             frame_max: 2 * LONG,
+            lifecycle: Arc::default(),
         };
         Self {
             process: Coprocess::start(&handler, &context(&scratch, &limits), now()).unwrap(),

@@ -1,0 +1,152 @@
+//! How a co-process starts, how long it lives and how it ends.
+
+use std::time::Duration;
+
+use zhit_core::protocol::limits::SHRINK_AFTER;
+
+use super::handler::{Ends, Framing};
+use super::kind::Kind;
+use super::settings::Settings;
+
+/// Longest `init` or `reset`. A longer script belongs in a file that the program loads.
+const HIDDEN_REQUEST_BYTES_MAX: usize = 64 * 1024;
+
+/// The settings for the life of a co-process. By default, it serves one Hit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lifecycle {
+    /// The hidden request at each start.
+    pub init: Option<String>,
+    /// Whether a deadline or a cancel first sends SIGINT.
+    pub interrupts: bool,
+    /// How long the program may run after the end of its input; `None`: the user has not chosen.
+    pub exit_wait: Option<Duration>,
+    /// `None`: the program ends with its Hit.
+    pub reuse: Option<Reuse>,
+}
+
+/// The settings for a program that is kept for later Hits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reuse {
+    /// The hidden request between two Hits.
+    pub reset: Option<String>,
+    /// The program ends after this many Hits.
+    pub max_hits: Option<u32>,
+    /// The program ends if it has more resident bytes after a Hit.
+    pub max_memory: Option<u64>,
+    /// The program ends after this time without a Hit.
+    pub shrink_after: Duration,
+}
+
+impl Lifecycle {
+    /// Combines the settings for a handler with these `ends`; `None`: the handler is not a co-process.
+    ///
+    /// # Errors
+    /// If a setting cannot work with this handler.
+    pub(super) fn new(settings: &Settings, ends: Option<&Ends>) -> Result<Self, String> {
+        let program = &settings.program;
+        let Some(ends) = ends else {
+            let given = [
+                ("reset", program.reset.is_some()),
+                ("reuse", program.reuses),
+                ("init", program.init.is_some()),
+                ("interrupt", program.interrupts),
+                ("exit_wait", program.exit_wait.is_some()),
+            ];
+            return match first_given(&given) {
+                None => Ok(Self::default()),
+                Some(name) => Err(format!(
+                    "cannot use {name}: it is for programs that read one request after another from stdin; add --request-end, \
+                     --reply-end or --framing lines, netstring or u32, or remove it"
+                )),
+            };
+        };
+        let has_mark = matches!(ends, Ends::Marked(marks) if marks.has_mark());
+        if program.interrupts && !has_mark {
+            let text = "cannot use --interrupt (interrupt in the layout): only a {mark} shows that the program has recovered; put one \
+                        in --request-end and --reply-end, or remove it";
+            return Err(text.to_owned());
+        }
+        let multiline = [
+            (
+                "init",
+                program
+                    .init
+                    .as_ref()
+                    .is_some_and(|text| has_several_lines(text.as_bytes())),
+            ),
+            (
+                "reset",
+                program
+                    .reset
+                    .as_ref()
+                    .is_some_and(|text| has_several_lines(text.as_bytes())),
+            ),
+        ];
+        if *ends == Ends::Framed(Framing::Lines)
+            && let Some(name) = first_given(&multiline)
+        {
+            return Err(format!(
+                "cannot send {name}: with --framing lines, a request is a single line; join the lines"
+            ));
+        }
+        let reuse = Reuse {
+            reset: program.reset.clone(),
+            max_hits: settings.upkeep.max_hits,
+            max_memory: settings.upkeep.max_memory,
+            shrink_after: settings.upkeep.shrink_after.unwrap_or(SHRINK_AFTER),
+        };
+        Ok(Self {
+            init: program.init.clone(),
+            interrupts: program.interrupts,
+            exit_wait: program.exit_wait,
+            reuse: program.keeps_program().then_some(reuse),
+        })
+    }
+}
+
+/// Refuses the limits for a process's life, for a handler that is neither a started server nor a kept program.
+pub(super) fn refuse_limits(settings: &Settings) -> Result<(), String> {
+    let given = [
+        ("max_hits", settings.upkeep.max_hits.is_some()),
+        ("max_memory", settings.upkeep.max_memory.is_some()),
+        ("shrink_after", settings.upkeep.shrink_after.is_some()),
+    ];
+    match first_given(&given) {
+        None => Ok(()),
+        Some(name) => Err(format!(
+            "cannot use {name}: it works only with --server -- CMD or with --reuse, because no other process outlives its Hit; add \
+             one of them, or remove it"
+        )),
+    }
+}
+
+/// Whether a request has more than one line. A final newline does not begin another.
+pub fn has_several_lines(request: &[u8]) -> bool {
+    let lines = request.strip_suffix(b"\n").unwrap_or(request);
+    lines.contains(&b'\n')
+}
+
+/// The flag and the key of the first setting that is given, for an error.
+fn first_given(settings: &[(&str, bool)]) -> Option<String> {
+    let (key, _) = settings.iter().find(|(_, is_given)| *is_given)?;
+    Some(format!("--{} ({key} in the layout)", key.replace('_', "-")))
+}
+
+/// An `init` or `reset`. Its quotes and white space belong to the program's language, so they are kept.
+#[derive(Debug)]
+pub(super) struct HiddenText;
+
+impl Kind for HiddenText {
+    type Value = String;
+    const EXPECTED: &'static str = "a quoted string, such as \".mode json\"";
+    const IS_LITERAL: bool = true;
+
+    fn read(text: &str) -> Result<String, String> {
+        if text.len() > HIDDEN_REQUEST_BYTES_MAX {
+            return Err(format!(
+                "the text is longer than {HIDDEN_REQUEST_BYTES_MAX} bytes: let the program load it from a file"
+            ));
+        }
+        Ok(text.to_owned())
+    }
+}
