@@ -83,12 +83,15 @@ raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time, each on its own thread [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, which share the slots [default slots: N]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes: end a process after this time without a Hit [default: 5m]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
@@ -109,6 +112,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server, and open a connection to it for each Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reuse -d 'Keep the program, and its state, for later Hits'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l preload -d 'Load the code once, and fork each process from it'
@@ -152,6 +157,8 @@ u32\t'the length as 4 bytes (big endian), then the bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if it allocates more memory, such as 2GiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
@@ -167,6 +174,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l sandbox -d 'Run the program without your files, variables and network'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, including connections to this host'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
@@ -272,7 +280,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes: end a process after this time without a Hit [default: 5m]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r

@@ -74,6 +74,8 @@ pub struct Outfit {
     pub allows_debuggers: bool,
     /// Its new limit for core files.
     pub core_files: Option<Rlimit>,
+    /// Whether SIGINT gets its default effect even if this process ignores it, as it does after `zhit worker &` in a script.
+    pub resets_sigint: bool,
 }
 
 impl Outfit {
@@ -85,6 +87,7 @@ impl Outfit {
             group_record: None,
             allows_debuggers: false,
             core_files: None,
+            resets_sigint: false,
         }
     }
 }
@@ -129,6 +132,10 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         }
         if let Some(limit) = outfit.core_files {
             let _ = setrlimit(Resource::Core, limit);
+        }
+        if outfit.resets_sigint {
+            // SAFETY: signal(2) takes numbers, and the child has its own table of handlers.
+            unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
         }
         tie(parent, Signal::KILL)?;
         restore_file_limit(file_limit);

@@ -20,7 +20,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-pub use self::coprocess::Coprocess;
+pub use self::coprocess::{Circumstances, Coprocess, Reason};
 pub use self::guard::{Excess, Guard, memory_kills};
 pub use self::leader::{Exit, Leader};
 pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};

@@ -18,6 +18,9 @@ use crate::os::{descriptors_max, memory};
 /// Open files of a worker besides those of its slots.
 const WORKER_FILES: usize = 40;
 
+/// Most programs of `--reuse` that a slot lets exit in the background. Further ones exit during their Hit, and so occupy the slot.
+pub(super) const EXITING_PROGRAMS_MAX: usize = 3;
+
 fn files_of_slot(handler: &Handler) -> usize {
     match handler {
         // Only the connection to the broker. Without room for more, clients reach the slot through the broker.
@@ -28,7 +31,14 @@ fn files_of_slot(handler: &Handler) -> usize {
         Handler::Server(_) => 12,
         // Also pipes. While the process starts, both ends are open.
         Handler::Command(_) | Handler::Shell(_) => 20,
-        Handler::Coprocess { warm, .. } => 20 + 5 * *warm as usize,
+        Handler::Coprocess { warm, lifecycle, .. } => {
+            let exiting = if lifecycle.reuse.is_some() {
+                EXITING_PROGRAMS_MAX
+            } else {
+                0
+            };
+            20 + 5 * (*warm as usize + exiting)
+        }
     }
 }
 
@@ -118,7 +128,11 @@ impl WorkerOptions {
                 "{name} is not below the memory of this host or container ({all}), so the kernel may kill first; lower it"
             );
         }
-        if let Some(max) = self.handler.upkeep().max_memory.filter(|max| *max >= limit).map(size) {
+        let max_memory = self
+            .handler
+            .reuse()
+            .map_or(self.handler.upkeep().max_memory, |reuse| reuse.max_memory);
+        if let Some(max) = max_memory.filter(|max| *max >= limit).map(size) {
             warn!(
                 "{name} is not above --max-memory ({max}), so a server that leaks may be killed before it is replaced; raise it"
             );

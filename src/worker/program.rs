@@ -76,9 +76,14 @@ impl Program {
     pub(super) fn on_failure(&self, now: Moment, error: &io::Error, cause: &str) {
         let is_other_format = error.raw_os_error() == Some(nix::libc::ENOEXEC);
         if is_other_format || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
-            self.lock().failed = Some((cause.to_owned(), now + TRY_AGAIN_AFTER));
-            self.waker.wake();
+            self.on_own_failure(now, cause);
         }
+    }
+
+    /// A start has failed through the program's own fault.
+    pub(super) fn on_own_failure(&self, now: Moment, cause: &str) {
+        self.lock().failed = Some((cause.to_owned(), now + TRY_AGAIN_AFTER));
+        self.waker.wake();
     }
 
     /// Whether new Hits should go to other workers.

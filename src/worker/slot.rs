@@ -7,6 +7,7 @@ mod broker_link;
 mod direct;
 mod factory;
 mod hang_check;
+mod kept_program;
 mod leaving;
 mod listener_link;
 mod page_io;
@@ -14,5 +15,6 @@ mod remains;
 mod runner;
 mod served;
 mod thread;
+mod warm_programs;
 
 pub(super) use thread::SlotThread;

@@ -18,6 +18,12 @@ pub(super) struct Reported {
 }
 
 impl Reported {
+    /// Forgets the reports about an earlier request.
+    pub(super) fn forget(&mut self) {
+        self.progress = None;
+        self.failure = None;
+    }
+
     /// Handles a line.
     pub(super) fn on_line(&mut self, line: &str) {
         if self.parse_line(line).is_none() {

@@ -171,7 +171,7 @@ impl Leader {
     }
 
     /// Sends a signal to the group, or only to the leader if it has joined another group.
-    fn signal_group(&self, signal: Signal) {
+    pub(super) fn signal_group(&self, signal: Signal) {
         if !self.is_reaped && rustix::process::kill_process_group(self.pid, signal).is_err() {
             let _ = rustix::process::kill_process(self.pid, signal);
         }

@@ -243,14 +243,25 @@ pub(super) struct Lines {
     outlet: Outlet,
     /// The start of an incomplete line.
     line: Vec<u8>,
+    /// Whether any bytes have arrived since [`take_activity`](Self::take_activity).
+    has_activity: bool,
 }
 
 impl Lines {
     /// The worker's end, and the end for the process.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
-        let line = Vec::new();
-        Ok((Self { outlet, line }, theirs))
+        let lines = Self {
+            outlet,
+            line: Vec::new(),
+            has_activity: false,
+        };
+        Ok((lines, theirs))
+    }
+
+    /// Whether any bytes have arrived since the last call, or a line is still incomplete.
+    pub(super) fn take_activity(&mut self) -> bool {
+        std::mem::take(&mut self.has_activity) || !self.line.is_empty()
     }
 
     /// The pipe.
@@ -269,6 +280,7 @@ impl Lines {
             let Some((bytes, _)) = self.outlet.read(LINES_READ_BYTES) else {
                 break;
             };
+            self.has_activity = true;
             self.split(&bytes, &mut take);
         }
         if !self.outlet.is_open() && !self.line.is_empty() {

@@ -100,7 +100,7 @@ impl Process {
             .transpose()?;
         command.env("ZHIT_DIR", dir);
         set_environment(&mut command, context);
-        match Self::spawn(&mut command, notes::name_of(handler), cell, context, now) {
+        match Self::spawn(&mut command, handler, cell, context, now) {
             Ok(process) => {
                 context.program.inspect(|program| program.forget_failure());
                 Ok(process)
@@ -117,7 +117,7 @@ impl Process {
 
     fn spawn(
         command: &mut Command,
-        name: String,
+        handler: &Handler,
         cell: Option<Cell>,
         context: &RequestContext<'_>,
         now: Moment,
@@ -128,11 +128,12 @@ impl Process {
         let (control, lines) = Lines::new()?;
         let outfit = Outfit {
             group_record: context.group_record.clone(),
+            resets_sigint: matches!(handler, Handler::Coprocess { lifecycle, .. } if lifecycle.interrupts),
             ..Outfit::of([input, output, errors, lines])
         };
         let leader = Leader::start(command, outfit, cell)?;
         Ok(Self {
-            name,
+            name: notes::name_of(handler),
             guard: leader.guard(context.kill_memory)?,
             leader,
             stdin,
@@ -161,6 +162,29 @@ impl Process {
             Phase::Ended(exit) => Some(exit),
             Phase::Running | Phase::Draining(..) => None,
         }
+    }
+
+    /// How the process itself exited, even if the rest of its group still runs.
+    pub(super) const fn leader_exit(&self) -> Option<Exit> {
+        match self.phase {
+            Phase::Draining(exit, _) | Phase::Ended(exit) => Some(exit),
+            Phase::Running => None,
+        }
+    }
+
+    /// Sends SIGINT to its process group.
+    pub(super) fn interrupt(&self) {
+        self.leader.signal_group(Signal::INT);
+    }
+
+    /// The resident memory of the process and of all that it has started.
+    pub(super) fn resident_bytes(&self) -> u64 {
+        self.leader.resident_bytes()
+    }
+
+    /// Whether it has written to file descriptor 3 since the last call.
+    pub(super) fn take_control_activity(&mut self) -> bool {
+        self.control.take_activity()
     }
 
     /// Whether [`stop`](RunningHandler::stop) was called, or the deadline has passed.

@@ -62,6 +62,8 @@ pub struct TurnResult {
     pub taken: u64,
     /// The reply and standard error, in pieces of at most [`CHUNK_BYTES_MAX`] bytes.
     pub output: Vec<(Channel, Bytes)>,
+    /// Hints and warnings from zhit for the client's stderr. They share the room with `output`, and precede it so as not to split a line.
+    pub remarks: String,
     /// The end of the request, of the handler, or of both.
     pub end: Option<End>,
 }
@@ -94,6 +96,11 @@ pub trait RunningHandler: Send {
 
     /// The Hit is over and no request runs: gives the handler time to exit.
     fn retire(&mut self, _now: Moment) {}
+
+    /// Ends the running request for a client that stays. Most handlers must be [stopped](Self::stop) for that.
+    fn cancel(&mut self, now: Moment, grace: Duration) {
+        self.stop(now, Status::Cancelled, grace);
+    }
 
     /// Ends the handler: sends SIGTERM to its process group, and SIGKILL after the grace. A later call can shorten the
     /// grace. With no grace, output without room is lost. A running request ends with the status `why` of the first

@@ -7,8 +7,8 @@ use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use super::framing::Decoded;
 use crate::layout::Marks;
 
-/// The smallest mark. A mark has 18 digits: digits need no quotes in any language, and this many fit into a signed 64-bit integer.
-const MARK_MIN: u64 = 10_u64.pow(17);
+/// The smallest mark. A mark has 15 digits: digits need no quotes in any language, and this many survive a conversion to a double.
+const MARK_MIN: u64 = 10_u64.pow(14);
 
 /// Longest `{status}`: a sign and the digits of a 32-bit number.
 const STATUS_BYTES_MAX: usize = 11;

@@ -10,11 +10,11 @@ use zhit_core::text::Choice as _;
 use super::framing::{self, Decoded, Decoder};
 use super::process::Process;
 use super::scanner::Scanner;
-use crate::layout::{AnyFraming, Ends};
+use crate::layout::{AnyFraming, Ends, Marks};
 use crate::os::random_key;
 
 /// How often to check whether a co-process waits for input instead of replying.
-const HINT_AFTER: Duration = Duration::from_secs(2);
+pub(super) const HINT_AFTER: Duration = Duration::from_secs(2);
 
 enum Reader {
     Framed(Decoder),
@@ -25,7 +25,7 @@ enum Reader {
 pub(super) struct SentRequest {
     seq: u64,
     /// The request with its framing, until the program is ready for it.
-    pub(super) unwritten: Option<Bytes>,
+    unwritten: Option<Bytes>,
     frame_bytes: u64,
     reader: Reader,
     /// Whether a part of the reply has arrived.
@@ -36,25 +36,69 @@ pub(super) struct SentRequest {
 
 impl SentRequest {
     /// Frames a request, or returns the reason why that fails.
-    pub(super) fn new(now: Moment, ends: &Ends, seq: u64, mut body: Vec<u8>) -> Result<Self, String> {
-        let (reader, frame) = match ends {
-            Ends::Framed(framing) => (Reader::Framed(Decoder::new(*framing)), framing::encode(*framing, body)?),
+    pub(super) fn new(now: Moment, ends: &Ends, seq: u64, body: Vec<u8>) -> Result<Self, String> {
+        Ok(Self {
+            seq,
+            hint_at: Some(now + HINT_AFTER),
+            ..Self::framed(ends, body)?
+        })
+    }
+
+    /// A request that zhit sends by itself.
+    pub(super) fn hidden(ends: &Ends, text: &str) -> Result<Self, String> {
+        Self::framed(ends, text.into())
+    }
+
+    /// The end command without a request.
+    pub(super) fn mark_alone(marks: &Marks) -> Result<Self, String> {
+        Self::marked(marks, Vec::new())
+    }
+
+    fn framed(ends: &Ends, mut body: Vec<u8>) -> Result<Self, String> {
+        match ends {
+            Ends::Framed(framing) => {
+                let frame = framing::encode(*framing, body)?;
+                Ok(Self::of(Reader::Framed(Decoder::new(*framing)), frame))
+            }
             Ends::Marked(marks) => {
                 if !body.ends_with(b"\n") {
                     body.push(b'\n');
                 }
-                let scanner = Scanner::ask(marks, random_key()?.number(), &mut body);
-                (Reader::Marked(scanner), body.into())
+                Self::marked(marks, body)
             }
-        };
-        Ok(Self {
-            seq,
+        }
+    }
+
+    fn marked(marks: &Marks, mut input: Vec<u8>) -> Result<Self, String> {
+        let scanner = Scanner::ask(marks, random_key()?.number(), &mut input);
+        Ok(Self::of(Reader::Marked(scanner), input.into()))
+    }
+
+    fn of(reader: Reader, frame: Bytes) -> Self {
+        Self {
+            seq: 0,
             frame_bytes: frame.len() as u64,
             unwritten: Some(frame),
             reader,
             has_begun: false,
-            hint_at: Some(now + HINT_AFTER),
-        })
+            hint_at: None,
+        }
+    }
+
+    /// Writes the request if the process is done with the previous one. Returns whether this call wrote it.
+    pub(super) fn write(&mut self, process: &mut Process) -> bool {
+        if process.has_unread() || !process.stdin.wants_more() || process.is_stopping() {
+            return false;
+        }
+        let Some(frame) = self.unwritten.take() else {
+            return false;
+        };
+        process.stdin.send(frame);
+        true
+    }
+
+    pub(super) const fn is_written(&self) -> bool {
+        self.unwritten.is_none()
     }
 
     /// Whether output can be the reply, because the process has read a part of the request.
@@ -83,11 +127,9 @@ impl SentRequest {
         }
     }
 
-    /// Explains, at most once, why the process may be waiting for more input instead of replying.
-    pub(super) fn hint(&mut self, now: Moment, process: &Process) -> Option<String> {
-        self.hint_at.take_if(|at| *at <= now)?;
+    /// Explains why the process may be waiting for more input instead of replying; `None`: it is not.
+    pub(super) fn hint(&self, process: &Process) -> Option<String> {
         if !process.waits_for_input() {
-            self.hint_at = Some(now + HINT_AFTER);
             return None;
         }
         let (name, seq) = (&process.name, self.seq);
@@ -97,11 +139,6 @@ impl SentRequest {
                 "has read request {seq}, has not replied, and waits for more input: each request needs a reply, unless the worker uses \
                  --request-end"
             ),
-            Reader::Marked(_) if self.unwritten.is_some() => {
-                "has not answered the end command at start-up, and waits for more input: --request-end must make it print --reply-end and \
-                 a newline to stdout"
-                    .to_owned()
-            }
             Reader::Marked(_) => format!(
                 "has read request {seq}, has not ended its reply, and waits for more input: an open quote or a command that reads stdin, \
                  such as cat, may have swallowed the end command (--request-end)"

@@ -1,129 +1,131 @@
-//! Starts the handlers of a slot: a new process, a builtin, or a co-process that was started in advance (`--warm`).
+//! Provides the handlers of a slot: a new process, a builtin, a program that an earlier Hit has left (`--reuse`), or one that was started
+//! in advance (`--warm`).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::warn;
+use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId};
 
+use super::kept_program::KeptProgram;
+use super::warm_programs::WarmPrograms;
 use crate::layout::Handler;
+use crate::net::Poll;
 use crate::os::clock;
 use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
 use crate::worker::options::WorkerOptions;
-use crate::worker::scratch::Scratch;
-use crate::worker::shared::{Order, Worker};
+use crate::worker::shared::Worker;
 
-/// How often the warm co-processes are checked. A co-process that exits at once is replaced only this often.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The answer to a Hit that needs a handler.
+pub(super) enum Provided {
+    /// A handler for one request.
+    Single(Box<dyn RunningHandler>),
+    /// A handler for the whole Hit.
+    Coprocess(Box<Coprocess>),
+    /// The kept program is still running `--reset`. Ask again when that has ended.
+    Later,
+}
 
-/// How long to wait before a used co-process is replaced. Starting another one at once would slow down the first reply.
-const REPLACE_AFTER: Duration = Duration::from_millis(5);
-
-/// A handler, or the reason why it could not be started.
-type StartResult = Result<Box<dyn RunningHandler>, String>;
-
-/// Starts handlers, and keeps some warm.
-#[derive(Default)]
+/// Starts handlers, and owns the programs that have no Hit.
 pub(super) struct HandlerFactory {
-    /// The warm co-processes, the oldest first.
-    processes: VecDeque<Coprocess>,
-    /// The options with which they were started.
-    options: Option<Arc<WorkerOptions>>,
-    started: u64,
-    /// When to check them next; `None`: at once.
-    check_at: Option<Moment>,
+    worker: Arc<Worker>,
+    slot: SlotId,
+    kept: KeptProgram,
+    warm: WarmPrograms,
 }
 
 impl HandlerFactory {
-    /// Starts the handler for a Hit that has none, or returns the reason why that fails.
-    pub(super) fn start(
-        &mut self,
-        options: &Arc<WorkerOptions>,
-        worker: &Worker,
-        context: &RequestContext<'_>,
-    ) -> StartResult {
+    pub(super) fn new(worker: &Arc<Worker>, slot: SlotId) -> Self {
+        Self {
+            worker: Arc::clone(worker),
+            slot,
+            kept: KeptProgram::new(Arc::clone(worker), slot),
+            warm: WarmPrograms::new(Arc::clone(worker), slot),
+        }
+    }
+
+    /// The handler for a Hit that has none. If it cannot be started, it fails its request with the reason.
+    pub(super) fn provide(&mut self, options: &Arc<WorkerOptions>, context: &RequestContext<'_>) -> Provided {
         let now = clock::now();
-        match &options.handler {
+        let provided = match &options.handler {
             // The slot has connected before it accepted the Hit, and the connection serves the whole Hit.
             Handler::Server(_) => Err("the connection to the server has ended".to_owned()),
-            Handler::Coprocess { .. } => {
-                self.check_at = Some(now + REPLACE_AFTER);
-                self.drop_outdated(options);
-                while let Some(mut spare) = self.processes.pop_front() {
-                    if spare.is_usable(now) {
-                        // Rule O2: record the handler before it gets any input.
-                        let file = worker.presence.file().slot(context.slot.number);
-                        file.set_group(spare.pid().unwrap_or(0), spare.started_at);
-                        return Ok(Box::new(spare));
-                    }
-                }
-                Ok(Box::new(Coprocess::start(&options.handler, context, now)?))
-            }
-            handler => Ok(handler::start(handler, context, now)),
-        }
-    }
-
-    /// Ends co-processes that were started with other options. After SIGHUP, even the same program may be a new
-    /// version.
-    fn drop_outdated(&mut self, options: &Arc<WorkerOptions>) {
-        if !self.options.as_ref().is_some_and(|known| Arc::ptr_eq(known, options)) {
-            self.processes.clear();
-            self.options = Some(Arc::clone(options));
-        }
-    }
-
-    /// Ends all warm co-processes.
-    pub(super) fn clear(&mut self) {
-        self.processes.clear();
-        self.check_at = None;
-    }
-
-    /// Drops co-processes that have exited or are outdated, and starts one if some are missing.
-    pub(super) fn keep_warm(&mut self, worker: &Worker, slot: SlotId) {
-        let options = worker.latest_options();
-        let warm = match options.handler {
-            Handler::Coprocess { warm: warm @ 1.., .. } if !worker.has_order(Order::Drain) => warm as usize,
-            _ => return self.clear(),
+            Handler::Coprocess { .. } => self.provide_coprocess(now, options, context),
+            handler => Ok(Provided::Single(handler::start(handler, context, now))),
         };
-        let now = clock::now();
-        if self.check_at.is_some_and(|at| now < at) {
-            return;
+        provided.unwrap_or_else(|cause| Provided::Single(handler::not_started(cause)))
+    }
+
+    fn provide_coprocess(
+        &mut self,
+        now: Moment,
+        options: &Arc<WorkerOptions>,
+        context: &RequestContext<'_>,
+    ) -> Result<Provided, String> {
+        self.kept.turn(now);
+        if self.kept.is_resetting() {
+            return Ok(Provided::Later);
         }
-        self.drop_outdated(&options);
-        let before = self.processes.len();
-        let too_large = self.processes.iter().find_map(Coprocess::memory_note);
-        self.processes.retain_mut(|spare| spare.is_usable(now));
-        let has_lost_some = self.processes.len() < before;
-        if let Some(note) = too_large {
-            warn!(%slot, "before its first request, {note}; raise the limit");
-        } else if has_lost_some {
-            warn!(%slot, "a warm handler has exited, or has written something, before its first request");
-        }
-        self.check_at = Some(now + CHECK_EVERY);
-        if has_lost_some || self.processes.len() >= warm {
-            return;
-        }
-        self.started += 1;
-        let scratch = Arc::new(Scratch::new(worker.presence.scratch(), slot, "ahead-", &self.started));
-        let context = RequestContext {
-            kill_memory: options.kill_memory,
-            program: Some(&worker.program),
-            group_record: worker.presence.file().slot(slot.number).group_ahead(),
-            ..worker.request_context(slot, &scratch, options.grace)
-        };
-        match Coprocess::start(&options.handler, &context, now) {
-            Ok(spare) => {
-                self.processes.push_back(spare);
-                // More may be missing, so check again in the next turn.
-                self.check_at = None;
+        let spare = self.kept.take(options).or_else(|| self.warm.take(now, options));
+        let program = match spare {
+            Some(spare) => spare,
+            // It may outlive this Hit, so it must get nothing that belongs to the Hit.
+            None if options.handler.reuse().is_some() => self.warm.start(now, options)?,
+            None => {
+                let program = Coprocess::start(&options.handler, context, now)?;
+                return Ok(Provided::Coprocess(Box::new(program)));
             }
-            Err(note) => warn!(%slot, "{note}"),
+        };
+        // Rule O2: record the handler before it gets any input.
+        let file = self.worker.presence.file().slot(self.slot.number);
+        file.set_group(program.pid().unwrap_or(0), program.started_at);
+        Ok(Provided::Coprocess(Box::new(program)))
+    }
+
+    /// Takes the program of a Hit that is over, or returns it if it must end with that Hit.
+    pub(super) fn keep(&mut self, program: Box<Coprocess>, options: &Arc<WorkerOptions>) -> Result<(), Box<Coprocess>> {
+        self.kept.keep(clock::now(), program, options)
+    }
+
+    /// Whether a Hit would have to wait for `--reset`.
+    pub(super) fn is_resetting(&self) -> bool {
+        self.kept.is_resetting()
+    }
+
+    /// Whether programs that have served Hits are still exiting.
+    pub(super) fn has_exiting_programs(&self) -> bool {
+        self.kept.has_exiting_programs()
+    }
+
+    /// Lets the programs without a Hit work.
+    pub(super) fn turn(&mut self, now: Moment) {
+        self.kept.turn(now);
+        self.warm.turn(now);
+    }
+
+    /// Starts a missing warm program. `expects_return`: the current Hit's program will be kept, and so counts as one.
+    pub(super) fn keep_warm(&mut self, expects_return: bool) {
+        let reused = usize::from(expects_return || self.kept.has_program());
+        self.warm.replenish(reused);
+    }
+
+    /// Ends all programs without a Hit, because the worker's grace is over.
+    pub(super) fn abandon(&mut self, now: Moment, grace: Duration) {
+        self.warm.clear();
+        self.kept.abandon(now, grace);
+    }
+
+    pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
+        for program in self.kept.programs().chain(self.warm.initializing()) {
+            program.wait_for(usize::MAX, poll);
         }
     }
 
-    /// When to check the warm co-processes next.
-    pub(super) const fn next_deadline(&self) -> Option<Moment> {
-        self.check_at
+    /// When the next turn is due. No warm program starts while a request `is_running`.
+    pub(super) fn next_deadline(&self, is_running: bool) -> Option<Moment> {
+        let programs = self.kept.programs().chain(self.warm.initializing());
+        let turn_at = programs.filter_map(RunningHandler::next_deadline).min();
+        let check_at = if is_running { None } else { self.warm.check_at() };
+        earliest(turn_at, check_at)
     }
 }

@@ -4,14 +4,16 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use humantime::format_duration;
 use tracing::warn;
 use zhit_core::protocol::message::{State, WorkState};
+use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::page::Reserved;
 use zhit_core::slot::{Action, End, Hit, Next};
 use zhit_core::state::Step;
 
-use super::factory::HandlerFactory;
+use super::factory::{HandlerFactory, Provided};
 use super::hang_check::HangCheck;
 use super::remains::Remains;
 use crate::layout::{Handler, Recording};
@@ -20,7 +22,7 @@ use crate::os::fault::Point;
 use crate::os::{clock, fault};
 use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
-use crate::worker::handler::{self, RequestContext, RunningHandler, TurnResult};
+use crate::worker::handler::{Coprocess, RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::{HitClient, Journal};
 use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
@@ -45,24 +47,47 @@ enum HitHandler {
     Connecting(Connecting),
     /// A connection to a server, for the whole Hit.
     Server(Box<ServerConnection>),
-    /// A program, a co-process or a builtin.
-    Own(Box<dyn RunningHandler>),
+    /// A program or a builtin, for one request.
+    Single(Box<dyn RunningHandler>),
+    /// A program for the whole Hit.
+    Coprocess(Box<Coprocess>),
+    /// A request waits until the kept program has answered `--reset`, or has been replaced.
+    AwaitingReset(WaitingRequest),
+}
+
+/// A request that has started, but has no handler yet.
+#[derive(Clone, Copy)]
+struct WaitingRequest {
+    seq: u64,
+    timeout: Option<Duration>,
+    timeout_at: Option<Moment>,
 }
 
 impl HitHandler {
     fn get(&self) -> Option<&dyn RunningHandler> {
         match self {
-            Self::None | Self::Connecting(_) => None,
+            Self::None | Self::Connecting(_) | Self::AwaitingReset(_) => None,
             Self::Server(connection) => Some(&**connection),
-            Self::Own(handler) => Some(&**handler),
+            Self::Single(handler) => Some(&**handler),
+            Self::Coprocess(program) => Some(&**program),
         }
     }
 
     fn get_mut(&mut self) -> Option<&mut dyn RunningHandler> {
         match self {
-            Self::None | Self::Connecting(_) => None,
+            Self::None | Self::Connecting(_) | Self::AwaitingReset(_) => None,
             Self::Server(connection) => Some(&mut **connection),
-            Self::Own(handler) => Some(&mut **handler),
+            Self::Single(handler) => Some(&mut **handler),
+            Self::Coprocess(program) => Some(&mut **program),
+        }
+    }
+
+    /// The handler, if it runs in this worker or as its child.
+    fn into_own(self) -> Option<Box<dyn RunningHandler>> {
+        match self {
+            Self::Single(handler) => Some(handler),
+            Self::Coprocess(program) => Some(program),
+            _ => None,
         }
     }
 
@@ -108,7 +133,7 @@ impl Runner {
             handler: HitHandler::None,
             result: TurnResult::default(),
             batch_until: None,
-            factory: HandlerFactory::default(),
+            factory: HandlerFactory::new(&worker, slot),
             remains: Remains::default(),
             hang_check: HangCheck::new(worker.options.timing),
             scratch: None,
@@ -277,7 +302,12 @@ impl Runner {
 
     /// Starts a request, and its handler if the Hit has none.
     pub(super) fn start(&mut self, hit: &mut Hit, seq: u64, timeout: Option<Duration>) {
-        let timeout = self.limit(timeout);
+        self.journal.iter_mut().for_each(Journal::on_request);
+        self.begin(hit, seq, self.limit(timeout));
+    }
+
+    /// Gives a started request to the Hit's handler, unless it must wait for one.
+    fn begin(&mut self, hit: &mut Hit, seq: u64, timeout: Option<Duration>) {
         let (worker, options, slot, key) = (&self.worker, &self.options, self.slot, hit.key());
         let new_scratch = || Arc::new(Scratch::new(worker.presence.scratch(), slot, "", &key));
         let context = RequestContext {
@@ -290,20 +320,45 @@ impl Runner {
             program: Some(&worker.program),
             ..worker.request_context(slot, self.scratch.get_or_insert_with(new_scratch), options.grace)
         };
-        if self.handler.get().is_none() {
-            let started = self.factory.start(options, worker, &context);
-            self.handler = HitHandler::Own(started.unwrap_or_else(handler::not_started));
-        }
         let began_at = hit.running().map_or_else(clock::now, |(_, began_at, _)| began_at);
-        if let Some(handler) = self.handler.get_mut() {
-            handler.begin(&context, began_at);
+        if self.handler.get().is_none() {
+            self.handler = match self.factory.provide(options, &context) {
+                Provided::Single(handler) => HitHandler::Single(handler),
+                Provided::Coprocess(program) => HitHandler::Coprocess(program),
+                Provided::Later => HitHandler::AwaitingReset(WaitingRequest {
+                    seq,
+                    timeout,
+                    timeout_at: timeout.map(|timeout| began_at + timeout),
+                }),
+            };
         }
-        self.journal.iter_mut().for_each(Journal::on_request);
+        let Some(handler) = self.handler.get_mut() else { return };
+        handler.begin(&context, began_at);
         // Give the handler its request at once, so that it works while this thread does the rest.
         self.feed(hit, 0);
         let has_queue =
             matches!(self.options.handler, Handler::Coprocess { .. }) && hit.has_unread() && self.result.end.is_none();
         self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
+    }
+
+    /// Fails a request that waits for `--reset` at its deadline, and begins it once the reset has ended.
+    fn await_reset(&mut self, hit: &mut Hit) {
+        let HitHandler::AwaitingReset(request) = self.handler else {
+            return;
+        };
+        if request.timeout_at.is_some_and(|at| at <= clock::now()) {
+            let limit = format_duration(request.timeout.unwrap_or_default());
+            let note = format!("the deadline of {limit} passed while the program was still running --reset");
+            self.fail_waiting_request(Status::Deadline, note);
+        } else if !self.factory.is_resetting() {
+            self.begin(hit, request.seq, request.timeout);
+        }
+    }
+
+    /// No program has seen the request, so the Hit's next one gets a handler as usual.
+    fn fail_waiting_request(&mut self, status: Status, note: String) {
+        self.handler = HitHandler::None;
+        self.result.end = Some(End::replied((status, note)));
     }
 
     /// Ends the running request. If its client `stays`, the rest of the request will arrive, and a server keeps the Hit.
@@ -315,8 +370,16 @@ impl Runner {
             } else {
                 connection.cancel_now(now);
             }
-        } else if let Some(handler) = self.handler.get_mut().filter(|_| self.result.end.is_none()) {
-            handler.stop(now, Status::Cancelled, self.options.grace);
+        } else if let HitHandler::AwaitingReset(_) = self.handler {
+            self.fail_waiting_request(Status::Cancelled, String::new());
+        } else if let Some(handler) = self.handler.get_mut()
+            && self.result.end.is_none()
+        {
+            if stays {
+                handler.cancel(now, self.options.grace);
+            } else {
+                handler.stop(now, Status::Cancelled, self.options.grace);
+            }
         }
     }
 
@@ -327,8 +390,22 @@ impl Runner {
         }
     }
 
-    /// Lets the handler exit, because its Hit is over and no request runs.
+    /// Keeps the handler for another Hit or lets it exit, because its Hit is over and no request runs.
     pub(super) fn retire(&mut self) {
+        self.handler = match std::mem::take(&mut self.handler) {
+            HitHandler::Coprocess(program) => match self.factory.keep(program, &self.options) {
+                Ok(()) => {
+                    // As far as the Hit is concerned, its handler has ended.
+                    self.result.end = Some(End {
+                        reply: None,
+                        next: Next::Done,
+                    });
+                    HitHandler::None
+                }
+                Err(program) => HitHandler::Coprocess(program),
+            },
+            handler => handler,
+        };
         if let Some(handler) = self.handler.get_mut() {
             let now = clock::now();
             self.file.record_end(now);
@@ -342,7 +419,7 @@ impl Runner {
         let kill_at = *self.abandoned_at.get_or_insert(now) + LAST_GRACE;
         let is_kill = self.worker.has_order(Order::Kill);
         let grace = if is_kill { Duration::ZERO } else { kill_at.since(now) };
-        self.factory.clear();
+        self.factory.abandon(now, grace);
         if is_kill && let HitHandler::Server(connection) = &mut self.handler {
             connection.cut_off(now);
         } else if let Some(handler) = self.handler.get_mut() {
@@ -359,6 +436,7 @@ impl Runner {
             // The rest of the cancelled request will not arrive any more.
             self.stop(false);
         }
+        self.await_reset(hit);
         if let (Some(until), Some(handler)) = (self.batch_until, self.handler.get_mut()) {
             let left = until.since(clock::now());
             if left.is_zero() {
@@ -371,7 +449,11 @@ impl Runner {
             self.batch_until = None;
             return None;
         }
-        let mut size = 0;
+        let remarks = std::mem::take(&mut self.result.remarks);
+        let mut size = remarks.len();
+        if !remarks.is_empty() {
+            hit.on_remark(remarks.into());
+        }
         for (channel, bytes) in self.result.output.drain(..) {
             size += bytes.len();
             if let Some(journal) = &mut self.journal {
@@ -410,7 +492,8 @@ impl Runner {
         }
         let taken = std::mem::take(&mut self.result.taken);
         hit.on_taken(taken);
-        moved || taken > 0 || !self.result.output.is_empty() || self.result.end.is_some()
+        let has_output = !self.result.output.is_empty() || !self.result.remarks.is_empty();
+        moved || taken > 0 || has_output || self.result.end.is_some()
     }
 
     /// Reports to the Hit that its handler has ended the request, or itself.
@@ -443,8 +526,16 @@ impl Runner {
             // To a page, a failed request means that the Hit goes on.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
+        if let HitHandler::Coprocess(program) = &mut self.handler {
+            if hit.is_running() && !hit.is_running_for_client() {
+                program.on_client_left();
+            }
+            if let Some(cause) = program.start_failure() {
+                self.worker.program.on_own_failure(now, cause);
+            }
+        }
         if end.next != Next::Same
-            && let HitHandler::Own(ended) = std::mem::take(&mut self.handler)
+            && let Some(ended) = std::mem::take(&mut self.handler).into_own()
         {
             self.remains.keep(now, self.slot, ended, hit);
         }
@@ -474,7 +565,18 @@ impl Runner {
 
     /// Starts a missing warm co-process; at most one in each turn.
     pub(super) fn keep_warm(&mut self) {
-        self.factory.keep_warm(&self.worker, self.slot);
+        let expects_return = matches!(&self.handler, HitHandler::Coprocess(program) if program.expects_another_hit());
+        self.factory.keep_warm(expects_return);
+    }
+
+    /// Lets the programs that have no Hit work.
+    pub(super) fn turn_unused_programs(&mut self) {
+        self.factory.turn(clock::now());
+    }
+
+    /// Whether programs that have served Hits are still exiting. They would be killed with this thread.
+    pub(super) fn has_exiting_programs(&self) -> bool {
+        self.factory.has_exiting_programs()
     }
 
     /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server knows more: it still
@@ -501,6 +603,7 @@ impl Runner {
 
     /// Adds the handler's events to `poll`. `room`: for how many bytes of output there is room.
     pub(super) fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
+        self.factory.wait_for(poll);
         if let HitHandler::Connecting(connecting) = &self.handler {
             poll.fd(connecting, Interest::WRITE);
         } else if let Some(handler) = self.handler.get() {
@@ -508,20 +611,18 @@ impl Runner {
         }
     }
 
-    /// When the handler's next turn is due, or the next check of the warm co-processes, which waits while a request
-    /// runs. `hit`: the current Hit.
+    /// When the next turn is due for the handler, or for the programs without a Hit. `hit`: the current Hit.
     pub(super) fn next_deadline(&self, hit: Option<&Hit>) -> Option<Moment> {
         let handler = match &self.handler {
             HitHandler::Connecting(connecting) => Some(connecting.give_up_at()),
+            HitHandler::AwaitingReset(request) if self.factory.is_resetting() => request.timeout_at,
+            HitHandler::AwaitingReset(_) => Some(Moment::ZERO),
+            HitHandler::None if hit.is_some() && self.result.end.is_some() => Some(Moment::ZERO),
             handler => match handler.get() {
                 Some(handler) if hit.is_some_and(Hit::has_input) && handler.wants_input() => Some(Moment::ZERO),
                 handler => handler.and_then(RunningHandler::next_deadline),
             },
         };
-        let warm = self
-            .factory
-            .next_deadline()
-            .filter(|_| !hit.is_some_and(Hit::is_running));
-        handler.into_iter().chain(warm).min()
+        earliest(handler, self.factory.next_deadline(hit.is_some_and(Hit::is_running)))
     }
 }

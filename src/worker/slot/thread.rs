@@ -151,6 +151,8 @@ impl SlotThread {
                 .turn(now, &mut self.slot, may_offer && !self.io.leaving.is_full());
             // Pages of ended Hits get their last replies. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
+            // It must also see whether a kept program is still exiting.
+            self.io.runner.turn_unused_programs();
             if self.is_finished(now) {
                 debug!(slot = %self.slot.id(), "left");
                 return Ok(());
@@ -201,7 +203,7 @@ impl SlotThread {
 
     /// Whether the thread ends now.
     fn is_finished(&mut self, now: Moment) -> bool {
-        if !self.slot.has_left() {
+        if !self.slot.has_left() || self.io.runner.has_exiting_programs() {
             return false;
         }
         let until = match self.membership {

@@ -8,8 +8,8 @@ use crate::worker::handler::framing::Decoded;
 use crate::worker::handler::scanner::Scanner;
 
 /// This mark overlaps with itself, which is the hardest case.
-const MARK: &str = "121212121212121212";
-const RANDOM: u64 = 21_212_121_212_121_212;
+const MARK: &str = "121212121212121";
+const RANDOM: u64 = 21_212_121_212_121;
 
 /// `--request-end`, `--reply-end`, what the program prints (`@` is the mark), its status, and near misses.
 const DIALECTS: [(&str, &str, &str, i64, &[&str]); 8] = [

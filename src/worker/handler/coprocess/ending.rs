@@ -1,0 +1,203 @@
+//! Interrupts, stops and kills a co-process, and reports the end of its request.
+
+use std::sync::Once;
+use std::time::Duration;
+
+use humantime::format_duration;
+use tracing::warn;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::{End, Next, Reply};
+
+use super::hidden::{Failure, Purpose};
+use super::{BROKEN_FRAMING, Coprocess, Interruption, Phase, Reason};
+use crate::layout::Ends;
+use crate::worker::handler::leader::Exit;
+use crate::worker::handler::running::RunningHandler as _;
+use crate::worker::handler::sent::SentRequest;
+
+/// The default of `--exit-wait`.
+const EXIT_WAIT: Duration = Duration::from_secs(1);
+
+impl Coprocess {
+    /// Ends the running request without stopping the process, if `--interrupt` allows that. Returns whether it does.
+    pub(super) fn interrupt(&mut self, now: Moment, why: Status) -> bool {
+        let Phase::Replying(sent, interruption) = &mut self.phase else {
+            return false;
+        };
+        if !self.lifecycle.interrupts || self.process.is_stopping() {
+            return false;
+        }
+        if !sent.is_written() {
+            // The program has not seen this request. One that is stuck at start-up has no state worth keeping.
+            let is_recovering = self.hidden.has(Purpose::Recovery);
+            if is_recovering {
+                self.reply(
+                    now,
+                    self.interrupted_reply(why, "it was still recovering from an interrupt"),
+                );
+            }
+            return is_recovering;
+        }
+        if interruption.is_none() {
+            let stop_at = now + self.process.grace;
+            *interruption = Some(Interruption { why, stop_at });
+            self.process.timeout_at = None;
+            self.process.interrupt();
+        }
+        true
+    }
+
+    /// Interrupts the request at its deadline, and stops a process that has not recovered in time.
+    pub(super) fn enforce_interrupts(&mut self, now: Moment) {
+        if self.process.timeout_at.is_some_and(|at| at <= now) {
+            // Otherwise the process enforces the deadline itself.
+            self.interrupt(now, Status::Deadline);
+        }
+        if let Phase::Replying(_, Some(Interruption { why, stop_at })) = self.phase
+            && stop_at <= now
+        {
+            self.process.stop(now, why, self.process.grace);
+        }
+    }
+
+    /// The program has ended the reply to an interrupted request.
+    pub(super) fn on_interrupted_reply(&mut self, now: Moment, interruption: Interruption) {
+        self.reply(now, self.interrupted_reply(interruption.why, "interrupted"));
+        let Ends::Marked(marks) = &self.framing else { return };
+        match SentRequest::mark_alone(marks) {
+            Ok(sent) => self
+                .hidden
+                .push(Purpose::Recovery, sent, Some(now + self.process.grace)),
+            Err(why) => self.kill(now, why),
+        }
+    }
+
+    fn interrupted_reply(&self, why: Status, outcome: &str) -> Reply {
+        let cause = match (why, self.process.timeout) {
+            (Status::Deadline, Some(limit)) => format!("deadline of {} passed", format_duration(limit)),
+            _ => why.to_string(),
+        };
+        (why, format!("{}: {cause}; {outcome}", self.process.name))
+    }
+
+    pub(super) fn on_hidden_failure(&mut self, now: Moment, failure: Failure) {
+        let Failure {
+            purpose,
+            is_overdue,
+            cause,
+        } = failure;
+        match purpose {
+            // The process has exited, which ends the request in the usual way.
+            Purpose::Greeting => {}
+            Purpose::Init => {
+                let cause = format!("cannot start the program, because --init failed: {cause}");
+                let has_request = !matches!(self.phase, Phase::Idle | Phase::Kept);
+                self.phase = Phase::NotStarted { cause, has_request };
+                self.process.stop(now, Status::Cancelled, Duration::ZERO);
+            }
+            Purpose::Reset => {
+                self.history.note(Reason::ResetFailed(cause));
+                if is_overdue {
+                    // It would not notice the end of its input either.
+                    self.process.stop(now, Status::Cancelled, self.process.grace);
+                }
+            }
+            Purpose::Recovery => self.kill(now, format!("after an interrupt, {cause}")),
+        }
+    }
+
+    /// Kills the process, because its output can no longer be trusted.
+    pub(super) fn kill(&mut self, now: Moment, why: String) {
+        let reply = match std::mem::replace(&mut self.phase, Phase::Idle) {
+            Phase::Receiving(_) | Phase::Replying(..) => Some((Status::Exit(BROKEN_FRAMING), why.clone())),
+            Phase::ReadingRest(reply, _) => Some(reply),
+            Phase::Idle | Phase::Kept | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. } => None,
+        };
+        self.phase = Phase::Dying(why, reply);
+        self.process.stop(now, Status::Cancelled, Duration::ZERO);
+    }
+
+    /// Lets a process that is no longer needed exit by itself.
+    pub(super) fn begin_exit_wait(&mut self, now: Moment) {
+        if let Phase::Idle | Phase::Kept = self.phase {
+            self.hidden.clear();
+            self.phase = Phase::Retiring {
+                close_at: Some(now + self.close_after),
+                stop_at: now + self.lifecycle.exit_wait.unwrap_or(EXIT_WAIT),
+            };
+        }
+    }
+
+    pub(super) fn enforce_exit_wait(&mut self, now: Moment) {
+        static EXPLAINED: Once = Once::new();
+        let Phase::Retiring { close_at, stop_at } = &mut self.phase else {
+            return;
+        };
+        if close_at.take_if(|at| *at <= now).is_some() {
+            self.process.stdin.close();
+        }
+        if now < *stop_at {
+            return;
+        }
+        if self.lifecycle.exit_wait.is_none() && self.process.is_running() && !self.process.is_stopping() {
+            EXPLAINED.call_once(|| {
+                warn!(
+                    "{} was still running {} after the end of its input, so zhit stopped the program; raise --exit-wait if it needs \
+                     time to finish, or set it to 0 if it never exits by itself",
+                    self.process.name,
+                    format_duration(EXIT_WAIT)
+                );
+            });
+        }
+        self.process.stop(now, Status::Cancelled, self.process.grace);
+    }
+
+    /// The end of the request, of the process, or of both.
+    pub(super) fn end(&mut self) -> Option<End> {
+        let exit = self.process.exit();
+        if exit.is_none() && (!self.has_read_rest() || self.process.has_unread()) {
+            return None;
+        }
+        if let Phase::NotStarted { cause, has_request } = &self.phase {
+            // No request has run, so the Hit's next one may try again.
+            let reply = has_request.then(|| (Status::NotStarted, cause.clone()));
+            return Some(End { reply, next: Next::New });
+        }
+        let phase = std::mem::replace(&mut self.phase, Phase::Idle);
+        let why = exit.map(|exit| self.describe_exit(exit));
+        let (reply, why) = match (phase, exit) {
+            (Phase::Dying(why, reply), _) => (reply, Some(why)),
+            (Phase::ReadingRest(reply, _), _) => (Some(reply), why),
+            (Phase::Replying(_, Some(interruption)), Some(exit)) if !self.process.is_stopping() => {
+                let outcome = format!("interrupted, and {}", self.describe_exit(exit));
+                (Some(self.interrupted_reply(interruption.why, &outcome)), why)
+            }
+            (Phase::Receiving(_) | Phase::Replying(..), Some(exit)) => (Some(self.reply_after_exit(exit)), why),
+            _ => (None, why),
+        };
+        let reply = reply.map(|reply| match &self.framing {
+            Ends::Marked(marks) if marks.fails_on_stderr && self.has_stderr && reply.0.is_ok() => {
+                (Status::Exit(1), format!("{} wrote to stderr", self.process.name))
+            }
+            _ => reply,
+        });
+        let next = why.map_or(Next::Same, Next::Nothing);
+        Some(End { reply, next })
+    }
+
+    pub(super) fn describe_exit(&self, exit: Exit) -> String {
+        let ended = || format!("{} ended ({})", self.process.name, exit.status);
+        self.process.memory_note(exit).unwrap_or_else(ended)
+    }
+
+    /// The result of a request whose process has exited without a reply.
+    fn reply_after_exit(&self, exit: Exit) -> Reply {
+        match self.process.reply_for(exit) {
+            (Status::Ok, _) => {
+                let note = format!("{} ended (exit 0) before it had replied", self.process.name);
+                (Status::Exit(BROKEN_FRAMING), note)
+            }
+            reply => reply,
+        }
+    }
+}

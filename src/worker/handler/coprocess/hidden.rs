@@ -1,0 +1,232 @@
+//! The requests that zhit itself sends to a co-process. They run one after another, and no client sees their replies.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use humantime::format_duration;
+use zhit_core::protocol::Moment;
+
+use crate::layout::Ends;
+use crate::worker::handler::framing::Decoded;
+use crate::worker::handler::notes::excerpt;
+use crate::worker::handler::process::Process;
+use crate::worker::handler::sent::SentRequest;
+
+/// How much of a hidden request's latest output is kept, so that a message can quote its last line.
+const PRINTED_BYTES_MAX: usize = 1024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The end command alone, at start-up. Whatever precedes its mark is the banner.
+    Greeting,
+    /// `--init`.
+    Init,
+    /// `--reset`.
+    Reset,
+    /// The end command alone, after an interrupt. A signal that arrives late hits this request instead of a client's.
+    Recovery,
+}
+
+/// A hidden request that has failed.
+pub(super) struct Failure {
+    pub(super) purpose: Purpose,
+    /// Whether the program is still busy with it.
+    pub(super) is_overdue: bool,
+    /// What the program did, as a sentence that begins with its name.
+    pub(super) cause: String,
+}
+
+struct HiddenRequest {
+    purpose: Purpose,
+    sent: SentRequest,
+    give_up_at: Option<Moment>,
+    /// The end of its stdout and stderr so far.
+    printed: Vec<u8>,
+    has_stderr: bool,
+    /// The `{status}` of its complete reply, or a description of an invalid one.
+    result: Option<Result<i64, String>>,
+}
+
+impl HiddenRequest {
+    fn remember(&mut self, bytes: &[u8]) {
+        self.printed
+            .extend_from_slice(&bytes[bytes.len().saturating_sub(PRINTED_BYTES_MAX)..]);
+        self.printed
+            .drain(..self.printed.len().saturating_sub(PRINTED_BYTES_MAX));
+    }
+
+    /// The last line that the program has printed, in quotes.
+    fn last_line(&self) -> Option<String> {
+        let printed = [&self.printed, self.sent.held()].concat();
+        let mut lines = printed.rsplit(|byte| *byte == b'\n');
+        lines.find(|line| !line.trim_ascii().is_empty()).map(excerpt)
+    }
+
+    /// How the program has failed this request; `None`: it has not, so far. Only the user's texts can have a bad status.
+    fn fault(&self, process: &mut Process, ends: &Ends) -> Option<String> {
+        if let Some(Err(what)) = &self.result {
+            return Some(format!("replied with {what}"));
+        }
+        if !matches!(self.purpose, Purpose::Init | Purpose::Reset) || !self.sent.is_written() {
+            return None;
+        }
+        if let Some((code, message)) = process.reported.failure.take() {
+            return Some(format!(
+                "reported {}",
+                excerpt(format!("fail {code} {message}").as_bytes())
+            ));
+        }
+        let fails_on_stderr = matches!(ends, Ends::Marked(marks) if marks.fails_on_stderr);
+        match self.result {
+            _ if process.has_unread() => None,
+            Some(Ok(status)) if status != 0 => Some(format!("replied with status {status}")),
+            Some(Ok(_)) if fails_on_stderr && self.has_stderr => Some("wrote to stderr".to_owned()),
+            _ => None,
+        }
+    }
+}
+
+/// The hidden requests that a co-process has yet to answer, the current one first.
+#[derive(Default)]
+pub(super) struct HiddenRequests(VecDeque<HiddenRequest>);
+
+impl HiddenRequests {
+    pub(super) fn push(&mut self, purpose: Purpose, sent: SentRequest, give_up_at: Option<Moment>) {
+        self.0.push_back(HiddenRequest {
+            purpose,
+            sent,
+            give_up_at,
+            printed: Vec::new(),
+            has_stderr: false,
+            result: None,
+        });
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn has(&self, purpose: Purpose) -> bool {
+        self.0.iter().any(|request| request.purpose == purpose)
+    }
+
+    /// Whether no output may reach a client now. Without `--init`, the first client sees what the program writes to stderr at start-up.
+    pub(super) fn is_muted(&self) -> bool {
+        let is_running = self.0.front().is_some_and(|current| current.sent.is_written());
+        is_running && self.0.iter().any(|request| request.purpose != Purpose::Greeting)
+    }
+
+    pub(super) fn give_up_at(&self) -> Option<Moment> {
+        self.0.iter().filter_map(|request| request.give_up_at).min()
+    }
+
+    /// Writes the current request, if the process is ready for it.
+    pub(super) fn write(&mut self, process: &mut Process) {
+        if let Some(current) = self.0.front_mut()
+            && current.sent.write(process)
+        {
+            process.reported.forget();
+            current.has_stderr = false;
+        }
+    }
+
+    /// Takes the output that belongs to the current request.
+    pub(super) fn on_stdout(&mut self, bytes: &mut Bytes, process: &mut Process) {
+        let Some(current) = self.0.front_mut() else { return };
+        while current.result.is_none() {
+            match current.sent.decode(bytes) {
+                Ok(None) => return,
+                Ok(Some(Decoded::Body(body))) => current.remember(&body),
+                Ok(Some(Decoded::End(status))) => {
+                    process.count_unread();
+                    current.result = Some(Ok(status));
+                }
+                Err(what) => {
+                    bytes.clear();
+                    current.result = Some(Err(what));
+                }
+            }
+        }
+    }
+
+    pub(super) fn on_stderr(&mut self, bytes: &[u8]) {
+        if let Some(current) = self.0.front_mut() {
+            current.remember(bytes);
+            current.has_stderr = true;
+        }
+    }
+
+    /// Finishes the current request if it has been answered, and writes the next. After a failure, no request is left.
+    pub(super) fn turn(&mut self, now: Moment, process: &mut Process, ends: &Ends) -> Option<Failure> {
+        if process.is_stopping() {
+            self.clear();
+        }
+        let current = self.0.front()?;
+        if let Some(fault) = current.fault(process, ends) {
+            return self.fail(format!("{} {fault}", process.name), false);
+        }
+        if current.result.is_some() && !process.has_unread() && process.stdin.wants_more() {
+            if current.purpose != Purpose::Greeting {
+                process.reported.forget();
+            }
+            self.0.pop_front();
+        }
+        if let Some(exit) = process.exit() {
+            let ended = || format!("{} ended ({})", process.name, exit.status);
+            return self.fail(process.memory_note(exit).unwrap_or_else(ended), false);
+        }
+        if self.give_up_at().is_some_and(|at| at <= now) {
+            let grace = format_duration(process.grace);
+            return self.fail(
+                format!("{} did not answer within {grace} (--grace)", process.name),
+                true,
+            );
+        }
+        self.write(process);
+        None
+    }
+
+    fn fail(&mut self, mut cause: String, is_overdue: bool) -> Option<Failure> {
+        let current = self.0.front()?;
+        if let Some(line) = current.last_line() {
+            cause = format!("{cause}; its last output was {line}");
+        }
+        // The greeting only prepares `--init`.
+        let purpose = if self.has(Purpose::Init) {
+            Purpose::Init
+        } else {
+            current.purpose
+        };
+        self.clear();
+        Some(Failure {
+            purpose,
+            is_overdue,
+            cause,
+        })
+    }
+
+    /// Explains why the start-up may be stuck; `None`: it may only be slow.
+    pub(super) fn hint(&self, process: &Process) -> Option<String> {
+        let current = self.0.front()?;
+        let name = &process.name;
+        let what = match current.purpose {
+            // A program may wait with poll(2), which looks like work. But once it has read the end command, the answer is quick.
+            Purpose::Greeting if process.stdin.unread() == Some(0) => {
+                "has not answered the end command at start-up, although it has read it: --request-end must make it print --reply-end and \
+                 a newline to stdout"
+            }
+            Purpose::Init if process.waits_for_input() => {
+                "has read --init, has not ended its reply, and waits for more input: --init must be a complete request"
+            }
+            _ => return None,
+        };
+        Some(match current.last_line() {
+            Some(line) => format!("{name} {what}; instead, its last output was {line}"),
+            None => format!("{name} {what}; if {name} buffers its output, start it with stdbuf -oL"),
+        })
+    }
+}

@@ -1,0 +1,305 @@
+//! Remembers what has happened to a co-process, and decides whether it may serve another Hit (`--reuse`). Pure.
+
+use std::fmt;
+use std::mem::discriminant;
+
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::text::human::size;
+
+use crate::layout::Reuse;
+use crate::worker::handler::notes::excerpt;
+
+/// Why a program serves no further Hit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The pool does not reuse its programs.
+    NotReused,
+    /// A request has passed its deadline, even if the program survived an interrupt.
+    Deadline,
+    /// The same for a cancelled request.
+    Cancelled,
+    /// A client has left during its request.
+    ClientLeft,
+    /// It got several lines without an end command, so it may still be answering them.
+    SeveralLines,
+    /// It has written this between two requests.
+    StrayOutput(String),
+    /// `--reset` has failed in this way.
+    ResetFailed(String),
+    /// It has exited or was killed, as this text says.
+    Ended(String),
+    /// It has served `--max-hits`.
+    MaxHits,
+    /// It has this many resident bytes, more than `--max-memory`.
+    MaxMemory(u64),
+    /// It has had no Hit for `--shrink-after`.
+    Idle,
+    /// The worker has reloaded since it started the program.
+    Reloaded,
+    /// The worker is shutting down.
+    WorkerExits,
+    /// The slot cannot watch any more programs between Hits.
+    Crowded,
+}
+
+impl Reason {
+    /// Whether the operator should learn of it, because it may defeat `--reuse` for every Hit.
+    pub const fn is_surprising(&self) -> bool {
+        matches!(
+            self,
+            Self::SeveralLines | Self::StrayOutput(_) | Self::ResetFailed(_) | Self::Ended(_) | Self::MaxMemory(_)
+        )
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotReused => f.write_str("the pool has no --reuse"),
+            Self::Deadline => f.write_str("a request passed its deadline"),
+            Self::Cancelled => f.write_str("a request was cancelled"),
+            Self::ClientLeft => f.write_str("a client left during its request"),
+            Self::SeveralLines => {
+                f.write_str("it may still be answering a request of several lines; add --request-end to delimit them")
+            }
+            Self::StrayOutput(what) => write!(f, "it wrote {what} without a request"),
+            Self::ResetFailed(cause) => write!(f, "--reset failed: {cause}"),
+            Self::Ended(cause) => f.write_str(cause),
+            Self::MaxHits => f.write_str("it has reached --max-hits"),
+            Self::MaxMemory(bytes) => write!(f, "it uses {}, more than --max-memory", size(*bytes)),
+            Self::Idle => f.write_str("no Hit arrived within --shrink-after"),
+            Self::Reloaded => f.write_str("the worker has reloaded"),
+            Self::WorkerExits => f.write_str("the worker is shutting down"),
+            Self::Crowded => f.write_str("too many of its predecessors are still exiting"),
+        }
+    }
+}
+
+/// What the slot knows, and the program does not.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Circumstances {
+    /// The worker is shutting down.
+    pub is_exiting: bool,
+    /// The worker has newer options than the program.
+    pub is_outdated: bool,
+    /// The slot has no room for a kept program.
+    pub is_crowded: bool,
+}
+
+impl Circumstances {
+    const fn reason_to_end(self) -> Option<Reason> {
+        if self.is_exiting {
+            Some(Reason::WorkerExits)
+        } else if self.is_outdated {
+            Some(Reason::Reloaded)
+        } else if self.is_crowded {
+            Some(Reason::Crowded)
+        } else {
+            None
+        }
+    }
+}
+
+/// The history of one process.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// Hits that have ended.
+    hits: u32,
+    has_replied: bool,
+    /// The events that rule out another Hit, in order, and at most one of each kind.
+    flaws: Vec<Reason>,
+    /// When the wait for the next Hit ends.
+    idle_until: Option<Moment>,
+}
+
+impl History {
+    /// Rules out another Hit. Returns whether this kind of reason is new.
+    pub(super) fn note(&mut self, reason: Reason) -> bool {
+        let is_new = self
+            .flaws
+            .iter()
+            .all(|known| discriminant(known) != discriminant(&reason));
+        if is_new {
+            self.flaws.push(reason);
+        }
+        is_new
+    }
+
+    /// A request has ended with this status. One that has merely failed leaves the program in a known state.
+    pub(super) fn on_reply(&mut self, status: Status) {
+        self.has_replied = true;
+        match status {
+            Status::Deadline => _ = self.note(Reason::Deadline),
+            Status::Cancelled => _ = self.note(Reason::Cancelled),
+            _ => {}
+        }
+    }
+
+    /// The program has written to this `stream` while no request ran. `bytes` is empty if they are unknown.
+    pub(super) fn on_stray_output(&mut self, stream: &str, bytes: &[u8]) {
+        let what = match bytes {
+            [] => format!("to {stream}"),
+            _ => format!("{} to {stream}", excerpt(bytes)),
+        };
+        self.note(Reason::StrayOutput(what));
+    }
+
+    pub(super) const fn has_replied(&self) -> bool {
+        self.has_replied
+    }
+
+    /// The first event that has ruled out another Hit.
+    pub(super) fn flaw(&self) -> Option<&Reason> {
+        self.flaws.first()
+    }
+
+    pub(super) const fn idle_until(&self) -> Option<Moment> {
+        self.idle_until
+    }
+
+    /// Whether another Hit may follow the current one, as far as is known now.
+    pub(super) fn has_hits_left(&self, reuse: &Reuse) -> bool {
+        self.flaws.is_empty() && reuse.max_hits.is_none_or(|max| self.hits + 1 < max)
+    }
+
+    /// Counts a Hit, and decides whether to keep the program. Measures its memory only if that matters.
+    pub(super) fn on_hit_end(
+        &mut self,
+        now: Moment,
+        reuse: &Reuse,
+        circumstances: Circumstances,
+        resident_bytes: impl FnOnce() -> u64,
+    ) -> Result<(), Reason> {
+        self.hits = self.hits.saturating_add(1);
+        self.idle_until = Some(now + reuse.shrink_after);
+        if let Some(reason) = self.reason_to_end(now, circumstances) {
+            return Err(reason);
+        }
+        if reuse.max_hits.is_some_and(|max| self.hits >= max) {
+            return Err(Reason::MaxHits);
+        }
+        if let Some(max) = reuse.max_memory {
+            let bytes = resident_bytes();
+            if bytes > max {
+                return Err(Reason::MaxMemory(bytes));
+            }
+        }
+        Ok(())
+    }
+
+    /// Why a kept program must end now; `None`: it may stay.
+    pub(super) fn reason_to_end(&self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
+        if let Some(flaw) = self.flaw() {
+            return Some(flaw.clone());
+        }
+        if self.idle_until.is_some_and(|at| at <= now) {
+            return Some(Reason::Idle);
+        }
+        circumstances.reason_to_end()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const START: Moment = Moment::from_micros(1_000_000);
+    const MINUTE: Duration = Duration::from_secs(60);
+    const REUSE: Reuse = Reuse {
+        reset: None,
+        max_hits: Some(3),
+        max_memory: Some(1000),
+        shrink_after: MINUTE,
+    };
+
+    fn end_hit(history: &mut History, resident_bytes: u64) -> Result<(), Reason> {
+        history.on_hit_end(START, &REUSE, Circumstances::default(), || resident_bytes)
+    }
+
+    #[test]
+    fn only_a_deadline_or_a_cancel_makes_a_result_matter() {
+        for (status, verdict) in [
+            (Status::Ok, Ok(())),
+            (Status::Exit(1), Ok(())),
+            (Status::Refused, Ok(())),
+            (Status::Deadline, Err(Reason::Deadline)),
+            (Status::Cancelled, Err(Reason::Cancelled)),
+        ] {
+            let mut history = History::default();
+            history.on_reply(status);
+            history.on_reply(Status::Ok);
+            assert_eq!(end_hit(&mut history, 0), verdict, "{status}");
+        }
+    }
+
+    #[test]
+    fn the_last_of_max_hits_ends_the_program() {
+        let mut history = History::default();
+        for verdict in [Ok(()), Ok(()), Err(Reason::MaxHits)] {
+            assert_eq!(history.has_hits_left(&REUSE), verdict.is_ok());
+            assert_eq!(end_hit(&mut history, 0), verdict);
+        }
+    }
+
+    #[test]
+    fn memory_may_reach_the_limit_but_not_exceed_it() {
+        let mut history = History::default();
+        assert_eq!(end_hit(&mut history, 1000), Ok(()));
+        assert_eq!(end_hit(&mut history, 1001), Err(Reason::MaxMemory(1001)));
+    }
+
+    #[test]
+    fn each_hit_restarts_the_idle_time() {
+        let (mut history, calm) = (History::default(), Circumstances::default());
+        end_hit(&mut history, 0).unwrap();
+        assert_eq!(history.reason_to_end(START + MINUTE, calm), Some(Reason::Idle));
+        history.on_hit_end(START + MINUTE / 2, &REUSE, calm, || 0).unwrap();
+        assert_eq!(history.reason_to_end(START + MINUTE, calm), None);
+    }
+
+    #[test]
+    fn the_first_flaw_is_the_reason() {
+        let mut history = History::default();
+        end_hit(&mut history, 0).unwrap();
+        history.on_stray_output("stderr", b"late\n");
+        assert!(history.note(Reason::ClientLeft));
+        assert!(!history.note(Reason::StrayOutput("more".to_owned())));
+        let reason = history.reason_to_end(START, Circumstances::default()).unwrap();
+        assert_eq!(reason.to_string(), "it wrote \"late\" to stderr without a request");
+    }
+
+    #[test]
+    fn the_slot_can_rule_out_a_flawless_program() {
+        let calm = Circumstances::default();
+        for (circumstances, reason) in [
+            (
+                Circumstances {
+                    is_exiting: true,
+                    ..calm
+                },
+                Reason::WorkerExits,
+            ),
+            (
+                Circumstances {
+                    is_outdated: true,
+                    ..calm
+                },
+                Reason::Reloaded,
+            ),
+            (
+                Circumstances {
+                    is_crowded: true,
+                    ..calm
+                },
+                Reason::Crowded,
+            ),
+        ] {
+            assert_eq!(
+                History::default().on_hit_end(START, &REUSE, circumstances, || 0),
+                Err(reason)
+            );
+        }
+    }
+}

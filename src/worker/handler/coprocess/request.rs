@@ -1,0 +1,218 @@
+//! Writes a client's request to a co-process, and reads its reply.
+
+use bytes::Bytes;
+use humantime::format_duration;
+use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::Reply;
+
+use super::{Coprocess, Phase, Reason};
+use crate::layout::{Ends, Framing, has_several_lines};
+use crate::worker::handler::framing::Decoded;
+use crate::worker::handler::notes::excerpt;
+use crate::worker::handler::running::TurnResult;
+use crate::worker::handler::sent::{HINT_AFTER, SentRequest, reply_for};
+
+impl Coprocess {
+    /// Frames the arriving request once it is complete, or fails it at its deadline.
+    pub(super) fn frame_request(&mut self, now: Moment) {
+        let Phase::Receiving(request) = &mut self.phase else {
+            return;
+        };
+        if request.timeout_at.is_some_and(|at| at <= now) {
+            let limit = format_duration(self.process.timeout.unwrap_or_default());
+            let note = format!("the deadline of {limit} passed before the request had arrived completely");
+            return self.reply(now, (Status::Deadline, note));
+        }
+        if !request.is_complete {
+            return;
+        }
+        let (seq, timeout_at) = (request.seq, request.timeout_at);
+        let Some(body) = request.body.take() else {
+            let note = format!(
+                "the request is longer than {} bytes, the co-process limit; raise frame_max in the layout",
+                self.frame_max
+            );
+            return self.reply(now, (Status::Refused, note));
+        };
+        self.warn_of_several_lines(seq, &body);
+        match SentRequest::new(now, &self.framing, seq, body) {
+            Ok(sent) => {
+                self.process.timeout_at = timeout_at;
+                self.phase = Phase::Replying(sent, None);
+            }
+            Err(why) => self.reply(now, (Status::Refused, why)),
+        }
+    }
+
+    /// Without an end command, the program may answer each line separately, and only the first answer counts as the reply.
+    fn warn_of_several_lines(&mut self, seq: u64, body: &[u8]) {
+        let lacks_end_command = matches!(&self.framing, Ends::Marked(marks) if marks.request_end.is_none());
+        if !lacks_end_command || !has_several_lines(body) {
+            return;
+        }
+        let is_new = self.history.note(Reason::SeveralLines);
+        if is_new {
+            self.remarks.push(format!(
+                "warning: request {seq} has several lines, but its reply stops at the first --reply-end; if {} answers each line \
+                 separately, send them as separate requests with zhit client --lines",
+                self.process.name
+            ));
+        }
+    }
+
+    /// Writes the request once all hidden requests have been answered on both stdout and stderr. Returns whether it did.
+    pub(super) fn write_request(&mut self) -> bool {
+        let Phase::Replying(sent, _) = &mut self.phase else {
+            return false;
+        };
+        let is_written = self.hidden.is_empty() && sent.write(&mut self.process);
+        if is_written {
+            self.has_stderr = false;
+        }
+        is_written
+    }
+
+    /// Handles the process's stdout.
+    pub(super) fn on_stdout(&mut self, now: Moment, mut bytes: Bytes, done: &mut TurnResult) {
+        while let Phase::Replying(sent, interruption) = &mut self.phase
+            && sent.was_read_by(&self.process)
+        {
+            let interruption = *interruption;
+            match sent.decode(&mut bytes) {
+                Ok(None) => return,
+                Ok(Some(Decoded::Body(body))) => done.output.push((Channel::Body, body)),
+                // The request was stopped, and ends with that reason.
+                _ if self.process.is_stopping() => return,
+                Ok(Some(Decoded::End(status))) => {
+                    self.process.count_unread();
+                    match interruption {
+                        Some(interruption) => self.on_interrupted_reply(now, interruption),
+                        None => self.on_reply(now, status),
+                    }
+                }
+                Err(what) => self.kill(now, format!("{} replied with {what}", self.process.name)),
+            }
+        }
+        self.hidden.on_stdout(&mut bytes, &mut self.process);
+        if !bytes.is_empty() {
+            self.on_stray_output(now, &bytes);
+        }
+    }
+
+    fn on_reply(&mut self, now: Moment, status: i64) {
+        let reported = self.process.reported.failure.take();
+        let reply = match (reported, &self.framing) {
+            (Some((code, message)), Ends::Marked(_)) => (Status::Exit(code), message),
+            _ => reply_for(&self.process.name, status),
+        };
+        self.reply(now, reply);
+    }
+
+    /// Handles stdout that nobody has asked for.
+    fn on_stray_output(&mut self, now: Moment, bytes: &[u8]) {
+        self.history.on_stray_output("stdout", bytes);
+        if matches!(
+            self.phase,
+            Phase::Kept | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. }
+        ) {
+            return;
+        }
+        let (name, output, advice) = (&self.process.name, excerpt(bytes), self.advice_on_stray_output());
+        if let Phase::ReadingRest(..) = self.phase {
+            // The request keeps its result. If it is the Hit's last, the client would never learn why the process was killed.
+            self.remarks.push(format!(
+                "warning: {name} wrote {output} after its reply, and zhit dropped it{advice}"
+            ));
+        }
+        self.kill(
+            now,
+            format!("{name} wrote {output} without a request, so its replies cannot be trusted{advice}"),
+        );
+    }
+
+    fn advice_on_stray_output(&self) -> &'static str {
+        let is_early = !self.history.has_replied();
+        match &self.framing {
+            Ends::Marked(marks) if is_early && !marks.has_mark() && self.lifecycle.init.is_none() => {
+                "; if this is a banner, discard it with --init and any request; if it is a prompt, turn it off"
+            }
+            Ends::Marked(_) => "; if this is a prompt, turn it off",
+            Ends::Framed(_) if is_early => {
+                "; if this is a banner, turn it off, or replace --framing with --reply-end and discard it with --init"
+            }
+            Ends::Framed(Framing::Lines) => {
+                "; for replies of several lines, use --request-end instead of --framing lines"
+            }
+            Ends::Framed(_) => "",
+        }
+    }
+
+    /// Ends the request with this reply as soon as the process has read all of it.
+    pub(super) fn reply(&mut self, now: Moment, reply: Reply) {
+        self.process.timeout_at = None;
+        self.history.on_reply(reply.0);
+        self.phase = Phase::ReadingRest(reply, now + self.process.grace);
+    }
+
+    /// With a pipe framing, `fail` on file descriptor 3 replaces the reply.
+    pub(super) fn end_request_on_failure(&mut self, now: Moment) {
+        let has_request = matches!(self.phase, Phase::Receiving(_) | Phase::Replying(..));
+        if !has_request || self.process.is_stopping() || !matches!(self.framing, Ends::Framed(_)) {
+            return;
+        }
+        if let Some((code, message)) = self.process.reported.failure.take() {
+            self.process.drop_reply();
+            self.process.count_unread();
+            self.reply(now, (Status::Exit(code), message));
+        }
+    }
+
+    /// Kills a process that has replied early and then reads no more of its request.
+    pub(super) fn await_rest_of_request(&mut self, now: Moment, has_taken_input: bool) {
+        let Phase::ReadingRest(_, until) = &mut self.phase else {
+            return;
+        };
+        if has_taken_input {
+            *until = now + self.process.grace;
+        } else if *until <= now && !self.has_read_rest() {
+            let (name, grace) = (&self.process.name, format_duration(self.process.grace));
+            self.kill(
+                now,
+                format!("{name} replied before it had read the whole request, and read no more of it for {grace}"),
+            );
+        }
+    }
+
+    /// Explains, at most once for each request, why the reply may be missing.
+    pub(super) fn hint_if_overdue(&mut self, now: Moment) {
+        let Phase::Replying(sent, None) = &mut self.phase else {
+            return;
+        };
+        if sent.hint_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let hint = if sent.is_written() {
+            sent.hint(&self.process)
+        } else {
+            self.hidden.hint(&self.process)
+        };
+        match hint {
+            Some(hint) => self.remarks.push(hint),
+            None => sent.hint_at = Some(now + HINT_AFTER),
+        }
+    }
+
+    /// Output that was read and not passed on yet. Room must stay reserved for it.
+    pub(super) fn held(&self) -> &[u8] {
+        match &self.phase {
+            Phase::Replying(sent, _) => sent.held(),
+            _ => &[],
+        }
+    }
+
+    /// Whether the process has read the whole request after its result.
+    pub(super) fn has_read_rest(&self) -> bool {
+        matches!(self.phase, Phase::ReadingRest(..)) && self.process.is_running() && self.process.stdin.wants_more()
+    }
+}

@@ -1,0 +1,108 @@
+//! Watches a co-process that has no Hit: one that is warm, kept or exiting. Its output reaches no client.
+
+use std::sync::Arc;
+
+use zhit_core::protocol::Moment;
+
+use super::hidden::Purpose;
+use super::{Circumstances, Coprocess, History, Phase, Reason};
+use crate::worker::handler::leader::Exit;
+use crate::worker::handler::running::{RunningHandler as _, TurnResult};
+use crate::worker::handler::sent::SentRequest;
+
+impl Coprocess {
+    /// Takes a turn, and drops the output.
+    pub fn turn_unused(&mut self, now: Moment) {
+        self.turn(now, usize::MAX, &mut TurnResult::default());
+    }
+
+    /// Whether a warm co-process can serve a Hit: it runs, and has written nothing to stdout but its banner.
+    pub fn is_usable(&mut self, now: Moment) -> bool {
+        self.turn_unused(now);
+        // No Hit has used it, so its stderr so far cannot betray one.
+        self.history = History::default();
+        self.process.is_running() && matches!(self.phase, Phase::Idle)
+    }
+
+    /// Whether it has yet to answer `--init`.
+    pub fn is_initializing(&self) -> bool {
+        self.hidden.has(Purpose::Init)
+    }
+
+    /// Whether it has yet to answer `--reset`.
+    pub fn is_resetting(&self) -> bool {
+        self.hidden.has(Purpose::Reset)
+    }
+
+    /// Whether it has ended with all its processes.
+    pub const fn has_ended(&self) -> bool {
+        self.process.exit().is_some()
+    }
+
+    /// Why `--init` has failed; `None`: it has not.
+    pub fn start_failure(&self) -> Option<&str> {
+        match &self.phase {
+            Phase::NotStarted { cause, .. } => Some(cause),
+            _ => None,
+        }
+    }
+
+    /// Says that `--kill-memory` has ended the process; `None`: it has not.
+    pub fn memory_note(&self) -> Option<String> {
+        self.process.memory_note(Exit::KILLED)
+    }
+
+    /// The client of the running request has left, so nobody knows how far its work has come.
+    pub fn on_client_left(&mut self) {
+        self.history.note(Reason::ClientLeft);
+    }
+
+    /// Whether it will be kept after its current Hit, as far as is known now.
+    pub fn expects_another_hit(&self) -> bool {
+        let reuse = self.lifecycle.reuse.as_ref();
+        reuse.is_some_and(|reuse| self.history.has_hits_left(reuse))
+    }
+
+    /// Its Hit is over. Keeps it for another one and sends `--reset`.
+    ///
+    /// # Errors
+    /// The reason why it must end instead.
+    pub fn keep(&mut self, now: Moment, circumstances: Circumstances) -> Result<(), Reason> {
+        let lifecycle = Arc::clone(&self.lifecycle);
+        let Some(reuse) = &lifecycle.reuse else {
+            return Err(Reason::NotReused);
+        };
+        if let Phase::Dying(why, _) | Phase::NotStarted { cause: why, .. } = &self.phase {
+            self.history.note(Reason::Ended(why.clone()));
+        }
+        let resident_bytes = || self.process.resident_bytes();
+        self.history.on_hit_end(now, reuse, circumstances, resident_bytes)?;
+        self.phase = Phase::Kept;
+        let Some(reset) = &reuse.reset else { return Ok(()) };
+        // Output that is already there must not pass for the reply to the reset.
+        self.turn_unused(now);
+        if self.history.flaw().is_none() && self.process.is_running() {
+            let sent = SentRequest::hidden(&self.framing, reset).map_err(Reason::ResetFailed)?;
+            self.hidden.push(Purpose::Reset, sent, Some(now + self.process.grace));
+            self.hidden.write(&mut self.process);
+        }
+        Ok(())
+    }
+
+    /// Takes a turn of a kept co-process. Returns why it must end; `None`: it may stay.
+    pub fn check_kept(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
+        self.turn_unused(now);
+        if let Some(cause) = self.start_failure() {
+            self.history.note(Reason::Ended(cause.to_owned()));
+        }
+        if let Some(exit) = self.process.leader_exit() {
+            self.history.note(Reason::Ended(self.describe_exit(exit)));
+        }
+        self.history.reason_to_end(now, circumstances)
+    }
+
+    /// The program's name, for the log.
+    pub fn name(&self) -> &str {
+        &self.process.name
+    }
+}

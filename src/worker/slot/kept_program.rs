@@ -1,0 +1,112 @@
+//! Holds a slot's program between two Hits (`--reuse`), and lets it exit when it can serve no further Hit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tracing::{debug, warn};
+use zhit_core::protocol::{Moment, SlotId, Status};
+
+use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
+use crate::worker::options::{EXITING_PROGRAMS_MAX, WorkerOptions};
+use crate::worker::shared::{Order, Worker};
+
+/// The kept program, if there is one, and its predecessors that are still exiting.
+pub(super) struct KeptProgram {
+    worker: Arc<Worker>,
+    slot: SlotId,
+    /// With the options that it was started with.
+    kept: Option<(Coprocess, Arc<WorkerOptions>)>,
+    exiting: Vec<Coprocess>,
+}
+
+impl KeptProgram {
+    pub(super) const fn new(worker: Arc<Worker>, slot: SlotId) -> Self {
+        Self {
+            worker,
+            slot,
+            kept: None,
+            exiting: Vec::new(),
+        }
+    }
+
+    /// Takes the program of a Hit that is over, or returns it if it must end with that Hit.
+    pub(super) fn keep(
+        &mut self,
+        now: Moment,
+        mut program: Box<Coprocess>,
+        options: &Arc<WorkerOptions>,
+    ) -> Result<(), Box<Coprocess>> {
+        if let Err(reason) = program.keep(now, self.circumstances(options)) {
+            self.log(&program, &reason);
+            return Err(program);
+        }
+        self.kept = Some((*program, Arc::clone(options)));
+        Ok(())
+    }
+
+    /// The program for a Hit with these options. Call [`turn`](Self::turn) first, to see its latest output.
+    pub(super) fn take(&mut self, options: &Arc<WorkerOptions>) -> Option<Coprocess> {
+        let (program, _) = self.kept.take_if(|(_, own)| Arc::ptr_eq(own, options))?;
+        Some(program)
+    }
+
+    /// Reads and drops the programs' output, and retires the kept one if there is a reason.
+    pub(super) fn turn(&mut self, now: Moment) {
+        if let Some((mut program, options)) = self.kept.take() {
+            match program.check_kept(now, self.circumstances(&options)) {
+                None => self.kept = Some((program, options)),
+                Some(reason) => {
+                    self.log(&program, &reason);
+                    program.retire(now);
+                    self.exiting.push(program);
+                }
+            }
+        }
+        for program in &mut self.exiting {
+            program.turn_unused(now);
+        }
+        self.exiting.retain(|program| !program.has_ended());
+    }
+
+    /// Stops all programs, with this much time before SIGKILL.
+    pub(super) fn abandon(&mut self, now: Moment, grace: Duration) {
+        self.turn(now);
+        for program in &mut self.exiting {
+            program.stop(now, Status::Cancelled, grace);
+        }
+    }
+
+    pub(super) const fn has_program(&self) -> bool {
+        self.kept.is_some()
+    }
+
+    pub(super) fn is_resetting(&self) -> bool {
+        self.kept.as_ref().is_some_and(|(program, _)| program.is_resetting())
+    }
+
+    pub(super) const fn has_exiting_programs(&self) -> bool {
+        !self.exiting.is_empty()
+    }
+
+    pub(super) fn programs(&self) -> impl Iterator<Item = &Coprocess> {
+        self.kept.iter().map(|(program, _)| program).chain(&self.exiting)
+    }
+
+    fn circumstances(&self, options: &Arc<WorkerOptions>) -> Circumstances {
+        Circumstances {
+            is_exiting: self.worker.has_order(Order::Drain),
+            // After SIGHUP, even the same command may be a new version.
+            is_outdated: !Arc::ptr_eq(options, &self.worker.latest_options()),
+            is_crowded: self.exiting.len() >= EXITING_PROGRAMS_MAX,
+        }
+    }
+
+    fn log(&self, program: &Coprocess, reason: &Reason) {
+        let (slot, name) = (self.slot, program.name());
+        if reason.is_surprising() {
+            warn!(%slot, "cannot reuse {name}: {reason}");
+        } else if *reason != Reason::NotReused {
+            debug!(%slot, "not reusing {name}: {reason}");
+        }
+    }
+}
