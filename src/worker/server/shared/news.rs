@@ -114,6 +114,8 @@ impl Servers {
             }
             state.replace_retiring();
             state.close_old_spares();
+            // The count belongs to the first position, which a reload with `--preload` exchanges.
+            state.count_stuck();
             state.change_fleet(Fleet::on_tick);
             let outlook = Outlook {
                 deadline: state.fleet().next_deadline(),

@@ -8,12 +8,14 @@ mod rng;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use zhit_core::diagnosis::Symptom;
 use zhit_core::fleet::{ServerId, TemplateId};
+use zhit_core::protocol::message::Outcome;
 use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, WorkerId};
 
 use self::rng::Rng;
@@ -98,6 +100,10 @@ impl World {
             preloads: rng.chance(30.0),
             ..Upkeep::default()
         };
+        Self::with_upkeep(rng, upkeep)
+    }
+
+    fn with_upkeep(rng: Rng, upkeep: Upkeep) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let context = Context {
             dir: dir.path().to_owned(),
@@ -105,7 +111,7 @@ impl World {
             pool: "pool".to_owned(),
             host: "host".to_owned(),
             slots: SLOTS,
-            processes: processes.unwrap_or(1),
+            processes: upkeep.processes.unwrap_or(1),
             timing: Timing::default(),
             client_wait: None,
             has_no_deadlines: false,
@@ -318,6 +324,21 @@ impl World {
         }
     }
 
+    /// Reloads, and lets Hits succeed until the new version has passed its trial.
+    fn reload_successfully(&mut self) {
+        self.servers.set(&self.handler, GRACE);
+        for _ in 0..STEPS {
+            NOW.set(now() + Duration::from_millis(100));
+            self.step_control();
+            self.observe(false);
+            if let Some(connecting) = self.servers.connect(1) {
+                let (_, claim) = connecting.into_parts();
+                claim.report_success();
+            }
+        }
+        assert_eq!(self.servers.renewal().0, Outcome::Done);
+    }
+
     /// A control thread that sleeps without a pending wake-up must have nothing to do, and must know the current state.
     fn check_wake_ups(&self, seed: u64) {
         if self.control.turn.is_some() || self.is_woken() {
@@ -363,4 +384,24 @@ fn no_claim_leaks_and_no_wake_up_is_lost() {
         world.check_shutdown(seed);
     }
     assert!(served > 10 * SEEDS, "only {served} Hits got a server");
+}
+
+/// A Hit on an address can outlive the reload to a preloaded server, whose later reloads swap the first position with its twin.
+#[test]
+fn the_place_of_a_stuck_hit_is_freed_despite_reloads() {
+    let upkeep = Upkeep {
+        preloads: true,
+        ..Upkeep::default()
+    };
+    let mut world = World::with_upkeep(Rng::new(0), upkeep);
+    world.reload_successfully();
+    let (connection, server_end) = UnixStream::pair().unwrap();
+    world.servers.on_hit_stuck(Arc::new(OwnedFd::from(connection)));
+    // Discard the task, because this test's control thread would report the connection at once.
+    world.servers.report(Vec::new());
+    world.reload_successfully();
+    assert_eq!(world.servers.readiness().places, SLOTS - 1);
+    drop(server_end);
+    world.reload_successfully();
+    assert_eq!(world.servers.readiness().places, SLOTS);
 }
