@@ -6,6 +6,7 @@ use zhit_core::protocol::limits::SHRINK_AFTER;
 
 use super::handler::{Ends, Framing};
 use super::kind::Kind;
+use super::scalars::SpanOrZero;
 use super::settings::Settings;
 
 /// Longest `init` or `reset`. A longer script belongs in a file that the program loads.
@@ -132,6 +133,22 @@ fn first_given(settings: &[(&str, bool)]) -> Option<String> {
     Some(format!("--{} ({key} in the layout)", key.replace('_', "-")))
 }
 
+/// An `exit_wait`. Zero is a common choice, and needs no unit.
+#[derive(Debug)]
+pub(super) struct ExitWait;
+
+impl Kind for ExitWait {
+    type Value = Duration;
+    const EXPECTED: &'static str = SpanOrZero::EXPECTED;
+
+    fn parse(text: &str) -> Result<Duration, String> {
+        if text == "0" {
+            return Ok(Duration::ZERO);
+        }
+        SpanOrZero::parse(text)
+    }
+}
+
 /// An `init` or `reset`. Its quotes and white space belong to the program's language, so they are kept.
 #[derive(Debug)]
 pub(super) struct HiddenText;
@@ -148,5 +165,51 @@ impl Kind for HiddenText {
             ));
         }
         Ok(text.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::{Layout, parse};
+
+    fn layout(keys: &str) -> Layout {
+        let text = format!("cluster: a\npools:\n  p: {{handler: [sh], request_end: 'echo {{mark}}', {keys}}}\n");
+        parse("layout.yaml", &text, None).unwrap()
+    }
+
+    #[test]
+    fn reset_implies_reuse_with_the_pools_limits() {
+        let reuse = Reuse {
+            reset: Some("cd".to_owned()),
+            max_hits: Some(5),
+            max_memory: None,
+            shrink_after: SHRINK_AFTER,
+        };
+        assert_eq!(
+            layout("reset: cd, max_hits: 5").pools["p"].handler.reuse(),
+            Some(&reuse)
+        );
+    }
+
+    #[test]
+    fn each_key_counts_in_the_digest_only_if_it_is_set() {
+        let digest = |keys| layout(keys).digest();
+        assert_eq!(digest("reuse: false, interrupt: false"), digest(""));
+        assert_eq!(digest("reset: cd, reuse: true"), digest("reset: cd"));
+        let mut digests = [
+            "",
+            "init: cd",
+            "reset: cd",
+            "interrupt: true",
+            "exit_wait: 0",
+            "reuse: true",
+            "reuse: true, max_hits: 5",
+            "reuse: true, max_memory: 1GiB",
+            "reuse: true, shrink_after: 1m",
+        ]
+        .map(digest);
+        digests.sort_unstable();
+        assert!(digests.windows(2).all(|pair| pair[0] != pair[1]));
     }
 }

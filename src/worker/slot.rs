@@ -7,6 +7,7 @@ mod broker_link;
 mod direct;
 mod factory;
 mod hang_check;
+mod hit_handler;
 mod kept_program;
 mod leaving;
 mod listener_link;

@@ -45,6 +45,7 @@ mod isolation;
 mod json_keys;
 mod keys;
 mod layouts;
+mod lifecycle;
 mod local;
 mod log;
 mod mesh;

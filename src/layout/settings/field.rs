@@ -12,7 +12,7 @@ use zhit_core::text::quoted;
 use super::Settings;
 use crate::layout::commands::ShellText;
 use crate::layout::kind::{Kind, read_key};
-use crate::layout::lifecycle::HiddenText;
+use crate::layout::lifecycle::{ExitWait, HiddenText};
 use crate::layout::marks::EndText;
 use crate::layout::scalars::{Count, MemoryBytes, Time};
 
@@ -239,6 +239,12 @@ impl SettingKind for EndText {
 
     fn describe(value: &String) -> String {
         quoted(value)
+    }
+}
+
+impl SettingKind for ExitWait {
+    fn describe(value: &Duration) -> String {
+        humantime::format_duration(*value).to_string()
     }
 }
 

@@ -6,9 +6,9 @@ use zhit_core::protocol::limits::WARM_MAX;
 
 use super::declaration::{Change, Group, Key, Listing, Role, Setting};
 use super::field::{switch, value};
-use crate::layout::lifecycle::HiddenText;
+use crate::layout::lifecycle::{ExitWait, HiddenText};
 use crate::layout::marks::{EndText, Marks};
-use crate::layout::scalars::{Count, SpanOrZero};
+use crate::layout::scalars::Count;
 
 /// How a worker runs a program, and talks to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,7 +120,7 @@ fn of_lifecycle() -> Vec<Setting> {
                  continues with its state. Otherwise zhit stops the program. This flag needs a {mark}.",
             ),
         GROUP
-            .setting("exit_wait", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.program.exit_wait))
+            .setting("exit_wait", Change::Reload, value::<ExitWait>("TIME", |all| &mut all.program.exit_wait))
             .help("How long the program may run after the end of its input [default: 1s]")
             .details(
                 "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \

@@ -4,9 +4,10 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
-use zhit_core::protocol::message::{State, WorkState};
+use zhit_core::protocol::message::{Channel, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::page::Reserved;
@@ -15,19 +16,21 @@ use zhit_core::state::Step;
 
 use super::factory::{HandlerFactory, Provided};
 use super::hang_check::HangCheck;
+use super::hit_handler::{HitHandler, WaitingRequest};
 use super::remains::Remains;
 use crate::layout::{Handler, Recording};
 use crate::net::{Interest, Poll};
 use crate::os::fault::Point;
+use crate::os::flood::may_log_line;
 use crate::os::{clock, fault};
 use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
-use crate::worker::handler::{Coprocess, RequestContext, RunningHandler, TurnResult};
+use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::{HitClient, Journal};
 use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
-use crate::worker::server::{Connecting, Loan, ServerConnection};
+use crate::worker::server::{Loan, ServerConnection};
 use crate::worker::shared::{Order, Worker};
 
 /// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
@@ -36,68 +39,6 @@ const LAST_GRACE: Duration = Duration::from_millis(500);
 /// While further requests are queued for a co-process, the slot collects replies for this long and sends them together. A message for each
 /// would wake three more threads, which costs more than a small query.
 const BATCH_SPAN: Duration = Duration::from_millis(1);
-
-/// The handler of a Hit.
-#[derive(Default)]
-enum HitHandler {
-    /// The next request starts one, or a [`Loan`] has the connection to the server.
-    #[default]
-    None,
-    /// The slot connects to a server.
-    Connecting(Connecting),
-    /// A connection to a server, for the whole Hit.
-    Server(Box<ServerConnection>),
-    /// A program or a builtin, for one request.
-    Single(Box<dyn RunningHandler>),
-    /// A program for the whole Hit.
-    Coprocess(Box<Coprocess>),
-    /// A request waits until the kept program has answered `--reset`, or has been replaced.
-    AwaitingReset(WaitingRequest),
-}
-
-/// A request that has started, but has no handler yet.
-#[derive(Clone, Copy)]
-struct WaitingRequest {
-    seq: u64,
-    timeout: Option<Duration>,
-    timeout_at: Option<Moment>,
-}
-
-impl HitHandler {
-    fn get(&self) -> Option<&dyn RunningHandler> {
-        match self {
-            Self::None | Self::Connecting(_) | Self::AwaitingReset(_) => None,
-            Self::Server(connection) => Some(&**connection),
-            Self::Single(handler) => Some(&**handler),
-            Self::Coprocess(program) => Some(&**program),
-        }
-    }
-
-    fn get_mut(&mut self) -> Option<&mut dyn RunningHandler> {
-        match self {
-            Self::None | Self::Connecting(_) | Self::AwaitingReset(_) => None,
-            Self::Server(connection) => Some(&mut **connection),
-            Self::Single(handler) => Some(&mut **handler),
-            Self::Coprocess(program) => Some(&mut **program),
-        }
-    }
-
-    /// The handler, if it runs in this worker or as its child.
-    fn into_own(self) -> Option<Box<dyn RunningHandler>> {
-        match self {
-            Self::Single(handler) => Some(handler),
-            Self::Coprocess(program) => Some(program),
-            _ => None,
-        }
-    }
-
-    const fn server(&self) -> Option<&ServerConnection> {
-        match self {
-            Self::Server(connection) => Some(connection),
-            _ => None,
-        }
-    }
-}
 
 /// The handler of a slot, with its environment.
 pub(super) struct Runner {
@@ -452,7 +393,7 @@ impl Runner {
         let remarks = std::mem::take(&mut self.result.remarks);
         let mut size = remarks.len();
         if !remarks.is_empty() {
-            hit.on_remark(remarks.into());
+            self.pass_on_remarks(hit, remarks);
         }
         for (channel, bytes) in self.result.output.drain(..) {
             size += bytes.len();
@@ -465,6 +406,22 @@ impl Runner {
             self.end(hit, end, out);
         }
         Some(size)
+    }
+
+    /// Sends zhit's own hints and warnings to the client's stderr.
+    fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: String) {
+        // The caller of a socket never sees the stderr of a request that succeeds.
+        if hit.lease().tell && may_log_line(clock::now()) {
+            for line in remarks.lines() {
+                let text = line.trim_start_matches("zhit: ").trim_start_matches("warning: ");
+                warn!(slot = %self.slot, hit = %hit.key().id(), "{text}");
+            }
+        }
+        let remarks = Bytes::from(remarks);
+        if let Some(journal) = &mut self.journal {
+            journal.on_output(Channel::Stderr, &remarks);
+        }
+        hit.on_remark(remarks);
     }
 
     /// Gives input to the handler and lets it work, with room for this many bytes of output. Returns whether anything

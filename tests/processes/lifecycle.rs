@@ -1,0 +1,322 @@
+//! The life of a co-process: `--reuse`, `--reset`, `--init`, `--interrupt` and `--exit-wait`, with a shell as the program.
+
+use std::fs;
+use std::path::Path;
+
+use rustix::process::Signal;
+
+use crate::support::host::{Host, eventually};
+
+const WITH_STATUS: [&str; 4] = ["--request-end", "echo {mark} $?", "--reply-end", "{mark} {status}"];
+
+/// A request that lasts until the test creates the file `go`.
+const UNTIL_GO: &str = "echo >$ROOM/began; until [ -e $ROOM/go ]; do sleep 0.02; done";
+
+/// A host with one slot, whose program is a shell. Each start adds a line to the file `starts`.
+fn shell(flags: &[&str]) -> Host {
+    Host::with_script(1, &[&WITH_STATUS, flags].concat(), "echo >>$ROOM/starts; exec sh")
+}
+
+/// Runs a Hit with one request, which must succeed without any stderr.
+#[track_caller]
+fn ask(host: &Host, request: &str) -> String {
+    let ended = host.patient_client(&[request]).run().code(0).quiet();
+    ended.text().trim_end().to_owned()
+}
+
+#[track_caller]
+fn pid(host: &Host) -> String {
+    ask(host, "echo $$")
+}
+
+#[track_caller]
+fn wait_for_end(pid: &str) {
+    eventually("the end of the program", || {
+        (!Path::new("/proc").join(pid).exists()).then_some(())
+    });
+}
+
+#[test]
+fn later_hits_share_the_program_even_after_a_failed_request() {
+    let host = shell(&["--reuse"]);
+    assert_eq!(
+        ask(&host, "x=3; echo kept >$ZHIT_DIR/file; echo ${ZHIT_HIT_ID-none}"),
+        "none"
+    );
+    host.patient_client(&["(exit 7)"]).run().code(1);
+    assert_eq!(ask(&host, "echo $x; cat $ZHIT_DIR/file"), "3\nkept");
+    host.stop();
+}
+
+#[test]
+fn a_pipe_framing_works_with_init_reset_and_reuse() {
+    let flags = ["--framing", "lines", "--init", "init", "--reset", "reset"];
+    let host = Host::with_script(1, &flags, "while read -r line; do all=$all/$line; echo $all; done");
+    assert_eq!(ask(&host, "a"), "/init/a");
+    assert_eq!(ask(&host, "b"), "/init/a/reset/b");
+    host.stop();
+}
+
+#[test]
+fn output_between_hits_reaches_no_client_and_ends_the_program() {
+    let mut host = shell(&["--reuse"]);
+    for (number, stream) in [(1, "stdout"), (2, "stderr"), (3, "file descriptor 3")] {
+        let job = format!("(until [ -e $ROOM/go{number} ]; do sleep 0.02; done; printf late >&{number}) & echo $$");
+        let old = ask(&host, &job);
+        host.make_file(&format!("go{number}"));
+        host.worker().wait_for_stderr(&format!("to {stream} without a request"));
+        wait_for_end(&old);
+        assert_eq!(ask(&host, "echo clean"), "clean");
+    }
+    host.stop();
+}
+
+#[test]
+fn a_client_that_leaves_during_a_request_costs_the_program() {
+    let host = shell(&["--reuse"]);
+    let old = pid(&host);
+    let client = host.patient_client(&[UNTIL_GO]).start();
+    host.wait_for_file("began");
+    client.end_by(Signal::KILL);
+    assert_ne!(pid(&host), old);
+    host.stop();
+}
+
+#[test]
+fn a_reset_delays_only_the_next_hit_and_is_hidden() {
+    let reset = format!("echo out; echo err >&2; {UNTIL_GO}; x=");
+    let host = shell(&["--grace", "10m", "--reset", &reset]);
+    let first = ask(&host, "x=3; echo $$");
+    host.wait_for_file("began");
+    let late = host.client(&["--timeout", "100ms", "x=4"]).run();
+    late.says("still running --reset");
+    let next = host.patient_client(&["echo $$$x"]).start();
+    host.make_file("go");
+    next.wait().code(0).quiet().wrote(&format!("{first}\n"));
+    host.stop();
+}
+
+#[test]
+fn a_hit_gets_a_new_program_if_the_reset_fails() {
+    for (reset, cause) in [
+        ("sleep 0.1; false", "replied with status 1"),
+        ("echo 'fail 3 no' >&3", "reported \"fail 3 no\""),
+        ("sleep 0.1; exit 4", "ended (exit 4)"),
+        ("sleep 1000", "did not answer within 2s"),
+    ] {
+        let mut host = shell(&["--grace", "2s", "--reset", reset]);
+        assert_ne!(pid(&host), pid(&host), "{reset}");
+        host.worker().wait_for_stderr(&format!("--reset failed: sh {cause}"));
+        host.stop();
+    }
+}
+
+#[test]
+fn max_hits_max_memory_and_shrink_after_end_a_kept_program() {
+    let host = shell(&["--reuse", "--max-hits", "2"]);
+    let pids = [(); 4].map(|()| pid(&host));
+    assert!(
+        pids[0] == pids[1] && pids[1] != pids[2] && pids[2] == pids[3],
+        "{pids:?}"
+    );
+    host.stop();
+
+    let mut host = shell(&["--reuse", "--max-memory", "20MiB"]);
+    let old = pid(&host);
+    assert_eq!(ask(&host, "x=$(head -c 30000000 /dev/zero | tr '\\0' x); echo $$"), old);
+    assert_ne!(pid(&host), old);
+    host.worker().wait_for_stderr("more than --max-memory");
+    host.stop();
+
+    let host = shell(&["--reuse", "--shrink-after", "100ms"]);
+    wait_for_end(&pid(&host));
+    host.stop();
+}
+
+#[test]
+fn a_kept_program_counts_as_a_warm_one_and_is_used_first() {
+    let host = shell(&["--reuse", "--warm", "2"]);
+    let starts = || fs::read(host.room().join("starts")).unwrap_or_default().len();
+    eventually("two warm programs", || (starts() == 2).then_some(()));
+    let first = pid(&host);
+    for _ in 0..5 {
+        assert_eq!(pid(&host), first);
+    }
+    assert_eq!(starts(), 2);
+    host.stop();
+}
+
+#[test]
+fn a_reload_and_a_shutdown_let_a_kept_program_finish() {
+    let flags = [&WITH_STATUS[..], &["--reuse", "--exit-wait", "10m", "--grace", "10m"]].concat();
+    let mut host = Host::with_script(1, &flags, "sh; sleep 1.2; echo >$ROOM/saved$$");
+    let old = ask(&host, "echo $PPID");
+    host.worker().signal(Signal::HUP);
+    host.wait_for_file(&format!("saved{old}"));
+    let new = ask(&host, "echo $PPID");
+    host.take_worker().end_by(Signal::TERM).code(0);
+    assert!(host.room().join(format!("saved{new}")).exists());
+    host.stop();
+}
+
+#[test]
+fn a_killed_worker_leaves_no_job_of_a_kept_program_behind() {
+    let mut host = shell(&["--reuse"]);
+    ask(&host, "sleep 1000 &");
+    host.take_worker().end_by(Signal::KILL);
+    host.wait_for_handlers_to_end();
+}
+
+#[test]
+fn init_discards_a_banner_without_a_mark() {
+    let host = Host::new();
+    let flags = [
+        "--local",
+        "--handler",
+        "echo banner; exec sh",
+        "--request-end",
+        "echo EOS",
+        "--reply-end",
+        "EOS",
+    ];
+    let init = ["--init", "x=3; echo hidden; echo hidden >&2", "echo $x"];
+    let ended = host.patient_client(&[&flags[..], &init].concat()).run().code(0);
+    assert!(!ended.stderr.contains("hidden"), "{}", ended.stderr);
+    ended.wrote("3\n");
+    let early = [
+        "--local",
+        "--handler",
+        "echo banner; exec sleep 1000",
+        "--reply-end",
+        "EOS",
+        "x",
+    ];
+    host.patient_client(&early)
+        .run()
+        .code(1)
+        .says("banner, discard it with --init");
+}
+
+#[test]
+fn a_failed_init_is_a_failed_start() {
+    let host = shell(&["--init", "echo no library >&2; test -e $ROOM/go"]);
+    let ended = host.patient_client(&["echo >$ROOM/ran"]).run().code(1);
+    ended.says("--init failed: sh replied with status 1; its last output was \"no library\"");
+    assert!(!host.room().join("ran").exists());
+    host.make_file("go");
+    assert_eq!(ask(&host, "echo works"), "works");
+    host.stop();
+}
+
+/// The worker ignores SIGINT, as it does after `zhit worker &` in a script.
+#[test]
+fn an_interrupt_fails_one_request_and_keeps_the_state_for_that_hit_only() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    let ignoring = [
+        "-c",
+        "trap '' INT; exec \"$0\" \"$@\"",
+        env!("CARGO_BIN_EXE_zhit"),
+        "worker",
+    ];
+    let flags = ["--interrupt", "--reuse", "--grace", "10m", "--init", "trap : INT"];
+    let worker = host.run_program("sh", &[&ignoring[..], &WITH_STATUS, &flags, &["--", "sh"]].concat());
+    host.add_worker(worker.start());
+    host.wait_for_slots(1);
+    let old = pid(&host);
+    let ended = host.client(&["--timeout", "3s", "x=3; sleep 1000", "echo $x $$"]).run();
+    assert!(ended.text().ends_with(&format!("3 {old}\n")), "{}", ended.text());
+    ended.says("request 1: sh: deadline of 3s passed; interrupted");
+    assert_ne!(pid(&host), old);
+    host.stop();
+}
+
+#[test]
+fn a_program_that_ignores_the_interrupt_is_stopped() {
+    let host = shell(&["--interrupt", "--grace", "200ms", "--init", "trap '' INT"]);
+    let ended = host.client(&["--timeout", "1s", "sleep 1000", "echo next"]).run();
+    ended.wrote("").says("deadline of 1s passed");
+    host.stop();
+}
+
+#[test]
+fn the_log_explains_the_default_exit_wait_once() {
+    for (flags, count) in [(&[][..], 1), (&["--exit-wait", "0"], 0)] {
+        let mut host = Host::with_script(1, &[&WITH_STATUS, flags].concat(), "sh; exec sleep 1000");
+        assert_ne!(pid(&host), pid(&host));
+        let log = host.take_worker().end_by(Signal::TERM).code(0).stderr;
+        assert_eq!(log.matches("--exit-wait").count(), count, "{log}");
+        host.stop();
+    }
+}
+
+#[test]
+fn several_lines_without_an_end_command_get_one_warning_and_prevent_reuse() {
+    let host = Host::with_script(1, &["--reuse", "--reply-end", "EOS"], "exec sh");
+    let old = ask(&host, "echo $$; echo EOS\n");
+    let request = "echo $$\necho EOS";
+    let ended = host.patient_client(&[request, request]).run().code(0);
+    assert_eq!(ended.stderr.matches("--lines").count(), 1, "{}", ended.stderr);
+    ended.wrote(&format!("{old}\n{old}\n"));
+    assert_ne!(ask(&host, "echo $$; echo EOS"), old);
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn an_overdue_mark_quotes_the_output_of_a_program_that_is_not_reading() {
+    let host = Host::new();
+    let program = "read -r mark; echo banner; echo not a mark; exec sleep 1000";
+    let flags = ["--local", "--handler", program, "--request-end", "{mark}", "x"];
+    let mut client = host.patient_client(&flags).start();
+    client.wait_for_stderr("instead, its last output was \"not a mark\"");
+    client.end_by(Signal::TERM);
+}
+
+#[test]
+fn an_end_command_may_use_the_programs_own_status_variable() {
+    let host = Host::new();
+    let ends = [
+        "--request-end",
+        "echo {mark} ${status}",
+        "--reply-end",
+        "{mark} {status}",
+    ];
+    let flags = ["--local", "--handler", "status=0 exec sh", "status=5"];
+    host.patient_client(&[&ends[..], &flags].concat())
+        .run()
+        .code(1)
+        .says("exit 5");
+}
+
+#[test]
+fn settings_that_cannot_work_are_refused() {
+    let host = Host::new();
+    for (flags, cause) in [
+        ("--reuse", "cannot use --reuse"),
+        ("--server --init x", "cannot use --init"),
+        ("--reply-end EOS --interrupt", "only a {mark}"),
+        ("--framing lines --max-hits 2", "or with --reuse"),
+        ("--framing lines --reset a\nb", "a single line"),
+    ] {
+        let line = format!("worker {flags} -- sh");
+        host.zhit(&line.split(' ').collect::<Vec<_>>())
+            .run()
+            .code(2)
+            .says(cause);
+    }
+}
+
+#[test(wide("real time"))]
+fn a_hint_does_not_count_as_the_programs_output() {
+    let host = Host::with_script(1, &["--framing", "lines"], "exec cat >/dev/null");
+    let mut client = host.patient_client(&["a"]).start();
+    client.wait_for_stderr("stdbuf -oL");
+    let report = host.zhit(&["ping", "--hits", "--json"]).run().code(0).text();
+    let counts: Vec<&str> = report.split("\"bytes_out\":").skip(1).collect();
+    assert!(
+        !counts.is_empty() && counts.iter().all(|count| count.starts_with('0')),
+        "{report}"
+    );
+    client.end_by(Signal::TERM);
+    host.stop();
+}
