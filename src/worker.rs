@@ -22,5 +22,6 @@ mod stall;
 mod stats;
 
 pub use foreground::Foreground;
+pub use handler::exit_wait_warning;
 pub use options::{OnBroadcast, WorkerOptions, slots_max};
 pub use serve::serve;

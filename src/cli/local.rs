@@ -100,6 +100,11 @@ fn run_in(
     let client_result = run_client();
     // If the broker or the worker failed, its error is the cause of the client's error.
     let worker_result = worker.end();
+    if let Some(warning) = worker::exit_wait_warning()
+        && super::log::shows_warnings()
+    {
+        crate::term::note(&format_args!("client: {warning}"));
+    }
     broker.end()?;
     worker_result?;
     client_result

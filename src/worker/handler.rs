@@ -7,6 +7,7 @@ mod builtin;
 mod control;
 mod coprocess;
 mod drain;
+mod exit_wait;
 mod framing;
 mod guard;
 mod leader;
@@ -21,6 +22,7 @@ mod start;
 mod tests;
 
 pub use self::coprocess::{Circumstances, Coprocess, Reason};
+pub use self::exit_wait::exit_wait_warning;
 pub use self::guard::{Excess, Guard, memory_kills};
 pub use self::leader::{Exit, Leader};
 pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};

@@ -1,9 +1,12 @@
 //! The life of a co-process: `--reuse`, `--reset`, `--init`, `--interrupt` and `--exit-wait`, with a shell as the program.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use rustix::process::Signal;
+use zhit_core::frame;
 
 use crate::support::host::{Host, eventually};
 
@@ -78,6 +81,25 @@ fn a_client_that_leaves_during_a_request_costs_the_program() {
     let client = host.patient_client(&[UNTIL_GO]).start();
     host.wait_for_file("began");
     client.end_by(Signal::KILL);
+    assert_ne!(pid(&host), old);
+    host.stop();
+}
+
+/// In an open Hit, the request runs to its end without its client.
+#[test]
+fn a_client_that_leaves_an_open_hit_during_a_request_costs_the_program() {
+    let host = shell(&["--reuse"]);
+    let old = pid(&host);
+    let key = host.patient_client(&["--open"]).run().code(0).text();
+    let in_hit = |request: &str| host.patient_client(&["--hit", key.trim(), request]);
+    let client = in_hit(UNTIL_GO).start();
+    host.wait_for_file("began");
+    client.end_by(Signal::INT);
+    let mut next = in_hit("echo $$").start();
+    next.wait_for_stderr("the previous client has left");
+    host.make_file("go");
+    next.wait().code(0).wrote(&format!("{old}\n"));
+    host.client(&["--close", key.trim()]).run().code(0);
     assert_ne!(pid(&host), old);
     host.stop();
 }
@@ -232,6 +254,31 @@ fn an_interrupt_fails_one_request_and_keeps_the_state_for_that_hit_only() {
 }
 
 #[test]
+fn a_cancel_interrupts_the_request_and_the_hit_continues() {
+    let host = shell(&["--interrupt", "--grace", "10m", "--init", "trap 'x=interrupted' INT"]);
+    let path = host.room().join("app.sock");
+    let listener = host.zhit(&["listen"]).arg(&path).start();
+    let mut caller = eventually("the listener's socket", || UnixStream::connect(&path).ok());
+    let request = |text: &str| [&frame::head_of_body(text.len(), true), text.as_bytes()].concat();
+    let endless = request("echo >$ROOM/began; until [ $x ]; do sleep 0.02; done");
+    caller.write_all(&endless).unwrap();
+    host.wait_for_file("began");
+    caller.write_all(&frame::cancel(1)).unwrap();
+    caller.write_all(&request("echo $x >$ROOM/state")).unwrap();
+    assert_eq!(host.wait_for_file("state"), "interrupted");
+    let mut head = [0; frame::HEAD_BYTES + 4];
+    caller.read_exact(&mut head).unwrap();
+    assert_eq!(
+        (head[0], head[frame::HEAD_BYTES + 3]),
+        (frame::FAILED, 125),
+        "the code of a cancel"
+    );
+    drop(caller);
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
 fn a_program_that_ignores_the_interrupt_is_stopped() {
     let host = shell(&["--interrupt", "--grace", "200ms", "--init", "trap '' INT"]);
     let ended = host.client(&["--timeout", "1s", "sleep 1000", "echo next"]).run();
@@ -245,9 +292,23 @@ fn the_log_explains_the_default_exit_wait_once() {
         let mut host = Host::with_script(1, &[&WITH_STATUS, flags].concat(), "sh; exec sleep 1000");
         assert_ne!(pid(&host), pid(&host));
         let log = host.take_worker().end_by(Signal::TERM).code(0).stderr;
-        assert_eq!(log.matches("--exit-wait").count(), count, "{log}");
+        assert_eq!(log.matches("raise --exit-wait").count(), count, "{log}");
         host.stop();
     }
+}
+
+#[test]
+fn a_local_client_explains_the_default_exit_wait_itself() {
+    let host = Host::new();
+    let flags = [
+        "--local",
+        "--handler",
+        "cat; exec sleep 1000",
+        "--request-end",
+        "{mark}",
+        "x",
+    ];
+    host.patient_client(&flags).run().code(0).says("raise --exit-wait");
 }
 
 #[test]

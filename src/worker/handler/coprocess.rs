@@ -314,7 +314,8 @@ impl RunningHandler for Coprocess {
                     stop_at: now,
                 }
             }
-            Phase::Replying(..) | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. } => {}
+            Phase::Retiring { .. } => self.explain_exit_wait(),
+            Phase::Replying(..) | Phase::Dying(..) | Phase::NotStarted { .. } => {}
         }
         self.process.stop(now, why, grace);
     }

@@ -1,22 +1,18 @@
 //! Interrupts, stops and kills a co-process, and reports the end of its request.
 
-use std::sync::Once;
 use std::time::Duration;
 
 use humantime::format_duration;
-use tracing::warn;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Next, Reply};
 
 use super::hidden::{Failure, Purpose};
 use super::{BROKEN_FRAMING, Coprocess, Interruption, Phase, Reason};
 use crate::layout::Ends;
+use crate::worker::handler::exit_wait;
 use crate::worker::handler::leader::Exit;
 use crate::worker::handler::running::RunningHandler as _;
 use crate::worker::handler::sent::SentRequest;
-
-/// The default of `--exit-wait`.
-const EXIT_WAIT: Duration = Duration::from_secs(1);
 
 impl Coprocess {
     /// Ends the running request without stopping the process, if `--interrupt` allows that. Returns whether it does.
@@ -123,13 +119,12 @@ impl Coprocess {
             self.hidden.clear();
             self.phase = Phase::Retiring {
                 close_at: Some(now + self.close_after),
-                stop_at: now + self.lifecycle.exit_wait.unwrap_or(EXIT_WAIT),
+                stop_at: now + self.lifecycle.exit_wait.unwrap_or(exit_wait::DEFAULT),
             };
         }
     }
 
     pub(super) fn enforce_exit_wait(&mut self, now: Moment) {
-        static EXPLAINED: Once = Once::new();
         let Phase::Retiring { close_at, stop_at } = &mut self.phase else {
             return;
         };
@@ -139,17 +134,15 @@ impl Coprocess {
         if now < *stop_at {
             return;
         }
-        if self.lifecycle.exit_wait.is_none() && self.process.is_running() && !self.process.is_stopping() {
-            EXPLAINED.call_once(|| {
-                warn!(
-                    "{} was still running {} after the end of its input, so zhit stopped the program; raise --exit-wait if it needs \
-                     time to finish, or set it to 0 if it never exits by itself",
-                    self.process.name,
-                    format_duration(EXIT_WAIT)
-                );
-            });
-        }
+        self.explain_exit_wait();
         self.process.stop(now, Status::Cancelled, self.process.grace);
+    }
+
+    /// Call this before stopping a process that was asked to exit. Warns once, unless the user has chosen `--exit-wait`.
+    pub(super) fn explain_exit_wait(&self) {
+        if self.lifecycle.exit_wait.is_none() && self.process.is_running() && !self.process.is_stopping() {
+            exit_wait::warn_once(&self.process.name);
+        }
     }
 
     /// The end of the request, of the process, or of both.
