@@ -10,8 +10,8 @@ use crate::support::host::{AMPLE, Host, Process, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// No process may need more memory than this, however large a body is.
-const PEAK_KIB_MAX: u64 = 32 * 1024;
+/// No process may hold more data than this, however large a body is. It is a small multiple of the two windows of 4 MiB.
+const PEAK_KIB_MAX: u64 = 24 * 1024;
 
 #[test(alone, wide("floods"))]
 fn two_hundred_clients_on_four_slots_never_start_a_fifth_handler() {

@@ -412,20 +412,25 @@ impl Process {
         self.stdout.output().hash.digest()
     }
 
-    /// Returns the highest memory use so far (`VmHWM`), in KiB.
+    /// Returns the peak memory so far in KiB, without the program's code. A debug build has about 20 MiB of it resident, however much data
+    /// it holds.
     pub(crate) fn peak_kib(&self) -> u64 {
-        peak_kib(self.pid())
+        peak_kib(self.pid()).saturating_sub(status_kib(self.pid(), "RssFile:"))
     }
 }
 
 /// Returns the highest memory use of a process so far (`VmHWM`), in KiB.
 pub(crate) fn peak_kib(pid: u32) -> u64 {
+    status_kib(pid, "VmHWM:")
+}
+
+fn status_kib(pid: u32, label: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(label));
     let digits = line.map(|line| line.trim().trim_end_matches(" kB"));
     digits
         .and_then(|digits| digits.parse().ok())
-        .expect("cannot read VmHWM of a running process")
+        .expect("cannot read the memory of a running process")
 }
 
 /// Returns how often each thread of these processes has left a processor; `None`: a thread runs, or waits for a processor or a disk.
