@@ -4,6 +4,8 @@
 //! reply has the answers of all processes, the oldest one first. If a process does not answer within the patience, the
 //! reply says that it hangs, but the worker does not replace it.
 //!
+//! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process that has started.
+//!
 //! The servers of a `zhit.Pool` in a sandbox may lie, and its page cannot see who has written which part of the reply. So the
 //! worker refuses an answer that would spoil the others: by its name, its size, or its time. Other servers may reply with any text.
 
