@@ -12,6 +12,8 @@ from full import measure as full
 from jobs import measure as jobs
 from pool import CALLS, PROCESSES, THREADS, recovery
 from pool import measure as pool
+from programs import measure as programs
+from programs import peers
 from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, Figure, Ratio
 from real import measure as real
 from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, ROW_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
@@ -268,6 +270,47 @@ def preload_section(results: starts.Preloaded, sizes: Sizes) -> Iterator[str]:
     yield paragraph(
         "The extra time is relative to a request to a warm server, in a pool with one process. The memory is the proportional set size "
         "of the servers and their template, and does not include zhit's own processes."
+    )
+
+
+def programs_section(results: programs.Results, sizes: Sizes) -> Iterator[str]:
+    def line(subject: str, title: str) -> list[str]:
+        seconds, pipe = results.seconds[subject], results.seconds[programs.PIPE]
+        if subject == programs.PIPE:
+            return [title, duration(seconds), "–"]
+        if subject in programs.SLOW:
+            return [title, duration(seconds), f"{seconds / pipe:.0f}"]
+        return [title, duration(seconds), ratio(seconds, pipe)]
+
+    def state(hits: int, now: programs.Snapshot) -> list[str]:
+        ours = [str(now.zhit_processes), megabytes(now.zhit_bytes), str(now.zhit_files)]
+        return [f"after {hits:,} Hits", *ours, str(len(now.programs)), megabytes(now.program_bytes)]
+
+    titles = {
+        programs.PROCESS: "a process per call, without zhit",
+        programs.FRESH: "`zhit client`, without `--reuse`",
+        programs.CLIENT: "`zhit client`, with `--reuse`",
+        programs.SERVE: "`zhit serve --reuse`, called from Python",
+        programs.PIPE: "a direct pipe from Python",
+        peers.PYEXIFTOOL: peers.PYEXIFTOOL,
+        peers.VENDORED: f"{peers.VENDORED}, which uses batch-cluster",
+    }
+    yield paragraph(
+        f"One caller reads the tags of a small JPEG file {sizes.exiftool_calls} times with `exiftool -j`. With zhit, each call is a "
+        "separate Hit, without a sandbox. The table shows the total CPU time of all processes, including the start-up of the caller, "
+        "zhit and exiftool; lower is better. All rows run the same exiftool. The first three call it from a shell loop, and the first "
+        "two are measured only once."
+    )
+    yield table(("CPU time", "ratio to the direct pipe"), (line(*entry) for entry in titles.items() if entry[0] in results.seconds))
+    first, last = (results.snapshots[pick(results.snapshots)] for pick in (min, max))
+    yield paragraph(
+        f"In a longer run, {programs.SLOTS} Python callers share `zhit serve --reuse --slots {programs.SLOTS}`, without `--max-hits`. "
+        f"Memory is the sum of the resident sizes. Of the exiftool processes in the first row, {len(first.programs & last.programs)} "
+        "were still running at the end."
+    )
+    yield table(
+        ("zhit's processes", "their memory", "their open files", "exiftool's processes", "their memory"),
+        (state(hits, now) for hits, now in results.snapshots.items()),
     )
 
 

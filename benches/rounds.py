@@ -63,6 +63,9 @@ class Sizes:
     most_libraries: int | None = None  # How many real libraries to measure; None: all.
     has_large_requests: bool = True  # Whether each real library also gets its large request.
     has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
+    exiftool_calls: int = 100  # One start of exiftool is spread over these.
+    exiftool_hits: tuple[int, ...] = (1000, 10_000)  # The long run looks at its processes after this many Hits.
+    has_exiftool_peers: bool = True  # Whether to install and measure the libraries from PyPI and npm.
 
 
 TINY = Sizes(
@@ -86,6 +89,9 @@ TINY = Sizes(
     most_libraries=1,
     has_large_requests=False,
     has_all_starts=False,
+    exiftool_calls=2,
+    exiftool_hits=(8,),
+    has_exiftool_peers=False,
 )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import operator
 import re
 import subprocess
+import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,6 +21,8 @@ from full import measure as full
 from jobs import measure as jobs
 from pool import measure as pool
 from pool import recovery
+from programs import measure as programs
+from programs.peers import VENDORED
 from ratios import Ratio
 from real import measure as real
 from rounds import TIMEOUT_SECONDS, Plan
@@ -178,6 +181,22 @@ def report_starts(plan: Plan) -> Report:
     return Report(python_peers(python, "loky", "Pebble"), blocks, aims)
 
 
+def report_programs(plan: Plan) -> Report:
+    results = programs.measure(plan)
+    seconds = results.seconds
+    serve = seconds[programs.SERVE]
+    aims = [
+        aim("zhit serve / a direct pipe", Ratio.of(serve, seconds[programs.PIPE]), "at most", 1.3),
+        aim("zhit client, with / without --reuse", seconds[programs.CLIENT] / seconds[programs.FRESH], "at most", 0.1),
+    ]
+    peers = [f"exiftool {version('exiftool', '-ver')}", f"Python {version(sys.executable, '--version')}"]
+    peers += [f"{name} {number}" for name, number in results.peers.items()]
+    if VENDORED in seconds:
+        aims.append(aim("zhit serve / batch-cluster", Ratio.of(serve, seconds[VENDORED]), "below", 1))
+        peers.append(f"Node {version('node', '--version')}")
+    return Report(peers, page.programs_section(results, plan.sizes), aims)
+
+
 def report_roundtrip(plan: Plan) -> Report:
     rows = roundtrip.measure(plan)
     aims = [aim(f"{row}, zhit / libzmq", Ratio.of(times["zhit"], times["libzmq"]), "at most", 1.15) for row, times in rows.items()]
@@ -227,6 +246,7 @@ SECTIONS = {
     "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
     "jobs": Section("Jobs", "Jobs", (), (), report_jobs),
     "starts": Section("New processes", "Starts", ("cat", "cc"), (), report_starts),
+    "programs": Section("Unchanged programs", "Programs", ("exiftool",), (), report_programs),
     "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
     "forwarded": Section(
         "Forwarded bytes",

@@ -52,12 +52,10 @@ class Servers:
             time.sleep(0.02)
         return process
 
-    def output(self, *words: object) -> str:
+    def output(self, *words: object, seconds: float = PATIENCE_SECONDS) -> str:
         """Runs a program to its end."""
         command, env = [str(word) for word in words], processes.environment(str(self.folder))
-        done = subprocess.run(
-            command, cwd=self.folder, env=env, input="", capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False
-        )
+        done = subprocess.run(command, cwd=self.folder, env=env, input="", capture_output=True, text=True, timeout=seconds, check=False)
         if done.returncode:
             raise SystemExit(f"cannot measure: {' '.join(command)} failed with code {done.returncode}\n{done.stderr}")
         return done.stdout

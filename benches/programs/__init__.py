@@ -1,0 +1,1 @@
+"""An unchanged exiftool that stays alive between calls."""
