@@ -1086,7 +1086,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --start-wait --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --start-wait --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1125,7 +1125,7 @@ _zhit() {
                     return 0
                     ;;
                 --framing)
-                    COMPREPLY=($(compgen -W "zhit raw" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "lines netstring u32 zhit raw" -- "${cur}"))
                     return 0
                     ;;
                 --replay-with)
@@ -1177,6 +1177,30 @@ _zhit() {
                     return 0
                     ;;
                 --tls-clients)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --warm)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --request-end)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --reply-end)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --init)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --reset)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --exit-wait)
                     COMPREPLY=()
                     return 0
                     ;;

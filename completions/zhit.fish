@@ -260,7 +260,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix sock
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, and also watch this file or directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use an already running server instead of CMD: its Unix socket, or HOST:PORT' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'Protocol that the server and its callers speak [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'Protocol of the server and its callers, or of a program\'s pipes [default: zhit]' -r -f -a "lines\t'each request and each reply is one line'
+netstring\t'netstrings, such as 5:hello,'
+u32\t'the length as 4 bytes (big endian), then the bytes'
+zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a page waits while no server runs, and one wakes' -r
@@ -275,7 +278,13 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum nu
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The certificate\'s private key' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs client certificates' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Number of Hits to serve at the same time, each on its own thread [default: one for each process]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent Hits, or programs [default: one per process]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
@@ -303,6 +312,9 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart t
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kept -d 'For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let other machines connect without TLS'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reuse -d 'Keep the program, and its state, for later Hits'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l preload -d 'Load the code once, and fork each process from it'

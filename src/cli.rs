@@ -209,8 +209,11 @@ enum CommandArgs {
     /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
     /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
     ///
-    /// This command is a worker with --server and its listener in one. It runs until you stop it. Outside a terminal, SIGHUP replaces the
-    /// server without downtime.
+    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is instead an unchanged program that reads requests from
+    /// stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that copy for later callers.
+    ///
+    /// This command is a worker and its listener in one. It runs until you stop it. Outside a terminal, SIGHUP replaces the server without
+    /// downtime.
     Serve(Box<serve::ServeArgs>),
     /// Create a socket that opens a Hit for each connection
     ///

@@ -1,4 +1,4 @@
-//! `zhit serve`: a worker with a server, and its listener, as threads of one process. They use the ordinary broker of the host.
+//! `zhit serve`: a worker with a server or a program, and its listener, as threads of one process. They use the host's ordinary broker.
 
 mod options;
 mod private;
@@ -10,7 +10,7 @@ use tracing::info;
 
 pub use self::options::ServeOptions;
 pub use self::private::private_pool;
-use crate::layout::Place;
+use crate::layout::{Handler, Place};
 use crate::listener;
 use crate::net::Context;
 use crate::os::RoleThread;
@@ -20,13 +20,14 @@ use crate::os::watched::WatchedFiles;
 use crate::runtime::{RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
 use crate::term::log::FOREGROUND;
+use crate::worker::handler::cannot_start_handler;
 use crate::worker::{self, Foreground};
 
 /// Runs the worker and the listener until `stop` asks for the end. `open` opens the runtime directory. After SIGHUP, `reread` returns
 /// the options from the current layout.
 ///
 /// # Errors
-/// If the listener, the worker or its server cannot start, or one of the first two fails.
+/// If the listener, the worker or its server cannot start, the program is missing, or the listener or the worker fails.
 pub fn run(
     mut options: ServeOptions,
     open: fn(&Place) -> Result<RuntimeDir, RuntimeError>,
@@ -34,6 +35,10 @@ pub fn run(
     context: &Context,
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
+    // A worker would wait for a missing program, but this command has a user who waits for "ready".
+    if let Some(cause) = cannot_start_handler(&options.worker) {
+        return Err(cause.into());
+    }
     let dir = open(&options.listen.place)?;
     if options.is_kept {
         worker::kept::announce(options.replay_with.take());
@@ -55,7 +60,11 @@ pub fn run(
         if let Some(pool) = &private_pool {
             private::confine(&mut options, pool);
         }
-        info!(target: FOREGROUND, "reloading the server");
+        let what = match options.worker.handler {
+            Handler::Server(_) => "server",
+            _ => "program",
+        };
+        info!(target: FOREGROUND, "reloading the {what}");
         Ok(options.worker)
     };
     let for_keeper = options.is_kept.then(|| follow_keeper(&options, stop)).transpose()?;

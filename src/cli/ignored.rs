@@ -156,6 +156,7 @@ impl Rules<'_> {
                 self.ignore(&["record-raised"], "with --framing raw, which has no methods");
             }
             Handler::Server(_) => {}
+            _ if self.typed.command == "serve" => self.ignore(&["crashes", "record-raised"], "without a server"),
             _ => self.ignore(&["crashes", "record-raised"], "without a server; add --server"),
         }
     }

@@ -10,7 +10,7 @@ use zhit_core::protocol::{SocketFraming, Timing};
 use super::flags::{HasSettings, ListenerArgs, SettingArgs, TimingArgs, of_started_server};
 use super::{resolve, texts, values, worker};
 use crate::layout::{
-    AnyFraming, Handler, Kind as _, Layout, Name, Place, Role, Server, ServerAddress, ServerSource, SpanOrZero, Upkeep,
+    AnyFraming, Handler, Key, Kind as _, Layout, Name, Place, Role, ServerAddress, Setting, SpanOrZero, Upkeep,
 };
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
@@ -31,6 +31,7 @@ const PROCESSES: u32 = 1;
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("serve"), after_long_help = texts::after_long_help("serve"))]
 #[command(mut_args = with_own_defaults, group = ArgGroup::new("source").args(["cmd", "connect"]))]
+#[command(group = ArgGroup::new("ends").args(["framing", "request_end", "reply_end"]).multiple(true))]
 pub(super) struct ServeArgs {
     /// Unix socket to create for callers, or HOST:PORT
     ///
@@ -59,9 +60,12 @@ pub(super) struct ServeArgs {
     #[arg(hide_short_help = true, long, value_name = "ADDRESS", value_parser = ServerAddress::read)]
     #[arg(conflicts_with_all = ["cmd", "reload", "watch"], conflicts_with_all = of_started_server())]
     connect: Option<ServerAddress>,
-    /// Protocol that the server and its callers speak [default: zhit]
-    #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::socket_framing(), requires = "source")]
-    framing: Option<SocketFraming>,
+    /// Protocol of the server and its callers, or of a program's pipes [default: zhit]
+    ///
+    /// With lines, netstring or u32, CMD is a program that reads requests from stdin and writes replies to stdout. Its callers still speak
+    /// zhit's frames.
+    #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::choice::<AnyFraming>(), requires = "source")]
+    framing: Option<AnyFraming>,
     /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
     #[arg(long, hide = true, conflicts_with = "pool")]
     pub(super) kept: bool,
@@ -77,7 +81,7 @@ pub(super) struct ServeArgs {
     settings: SettingArgs<Self>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
-    /// The server, and its arguments
+    /// The server or program, and its arguments
     #[arg(last = true, value_name = "CMD", required_unless_present_any = ["pool", "connect"])]
     pub(super) cmd: Vec<OsString>,
 }
@@ -91,7 +95,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
     let help = match flag.get_id().as_str() {
         "wait" => "How long to wait for a slot [default: the layout's, or 10s]",
         "timeout" => "Deadline for each request [default: the layout's, or 30s]",
-        "slots" => "Number of Hits to serve at the same time, each on its own thread [default: one for each process]",
+        "slots" => "Concurrent Hits, or programs [default: one per process]",
         "processes" => "Number of processes of CMD, which share the slots [default: the layout's, or 1]",
         _ => return flag,
     };
@@ -113,25 +117,26 @@ pub(super) fn options(
     layout: &Layout,
     is_reload: bool,
 ) -> Result<ServeOptions, String> {
-    let named = match args.connect {
-        Some(address) => Some(Handler::connected(address)),
-        None => worker::program(args.cmd)?.map(|program| Handler::started(program, Upkeep::default())),
+    let names_handler = args.connect.is_some() || !args.cmd.is_empty();
+    let mut handler = handler(&args, layout)?;
+    let framing = if let Handler::Server(server) = &handler {
+        server.framing
+    } else {
+        check_flags_of_program(&args)?;
+        SocketFraming::Zhit
     };
-    let names_handler = named.is_some();
-    let server = server(named, args.framing, args.pool.as_deref(), layout)?;
     let is_private = args.pool.is_none();
     if !is_private {
         worker::warn_if_unreachable(&place, layout);
     }
     let mut keys = ListenerArgs::keys(args.listen, args.pool.as_deref(), &place, layout);
-    keys.framing = Some(server.framing);
+    keys.framing = Some(framing);
     let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
     listen.hit.wait.get_or_insert(WAIT);
     listen.hit.start_wait = args.start_wait;
     let reloads = args.reload || !args.watch.is_empty();
-    let watched = reloads.then(|| watched(&server, &args.watch, is_reload)).transpose()?;
-    let mut handler = Handler::Server(server);
+    let watched = reloads.then(|| watched(&handler, &args.watch, is_reload)).transpose()?;
     let pool = listen.hit.pool.clone();
     let mut keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
     if handler.is_started_server() {
@@ -156,37 +161,68 @@ pub(super) fn options(
     })
 }
 
-/// The server of the command line, or else of the pool.
-fn server(
-    named: Option<Handler>,
-    framing: Option<SocketFraming>,
-    pool: Option<&str>,
-    layout: &Layout,
-) -> Result<Server, String> {
-    let pool = pool.unwrap_or_default();
-    let handler = match named {
-        Some(handler) => handler.framed(framing.map(AnyFraming::Socket), None, None, None)?,
-        None if layout.pools.is_empty() => {
-            return Err(format!(
-                "cannot choose a server for pool {pool}: no layout has pools; name the server with -- CMD, or the layout with --layout"
-            ));
-        }
-        None => worker::handler_of(pool, layout)?,
-    };
-    if let Handler::Server(server) = handler {
-        return Ok(server);
+/// The server or program of the command line, or else of the pool. An end flag or a framing for pipes makes CMD a program.
+fn handler(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
+    let flags = &args.settings.values.program;
+    let marks = flags.marks()?;
+    if marks.is_some() && args.cmd.is_empty() {
+        return Err("--request-end and --reply-end need a CMD after --".to_owned());
     }
-    Err(format!(
-        "cannot serve pool {pool}: its handler is not a server; write handler: {{server: [PROGRAM]}}, or use zhit worker and zhit listen"
-    ))
+    let is_program = marks.is_some() || matches!(args.framing, Some(AnyFraming::Pipes(_)));
+    let named = match (&args.connect, worker::program(args.cmd.clone())?) {
+        (Some(address), _) => Handler::connected(address.clone()),
+        (None, Some(program)) if is_program => program,
+        (None, Some(server)) => Handler::started(server, Upkeep::default()),
+        (None, None) => return handler_of_pool(args.pool.as_deref().unwrap_or_default(), layout),
+    };
+    named.framed(args.framing, marks, flags.warm, None)
+}
+
+fn handler_of_pool(pool: &str, layout: &Layout) -> Result<Handler, String> {
+    if layout.pools.is_empty() {
+        return Err(format!(
+            "cannot choose a server for pool {pool}: no layout has pools; name the server with -- CMD, or the layout with --layout"
+        ));
+    }
+    match worker::handler_of(pool, layout)? {
+        handler @ (Handler::Server(_) | Handler::Coprocess { .. }) => Ok(handler),
+        Handler::Builtin(_) | Handler::Command(_) | Handler::Shell(_) => Err(format!(
+            "cannot serve pool {pool}: its handler is not a server, and has no request_end, reply_end or framing; write handler: \
+             {{server: [PROGRAM]}}, add one of those keys, or use zhit worker and zhit listen"
+        )),
+    }
+}
+
+/// Refuses the flags that only a server can use. The errors of `zhit worker` would advise `--server`, which this command lacks.
+fn check_flags_of_program(args: &ServeArgs) -> Result<(), String> {
+    let flags = &args.settings.values;
+    let cause = "it is for servers, and this is a program that reads requests from stdin";
+    if args.reload || !args.watch.is_empty() {
+        let flag = if args.reload { "--reload" } else { "--watch" };
+        return Err(format!(
+            "cannot use {flag}: {cause}; remove it, and run zhit reload to replace programs that are kept or warm"
+        ));
+    }
+    if flags.upkeep.processes.is_some() {
+        return Err(format!(
+            "cannot use --processes: {cause}; set the number of programs with --slots"
+        ));
+    }
+    let needs_server = |setting: &&Setting| {
+        setting.key == Key::Server || matches!(setting.name, "broadcast_to_server" | "no_deadlines")
+    };
+    match flags.given().find(needs_server) {
+        Some(setting) => Err(format!("cannot use --{}: {cause}; remove it", setting.flag.long)),
+        None => Ok(()),
+    }
 }
 
 /// The files among the words of the program, and the `named` paths.
-fn watched(server: &Server, named: &[PathBuf], is_reload: bool) -> Result<Vec<PathBuf>, String> {
-    let ServerSource::Started { program, .. } = &server.source else {
+fn watched(server: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<PathBuf>, String> {
+    let Some(program) = server.started_program() else {
         return Err("cannot restart a server that zhit only connects to; remove --reload and --watch".to_owned());
     };
-    let words: Vec<PathBuf> = match &**program {
+    let words: Vec<PathBuf> = match program {
         Handler::Command(words) => words.iter().map(PathBuf::from).collect(),
         Handler::Shell(text) => text.to_string_lossy().split_whitespace().map(PathBuf::from).collect(),
         _ => Vec::new(),

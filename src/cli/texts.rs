@@ -44,6 +44,8 @@ Restart the server whenever you save app.py
 zhit serve --listen app.sock --reload -- python3 app.py
 Serve eight callers at a time, on the threads of one process
 zhit serve --listen app.sock --slots 8 -- python3 app.py
+Share two copies of an unchanged program between all callers
+zhit serve --listen app.sock --slots 2 --reuse --framing lines -- ./filter
 Take the server, the socket and all flags from the layout
 zhit serve --pool pdf
 

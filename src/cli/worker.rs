@@ -29,7 +29,7 @@ pub(super) struct WorkerArgs {
     #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     connect: Option<ServerAddress>,
     /// Serve with a builtin instead of a program [default: the pool's handler in the layout, or hello]
-    #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines"], conflicts_with = "server", conflicts_with_all = of_started_server())]
+    #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines", "warm"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     builtin: Option<Builtin>,
     /// Start CMD once for each Hit; HOW separates its requests and replies
     ///

@@ -74,19 +74,25 @@ impl Foreground {
     /// Tells the user and the service manager that pages can come.
     pub(super) fn report_ready(&self, options: &WorkerOptions) {
         self.is_ready.store(true, Ordering::Release);
-        let address = match &options.handler {
-            Handler::Server(server) => server.address(),
-            _ => None,
-        };
-        let servers = match (address, options.processes()) {
-            (Some(address), _) => format!("the server at {address}"),
-            (None, 1) => "1 process".to_owned(),
-            (None, processes) => format!("{processes} processes"),
-        };
         // A keeper passes the log on to an application, whose user has not chosen this address.
         if !self.is_kept() {
-            info!(target: FOREGROUND, "ready on {} with {servers} (pool {})", self.address, options.pool);
+            info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options), options.pool);
         }
         notify::ready();
+    }
+}
+
+/// What serves the callers, such as "4 processes". Programs start on demand, so their number is only a limit.
+fn handlers(options: &WorkerOptions) -> String {
+    let Handler::Server(server) = &options.handler else {
+        return match options.slots {
+            1 => "1 program".to_owned(),
+            slots => format!("up to {slots} programs"),
+        };
+    };
+    match (server.address(), options.processes()) {
+        (Some(address), _) => format!("the server at {address}"),
+        (None, 1) => "1 process".to_owned(),
+        (None, processes) => format!("{processes} processes"),
     }
 }

@@ -1,5 +1,7 @@
 //! `zhit serve`: one command for a server and its socket.
 
+mod programs;
+
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;

@@ -26,6 +26,7 @@ pools:
     listen: {address: '127.0.0.1:7000', tls_cert: a.pem, tls_key: a.key, tls_clients: /ca.pem, server_speaks_first: true}
   raw: {handler: {server: [./db]}, framing: raw, slots: 8}
   slow: {handler: {server: [./db]}, limits: {timeout: 5m}}
+  calc: {handler: [bc], framing: lines, reuse: true, max_hits: 5, slots: 3, listen: calc.sock}
   sort: {handler: [sort], listen: sort.sock}";
 
 fn serve(line: &str) -> ServeOptions {
@@ -153,6 +154,32 @@ fn reload_watches_the_files_of_the_command() {
 }
 
 #[test]
+fn only_an_end_flag_or_a_framing_for_pipes_makes_cmd_a_program() {
+    for flags in [
+        "--request-end {mark}",
+        "--reply-end EOS",
+        "--framing lines",
+        "--framing u32",
+    ] {
+        let ServeOptions { worker, listen, .. } = serve(&format!("--listen s --slots 3 {flags} -- app"));
+        assert!(matches!(worker.handler, Handler::Coprocess { .. }), "{flags}");
+        assert_eq!((worker.slots, listen.framing), (3, SocketFraming::Zhit), "{flags}");
+    }
+    for flags in ["--framing zhit", "--framing raw", "--max-hits 5", "--pool calc"] {
+        let worker = serve(&format!("--listen s {flags} -- app")).worker;
+        assert!(worker.handler.is_started_server(), "{flags}");
+    }
+}
+
+#[test]
+fn a_pool_can_have_a_program_and_flags_replace_its_keys() {
+    let max_hits = |options: &ServeOptions| options.worker.handler.reuse().unwrap().max_hits;
+    let options = serve("--pool calc");
+    assert_eq!((options.worker.slots, max_hits(&options)), (3, Some(5)));
+    assert_eq!(max_hits(&serve("--pool calc --max-hits 7")), Some(7));
+}
+
+#[test]
 fn errors_say_what_a_service_lacks() {
     for (line, advice) in [
         ("listen", "cannot choose a socket: name its path"),
@@ -161,6 +188,13 @@ fn errors_say_what_a_service_lacks() {
         ("serve -- app", "--listen <PATH>"),
         ("serve --listen s", "<CMD>"),
         ("serve --pool sort", "its handler is not a server"),
+        ("serve --pool calc --processes 2", "number of programs with --slots"),
+        ("serve --pool calc --preload", "cannot use --preload: it is for servers"),
+        ("serve --pool calc --no-deadlines", "--no-deadlines: it is for servers"),
+        ("serve --pool calc --watch src", "cannot use --watch: it is for servers"),
+        ("serve --pool calc --reply-end EOS", "need a CMD after --"),
+        ("serve --listen s --reuse -- app", "add --request-end"),
+        ("serve --listen s --framing lines --connect ./t", "choose zhit or raw"),
         ("serve --pool srot", "has no pool srot"),
         ("serve --listen s --reload -- app", "with --watch PATH"),
         (

@@ -35,7 +35,7 @@ pub struct ProgramSettings {
 
 const GROUP: Group = Group {
     heading: Some("Interactive programs"),
-    roles: &[Role::Worker, Role::Local],
+    roles: &[Role::Worker, Role::Serve, Role::Local],
     key: Key::Pool,
     belongs_to_handler: true,
 };
@@ -50,10 +50,9 @@ fn of_requests() -> Vec<Setting> {
     vec![
         GROUP
             .setting("warm", Change::Reload, value::<Count<0, WARM_MAX>>("N", |all| &mut all.program.warm))
-            .roles(&[Role::Worker])
+            .roles(&[Role::Worker, Role::Serve])
             .heading(None)
             .requires("ends")
-            .conflicts_with("builtin")
             .help("With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start"),
         GROUP
             .setting("request_end", Change::Reload, value::<EndText>("TEXT", |all| &mut all.program.request_end))
@@ -93,7 +92,7 @@ fn of_lifecycle() -> Vec<Setting> {
             ),
         GROUP
             .setting("reuse", Change::Reload, switch(|all| &mut all.program.reuses))
-            .roles(&[Role::Worker])
+            .roles(&[Role::Worker, Role::Serve])
             .listing(Listing::Short)
             .help("Keep the program, and its state, for later Hits")
             .details(
@@ -106,7 +105,7 @@ fn of_lifecycle() -> Vec<Setting> {
             ),
         GROUP
             .setting("reset", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.reset))
-            .roles(&[Role::Worker])
+            .roles(&[Role::Worker, Role::Serve])
             .help("Hidden request between two Hits; implies --reuse")
             .details(
                 "zhit sends it once a Hit has ended, and drops its output. If the request fails or takes longer than --grace, the next Hit \
