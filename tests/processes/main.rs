@@ -55,6 +55,7 @@ mod other_hosts;
 mod ping;
 mod queues;
 mod requests;
+mod scripted;
 mod serve;
 mod service;
 mod shared_hits;
