@@ -1,19 +1,19 @@
-//! Runs each interactive program with the flags that the table in `docs/shell.md` gives for it.
+//! Runs each interactive program with the flags that the table in `docs/programs.md` gives for it.
 
 use harness::Test;
 use serde_json::Value;
 
 use crate::documents::bash;
 use crate::postgres::Server;
-use crate::support::host::{Host, eventually};
-use crate::{named, test};
+use crate::support::host::{AMPLE, Host, NEVER, eventually};
+use crate::{name_of, named, test};
 
-const MANUAL: &str = include_str!("../../docs/shell.md");
+const MANUAL: &str = include_str!("../../docs/programs.md");
 
 /// A program; requests with an empty reply, with an error, with several lines that need the first request, and without an end; the lines.
 type Case = (&'static str, [&'static str; 4], &'static str);
 
-const CASES: [Case; 9] = [
+const CASES: [Case; 10] = [
     (
         "sqlite3",
         [
@@ -46,6 +46,7 @@ const CASES: [Case; 9] = [
         ["set x 2", "nothing", "puts 1; puts $x", "puts {open"],
         "1\n2\n",
     ),
+    ("R", ["x <- 2", "nothing", "1; x", "Sys.sleep(1000)"], "[1] 1\n[1] 2\n"),
     (
         "gnuplot",
         ["x = 2", "nothing", "print 1; print x", "pause 1000"],
@@ -68,6 +69,61 @@ const CASES: [Case; 9] = [
     ),
 ];
 
+/// A program, the tool that it needs, the requests of a Hit, and a part of the reply to each.
+type Session = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
+
+/// The programs that report errors in their replies or keep no variables.
+const SESSIONS: [Session; 6] = [
+    (
+        "z3",
+        "z3",
+        &[
+            ("(declare-const x Int) (assert (= (* 2 x) 42)) (check-sat)", "sat"),
+            ("(assert y)", "(error"),
+            ("(eval x)", "21"),
+        ],
+    ),
+    (
+        "Ghostscript",
+        "gs",
+        &[("/x 21 def x =", "21"), ("nothing", "/undefined"), ("x 2 mul =", "42")],
+    ),
+    (
+        "Node",
+        "node",
+        &[("let x = 21; x", "21"), ("nothing", "ReferenceError"), ("x * 2", "42")],
+    ),
+    ("hunspell", "hunspell", &[("^helo", "hello"), ("^world", "*")]),
+    (
+        "Stockfish",
+        "/usr/games/stockfish",
+        &[
+            ("position startpos moves f2f3 e7e5 g2g4\ngo depth 12", "bestmove d8h4"),
+            ("d", "Fen: rnbqkbnr/pppp1ppp"),
+        ],
+    ),
+    (
+        "git cat-file",
+        "git",
+        &[("HEAD", "\n\nfirst\n"), ("HEAD:none", "HEAD:none missing")],
+    ),
+];
+
+/// A program that survives `--interrupt`, and requests that set a variable, never end, and print 42.
+const INTERRUPTS: [(&str, [&str; 3]); 4] = [
+    ("python3", ["x = 42", "while True: pass", "x"]),
+    ("gdb", ["set $x = 42", "while 1\nset $y = 1\nend", "output $x"]),
+    (
+        "z3",
+        [
+            "(define-const x Int 42) (declare-const a Int) (declare-const b Int) (declare-const c Int)",
+            "(assert (= (+ (* a a a) (* b b b) (* c c c)) 114)) (check-sat)",
+            "(simplify x)",
+        ],
+    ),
+    ("bash", ["x=42", "sleep 1000", "echo $x"]),
+];
+
 pub(crate) fn trials() -> Vec<Test> {
     let programs = CASES.map(|case| {
         let needs: Vec<&str> = (case.0 == "psql")
@@ -79,24 +135,43 @@ pub(crate) fn trials() -> Vec<Test> {
             works_as_the_table_says(case);
         })
     });
+    let sessions = SESSIONS.map(|session| {
+        let name = format!("interactive::{}", name_of(session.0));
+        named(name, &[session.1], move || answers_each_request(session))
+    });
+    let interrupts = INTERRUPTS.map(|(program, requests)| {
+        let name = format!("interactive::{program}_survives_an_interrupt");
+        named(name, &[program], move || survives_an_interrupt(program, requests))
+    });
     let others = [
+        test(&["exiftool"], exiftool_reports_a_missing_file_by_its_status),
         test(&["gnuplot"], a_png_arrives_unchanged),
         test(&["sqlite3"], an_echo_does_not_end_the_reply),
         test(&["bash"], a_backslash_or_a_trace_does_not_capture_the_mark),
         test(&["bc"], a_long_line_does_not_split_the_mark),
         test(&["gdb"], an_empty_line_does_not_repeat_the_end_command),
     ];
-    programs.into_iter().chain(others).collect()
+    programs
+        .into_iter()
+        .chain(sessions)
+        .chain(interrupts)
+        .chain(others)
+        .collect()
 }
 
 /// A host whose worker runs this program of the table.
 fn serving(program: &str, variables: &str) -> Host {
+    serving_with(program, variables, "--grace 100ms --fail-on-stderr")
+}
+
+/// Like [`serving`], with other flags. `prefix` may contain shell commands as well as variables.
+fn serving_with(program: &str, prefix: &str, flags: &str) -> Host {
     let start = format!("| {program} | `");
     let row = MANUAL
         .lines()
         .find_map(|line| line.strip_prefix(&start)?.strip_suffix("` |"));
     let line = format!(
-        "cd \"$ROOM\"; {variables} exec zhit worker --grace 100ms --fail-on-stderr {}",
+        "cd \"$ROOM\"; {prefix} exec zhit worker {flags} {}",
         row.expect("a row")
     );
     let mut host = Host::new();
@@ -138,6 +213,47 @@ fn works_as_the_table_says((program, [empty, error, long, endless], lines): Case
         ended.stderr
     );
     host.client(&["--timeout", "1s", "--", endless]).run().code(124);
+    host.stop();
+}
+
+fn answers_each_request((program, tool, exchanges): Session) {
+    let repository = "git init -q; git -c user.name=a -c user.email=a@example.com commit -q --allow-empty -m first;";
+    let host = serving(program, if tool == "git" { repository } else { "" });
+    let mut arguments = vec!["--json"];
+    arguments.extend(exchanges.iter().map(|(request, _)| request));
+    let text = host.patient_client(&arguments).run().code(0).text();
+    assert_eq!(text.lines().count(), exchanges.len(), "{text}");
+    for (line, (request, part)) in text.lines().zip(exchanges) {
+        let reply: Value = serde_json::from_str(line).expect("JSON");
+        assert!(
+            reply["body"].as_str().expect("text").contains(part),
+            "{request}: {line}"
+        );
+    }
+    host.stop();
+}
+
+fn survives_an_interrupt(program: &str, [first, endless, last]: [&str; 3]) {
+    let init = if program == "bash" { "--init 'trap : INT'" } else { "" };
+    let host = serving_with(
+        program,
+        "DEBUGINFOD_URLS=",
+        &format!("--interrupt --grace {NEVER} {init}"),
+    );
+    let key = host.client(&["--open"]).run().code(0).text();
+    let key = key.trim();
+    host.client(&["--hit", key, first]).run().code(0);
+    host.client(&["--hit", key, "--timeout", AMPLE, endless])
+        .run()
+        .code(124);
+    host.client(&["--hit", key, last]).run().code(0).wrote("42\n");
+    host.client(&["--close", key]).run().code(0);
+    host.stop();
+}
+
+fn exiftool_reports_a_missing_file_by_its_status() {
+    let host = serving_with("exiftool", "", "");
+    host.patient_client(&["missing.jpg"]).run().code(1).says("exit 1");
     host.stop();
 }
 
