@@ -75,6 +75,32 @@ fn output_between_hits_reaches_no_client_and_ends_the_program() {
 }
 
 #[test]
+fn the_log_names_descriptor_3_if_a_kept_program_writes_an_invalid_line_there() {
+    let mut host = shell(&["--reuse"]);
+    ask(&host, &format!("({UNTIL_GO}; echo late >&3) &"));
+    host.make_file("go");
+    host.worker().wait_for_stderr("cannot reuse sh");
+    let log = host.take_worker().end_by(Signal::TERM).code(0).stderr;
+    assert!(log.contains("it wrote to file descriptor 3 without a request"), "{log}");
+    host.stop();
+}
+
+#[test]
+fn a_reload_lets_a_running_reset_finish() {
+    let reset = format!("{UNTIL_GO}; echo >$ROOM/cleaned$$");
+    let mut host = shell(&["--grace", "10m", "--exit-wait", "0", "--reset", &reset]);
+    let old = pid(&host);
+    host.wait_for_file("began");
+    host.zhit(&["reload"]).run().code(0);
+    assert_ne!(pid(&host), old, "the next Hit does not wait for an outdated program");
+    host.make_file("go");
+    host.wait_for_file(&format!("cleaned{old}"));
+    wait_for_end(&old);
+    host.take_worker().end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
 fn a_client_that_leaves_during_a_request_costs_the_program() {
     let host = shell(&["--reuse"]);
     let old = pid(&host);

@@ -187,6 +187,10 @@ impl Coprocess {
         let is_between_requests = self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Kept);
         let mut pumped = TurnResult::default();
         self.process.pump(now, self.readable(room), &mut pumped);
+        // This comes first, because zhit's warning about an invalid line looks like the program's stderr.
+        if self.process.take_control_activity() && is_between_requests {
+            self.history.on_stray_output("file descriptor 3", b"");
+        }
         for (channel, bytes) in pumped.output {
             if channel == Channel::Body {
                 self.on_stdout(now, bytes, done);
@@ -200,9 +204,6 @@ impl Coprocess {
                 self.has_stderr = true;
                 done.output.push((channel, bytes));
             }
-        }
-        if self.process.take_control_activity() && is_between_requests {
-            self.history.on_stray_output("file descriptor 3", b"");
         }
         pumped.taken > 0
     }
@@ -329,6 +330,7 @@ impl RunningHandler for Coprocess {
             Phase::Replying(..) | Phase::Retiring { .. } if self.process.is_stopping() => None,
             Phase::Replying(_, Some(interruption)) => Some(interruption.stop_at),
             Phase::Retiring { close_at, stop_at } => earliest(*close_at, Some(*stop_at)),
+            Phase::Kept if self.is_resetting() => None,
             Phase::Kept => self.history.idle_until(),
             Phase::Idle | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };

@@ -57,13 +57,16 @@ impl KeptProgram {
                 None => self.kept = Some((program, options)),
                 Some(reason) => {
                     self.log(&program, &reason);
-                    program.retire(now);
                     self.exiting.push(program);
                 }
             }
         }
         for program in &mut self.exiting {
             program.turn_unused(now);
+            // The last Hit's clean-up may finish first. That takes at most --grace.
+            if !program.is_resetting() {
+                program.retire(now);
+            }
         }
         self.exiting.retain(|program| !program.has_ended());
     }
