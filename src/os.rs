@@ -34,6 +34,7 @@ mod user_files;
 mod vfork;
 mod waker;
 pub mod watched;
+mod watched_thread;
 
 pub use about::{is_dumping_core, number_in_its_container, program_name, resident_bytes, user_name, user_of};
 pub use archive::{Archive, ArchiveLimits};
@@ -51,3 +52,4 @@ pub use role_thread::RoleThread;
 pub use tree::remove_tree;
 pub use user_files::{config_places, path_of, read_limited, start_dir, typed_path};
 pub use waker::{NoEventfd, Waker};
+pub use watched_thread::WatchedThread;

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -23,7 +22,7 @@ use super::shared::{Order, Worker};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
-use crate::os::{Waker, WatchedProcess, clock, flood, notify};
+use crate::os::{Waker, WatchedProcess, WatchedThread, clock, flood, notify};
 use crate::term::shell;
 use crate::worker::{OnBroadcast, WorkerOptions};
 
@@ -100,7 +99,7 @@ pub(super) struct Control {
     /// Wakes this thread.
     waker: Waker,
     /// For each slot, a waker and its thread.
-    pub(super) slots: Vec<(Waker, JoinHandle<()>)>,
+    pub(super) slots: Vec<(Waker, WatchedThread)>,
     link: Link,
     heartbeats: Heartbeats,
     /// Number of turns so far.
@@ -162,8 +161,13 @@ impl Control {
     /// One turn of the loop: receives messages, sends what is due, and waits for the next event. It waits for `longest`
     /// or a quarter of an interval, whichever is shorter (rule A1).
     pub(super) fn turn(&mut self, longest: Duration) -> Result<(), NetError> {
+        let had_broadcasts = !self.broadcasts.is_idle();
         self.receive()?;
         self.turn_broadcasts()?;
+        if had_broadcasts && self.broadcasts.is_idle() && self.worker.has_order(Order::Drain) {
+            // An exiting worker waits for this, but checks it only after the wait below.
+            self.waker.wake();
+        }
         self.servers.turn();
         self.check_state();
         if let Some(watch) = &mut self.watch {
@@ -246,7 +250,11 @@ impl Control {
     }
 
     pub(super) fn have_slots_ended(&self) -> bool {
-        self.slots.iter().all(|(_, thread)| thread.is_finished())
+        self.ended_slots() == self.slots.len()
+    }
+
+    pub(super) fn ended_slots(&self) -> usize {
+        self.slots.iter().filter(|(_, thread)| thread.has_ended()).count()
     }
 
     fn on_message(&mut self, now: Moment, message: Message) {

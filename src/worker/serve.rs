@@ -21,7 +21,7 @@ use crate::layout::{Handler, Place};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
-use crate::os::{Waker, WatchedProcess, clock, family, notify, raise_descriptor_limit, signals};
+use crate::os::{Waker, WatchedProcess, WatchedThread, clock, family, notify, raise_descriptor_limit, signals};
 use crate::runtime::state::WorkerInfo;
 use crate::runtime::{Presence, RuntimeDir, RuntimeError};
 use crate::sandbox::Sandbox;
@@ -312,13 +312,12 @@ impl Entry {
             let me = control.worker.registration_of(number);
             let socket = self.dir.slot_socket(me.slot);
             let slot = SlotThread::new(me, Arc::clone(&control.worker), socket, waker.clone(), ticket)?;
-            let (worker, control_waker) = (Arc::clone(&control.worker), self.control_waker.clone());
-            let thread = signals::spawn(&format!("slot {number}"), move || {
+            let worker = Arc::clone(&control.worker);
+            let thread = WatchedThread::start(&format!("slot {number}"), self.control_waker.clone(), move || {
                 if let Err(error) = slot.run() {
                     error!(slot = number, %error, "the thread of this slot has failed");
                     worker.failed_slots.fetch_add(1, Ordering::Release);
                 }
-                control_waker.wake();
             });
             let thread = thread.map_err(|error| {
                 let remedy = kept::wording("lower --slots or raise the limit", "raise the limit");
@@ -339,6 +338,7 @@ impl Entry {
         let (mut until, mut is_abandoned) = (None, false);
         let is_kept = worker.foreground.as_ref().is_some_and(|one| one.is_kept());
         let ends_at = || worker.foreground.as_ref().filter(|_| !is_kept)?.ends_at();
+        let mut ended_before = 0;
         loop {
             // Also if nothing runs, because the service manager must learn of it.
             if until.is_none() && (stop.stage() > 0 || !has_successor) {
@@ -348,7 +348,13 @@ impl Entry {
                 let grace = humantime::format_duration(worker.options.grace);
                 info!("exiting; running Hits have {grace} to finish");
             }
-            let is_idle = control.have_slots_ended() && (is_abandoned || control.broadcasts.is_idle());
+            let ended = control.ended_slots();
+            if has_successor && ended > ended_before {
+                // The newer entry waits for the tickets of these slots.
+                stop.wake();
+            }
+            ended_before = ended;
+            let is_idle = ended == control.slots.len() && (is_abandoned || control.broadcasts.is_idle());
             if is_idle || stop.stage() >= 2 {
                 break;
             }
