@@ -87,7 +87,8 @@ fn run_in(
     // The directory must exist before the client looks for the broker's socket in it.
     let dir = RuntimeDir::open(&place)?;
     let broker_context = context.clone();
-    let broker = RoleThread::start("broker", stop, move |stop| {
+    // A connection that comes before the broker listens would pause before its next attempt.
+    let broker = RoleThread::start_and_wait("broker", stop, move |stop| {
         let reread = || Err("client --local has no layout".to_owned());
         broker::serve(&broker_options, reread, &dir, &broker_context, stop)
     })?;

@@ -18,6 +18,7 @@ static READY: AtomicBool = AtomicBool::new(false);
 
 /// Reports that this process serves. Repeated calls send nothing.
 pub fn ready() {
+    super::role_thread::report_ready();
     if !READY.swap(true, Ordering::AcqRel) {
         notify(b"READY=1\n");
     }

@@ -1,5 +1,6 @@
 //! Runs a broker, a worker or a listener as a thread of another command.
 
+use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, mpsc};
 
@@ -8,6 +9,16 @@ use signal_hook::consts::SIGTERM;
 use super::Waker;
 use super::signals::{self, Stop};
 use crate::term::exit::Failure;
+
+thread_local! {
+    /// Releases the command that waits for this thread's role to be ready. Dropping it, at the thread's end, does so too.
+    static READY: Cell<Option<mpsc::Sender<()>>> = const { Cell::new(None) };
+}
+
+/// Tells the command that the role of this thread is ready, if the command waits for that.
+pub(super) fn report_ready() {
+    drop(READY.take());
+}
 
 /// A role that has its own [`Stop`], so that its command decides when it ends.
 pub struct RoleThread {
@@ -48,6 +59,24 @@ impl RoleThread {
             waker,
             result,
         })
+    }
+
+    /// Like [`start`](Self::start), but returns only when the role has called [`ready`](super::notify::ready) or ended.
+    ///
+    /// # Errors
+    /// If the system has no thread or no file descriptor left.
+    pub fn start_and_wait<F>(name: &'static str, command: &Arc<Stop>, serve: F) -> Result<Self, Failure>
+    where
+        F: FnOnce(&Stop) -> Result<(), Failure> + Send + 'static,
+    {
+        let (sender, ready) = mpsc::channel();
+        let role = Self::start(name, command, move |stop| {
+            READY.set(Some(sender));
+            serve(stop)
+        })?;
+        // Nothing is ever sent: this returns when the sender is dropped.
+        let _ = ready.recv();
+        Ok(role)
     }
 
     /// Passes SIGHUP to this role and the `other` one, until the command is asked to finish.
@@ -95,5 +124,33 @@ impl RoleThread {
     pub fn cut(self) -> Result<(), Failure> {
         self.stop.raise(SIGTERM);
         self.end()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::os::notify;
+
+    #[test]
+    fn the_command_continues_once_the_role_is_ready() {
+        let (steps, seen) = mpsc::channel();
+        let (release, released) = mpsc::channel::<()>();
+        let role = RoleThread::start_and_wait("role", &Arc::default(), move |_| {
+            steps.send("listening").unwrap();
+            notify::ready();
+            released.recv().unwrap_err();
+            Ok(())
+        });
+        assert_eq!(seen.try_recv(), Ok("listening"));
+        drop(release);
+        role.unwrap().end().unwrap();
+    }
+
+    #[test]
+    fn the_command_continues_if_the_role_fails_first() {
+        let role = RoleThread::start_and_wait("role", &Arc::default(), |_| Err("no socket".to_owned().into()));
+        let error = role.unwrap().take_result().unwrap().unwrap_err();
+        assert_eq!(error.to_string(), "no socket");
     }
 }
