@@ -22,6 +22,7 @@ pub(crate) mod mapped;
 pub mod memory;
 pub mod notify;
 pub mod peers;
+mod pipe;
 mod process;
 mod random;
 mod role_thread;
@@ -43,6 +44,7 @@ pub use debugger::{Debugged, thread_named};
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
 pub use group::give_to_group;
 pub use mapped::Words;
+pub use pipe::PipeWidener;
 pub use process::{
     Container, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process, start_ticks,
     this_process, watch_child,

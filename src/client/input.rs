@@ -13,6 +13,7 @@ use zhit_core::session::Session;
 
 use super::meter::Meter;
 use crate::client::Input;
+use crate::os::PipeWidener;
 
 /// With less room, stdin is not read. The room often grows soon after, and small reads would make small packets.
 const READ_ROOM_MIN: usize = 16 * 1024;
@@ -43,6 +44,7 @@ pub(super) struct Source {
     is_mid_request: bool,
     /// The first bytes of stdin, up to [`START_BYTES`].
     start: Vec<u8>,
+    widener: PipeWidener,
     pub(super) meter: Meter,
 }
 
@@ -61,6 +63,7 @@ impl Source {
             stdin,
             is_mid_request: stdin == Stdin::Whole,
             start: Vec::new(),
+            widener: PipeWidener::default(),
             meter,
         }
     }
@@ -112,6 +115,7 @@ impl Source {
             Err(rustix::io::Errno::AGAIN) => return Ok(None),
             result => result?,
         };
+        self.widener.on_transfer(rustix::stdio::stdin(), buffer.len());
         // Copy a small result, so that it does not keep the large buffer in memory.
         let mut block = if buffer.len() < room / 4 {
             Bytes::copy_from_slice(&buffer)

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use bytes::Bytes;
 
-use crate::os::{Waker, signals};
+use crate::os::{PipeWidener, Waker, signals};
 use crate::term::log::{AT_ONCE_BYTES_MAX, takes_at_once};
 use crate::term::{Bar, Output};
 
@@ -95,7 +95,11 @@ fn start(waker: Waker) -> io::Result<(Sender<Job>, Receiver<io::Result<usize>>)>
     let (jobs, queue) = channel::<Job>();
     let (report, results) = channel();
     signals::spawn("writer", move || {
+        let mut widener = PipeWidener::default();
         for (mut output, bytes) in queue {
+            if matches!(output, Output::Stdout) {
+                widener.on_transfer(rustix::stdio::stdout(), bytes.len());
+            }
             let result = output.write_all(&bytes).map(|()| bytes.len());
             let has_failed = result.is_err();
             // This fails if the client has ended.

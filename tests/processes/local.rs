@@ -1,8 +1,11 @@
 //! `zhit client --local`, and the directory in `$TMPDIR` that it has for itself.
 
-use std::fs;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::process::Command;
+use std::{fs, thread};
 
+use rustix::pipe::fcntl_getpipe_size;
 use rustix::process::Signal;
 use zhit::os::Stat;
 
@@ -93,4 +96,32 @@ fn lines_in_another_encoding_get_a_warning() {
     }
     lines(b"\xef\xbb\xbfa\n").says("byte order mark");
     lines(b"a\n\xff\xfe\n").quiet().wrote("World\nWorld\n");
+}
+
+#[test]
+fn only_a_large_body_widens_its_pipes() {
+    let host = Host::new();
+    let pipe_sizes_after = |body_bytes: usize| {
+        let (stdin, mut requests) = io::pipe().expect("a pipe");
+        let (mut replies, stdout) = io::pipe().expect("a pipe");
+        let kept_stdin = stdin.try_clone().expect("a descriptor");
+        let mut client = Command::new(env!("CARGO_BIN_EXE_zhit"))
+            .args(["client", "--local", "--builtin", "echo"])
+            .env("TMPDIR", host.room())
+            .env("XDG_CONFIG_HOME", host.room())
+            .stdin(stdin)
+            .stdout(stdout)
+            .spawn()
+            .expect("a client");
+        let writer = thread::spawn(move || requests.write_all(&vec![b'x'; body_bytes]));
+        let copied = io::copy(&mut replies, &mut io::sink()).expect("the reply");
+        assert!(client.wait().expect("its exit").success());
+        assert_eq!(copied, body_bytes as u64);
+        writer.join().expect("the writer").expect("the request");
+        [fcntl_getpipe_size(kept_stdin), fcntl_getpipe_size(replies)].map(|size| size.expect("a size"))
+    };
+    let (unused, _) = io::pipe().expect("a pipe");
+    let initial = fcntl_getpipe_size(unused).expect("a size");
+    assert_eq!(pipe_sizes_after(10_000), [initial; 2]);
+    assert_eq!(pipe_sizes_after(4_000_000), [1024 * 1024; 2]);
 }
