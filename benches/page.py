@@ -20,6 +20,7 @@ from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, ROW_SECONDS, SMALL_BYTES, 
 from roundtrip import measure as roundtrip
 from rpc import chart
 from rpc import measure as rpc
+from shell import measure as shell
 from starts import measure as starts
 from starts import program
 
@@ -337,6 +338,26 @@ def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
     )
     yield times_table(forwarded.SUBJECTS, rows)
     yield "Each new connection reserves a slot, so keep connections open."
+
+
+def shell_section(rows: dict[str, Figures]) -> Iterator[str]:
+    def line(title: str, times: Figures) -> list[str]:
+        cells = (duration(times[subject]) if subject in times else "–" for subject in subjects)
+        return [title, *cells, ratio(times["zhit"], times[shell.peer_of(times)])]
+
+    subjects = ["zhit", *shell.PEERS]
+    yield paragraph(
+        "Each figure is the wall time of one command, from its start to its exit, with the servers already running. In the first four "
+        "rows, the server starts `cat` for each request, and `zhit client` is compared with `gearman` or `socat`. The ratio divides "
+        "zhit's time by the other tool's; lower is better."
+    )
+    yield table([*subjects, "ratio"], (line(title, times) for title, times in rows.items()))
+    yield paragraph(
+        "gearman uses loopback TCP, as does the encrypted row, where zhit goes through the broker with its own keys and socat uses TLS "
+        f"with certificates on both sides. Everything else uses Unix sockets. socat's client has a {shell.SOCAT_BUFFER_BYTES // 1024} KiB "
+        "buffer. In the last row, `zhit broadcast` runs `echo` in a shell on each worker of one host. pdsh starts the same shells itself "
+        "with its `exec` module, so its time includes neither SSH nor a network."
+    )
 
 
 def rpc_section(results: rpc.Results) -> Iterator[str]:

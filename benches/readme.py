@@ -34,6 +34,7 @@ ROWS = [
     Row("time to replace a crashed process, Python", "Recovery in Python", "recovery from a crash", POOL, "`preload`"),
     Row("time to a new `Executor`'s first result, Python", "New processes", "first result", "`zhit.Executor`"),
     Row("PDF jobs per second, each in a new process, with `preload`", "New processes", "jobs a second", "zhit"),
+    Row("time per shell command that sends one request to `cat`", "Shell commands", "call through `cat`", "zhit"),
 ]
 
 

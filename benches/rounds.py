@@ -60,6 +60,7 @@ class Sizes:
     heavy_modules: tuple[str, ...] = ("numpy", "pypdfium2")
     slow_modules: tuple[str, ...] = ("pandas",)
     model_bytes: int = 500_000_000
+    broadcast_workers: int = 20
     most_libraries: int | None = None  # How many real libraries to measure; None: all.
     has_large_requests: bool = True  # Whether each real library also gets its large request.
     has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
@@ -86,6 +87,7 @@ TINY = Sizes(
     heavy_modules=("colorsys",),
     slow_modules=("colorsys",),
     model_bytes=1_000_000,
+    broadcast_workers=2,
     most_libraries=1,
     has_large_requests=False,
     has_all_starts=False,

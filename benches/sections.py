@@ -29,6 +29,7 @@ from rounds import TIMEOUT_SECONDS, Plan
 from roundtrip import measure as roundtrip
 from rpc import build, chart
 from rpc import measure as rpc
+from shell import measure as shell
 from starts import measure as starts
 
 
@@ -213,6 +214,14 @@ def report_forwarded(plan: Plan) -> Report:
     return Report(peers, page.forwarded_section(rows), aims)
 
 
+def report_shell(plan: Plan) -> Report:
+    rows = shell.measure(plan)
+    call = rows[shell.CALL]
+    aims = [aim("call through cat, zhit / gearman", Ratio.of(call["zhit"], call[shell.GEARMAN]), "at most", 1)]
+    peers = [f"gearman {version('gearmand', '--version')}", f"socat {version('socat', '-V')}", f"pdsh {version('pdsh', '-V')}"]
+    return Report(peers, page.shell_section(rows), aims)
+
+
 def report_rpc(plan: Plan) -> Report:
     results = rpc.measure(plan)
     aims = [
@@ -247,6 +256,7 @@ SECTIONS = {
     "jobs": Section("Jobs", "Jobs", (), (), report_jobs),
     "starts": Section("New processes", "Starts", ("cat", "cc"), (), report_starts),
     "programs": Section("Unchanged programs", "Programs", ("exiftool",), (), report_programs),
+    "shell": Section("Shell commands", "Shell", ("bash", "cat", "gearman", "gearmand", "openssl", "pdsh", "socat"), (), report_shell),
     "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
     "forwarded": Section(
         "Forwarded bytes",
