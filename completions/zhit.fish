@@ -205,7 +205,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Tim
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print each line as it is written; Ctrl-C then cancels the broadcast'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print each line as it is written, with no limit on output; Ctrl-C then cancels the broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l fold -d 'Print each distinct reply once, with the names of its workers'

@@ -47,7 +47,7 @@ pub(super) struct BroadcastArgs {
     /// Ask nobody, and exit with 3, if fewer than N workers match
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with = "allow_none")]
     expect: Option<u32>,
-    /// Print each line as it is written; Ctrl-C then cancels the broadcast
+    /// Print each line as it is written, with no limit on output; Ctrl-C then cancels the broadcast
     #[arg(long)]
     stream: bool,
     /// Cancel the broadcast with this id, which zhit ping shows

@@ -49,6 +49,7 @@ type Output = Vec<(BroadcastId, Channel, Bytes)>;
 struct Running {
     id: BroadcastId,
     handler: Box<dyn RunningHandler>,
+    /// The reply. It stops growing once it exceeds `reply_max`.
     reply: Vec<u8>,
     reply_max: usize,
     is_streamed: bool,
@@ -71,7 +72,7 @@ impl BroadcastRunner {
     }
 
     /// Starts a broadcast; no other may run. Returns the answer if that is ready at once.
-    pub(super) fn run(&mut self, now: Moment, ask: Ask) -> Option<Answer> {
+    pub(super) fn run(&mut self, now: Moment, ask: Ask, room: Option<usize>) -> Option<Answer> {
         let (worker, id) = (&self.worker, ask.id);
         let (file, asleep) = (worker.presence.file(), worker.servers.asleep());
         if worker.options.on_broadcast == OnBroadcast::Stats {
@@ -120,16 +121,28 @@ impl BroadcastRunner {
             state: WorkState::Running,
             asleep,
         });
-        self.turn(now)
+        self.turn(now, room)
     }
 
-    /// Does what is possible now. Returns the answer when the broadcast has ended.
-    pub(super) fn turn(&mut self, now: Moment) -> Option<Answer> {
+    /// Does what is possible now. Returns the answer when the broadcast has ended. `room`: how much output a stream without a limit takes
+    /// now; `None`: the limit of a reply applies.
+    pub(super) fn turn(&mut self, now: Moment, room: Option<usize>) -> Option<Answer> {
         let ended = self
             .running
             .as_mut()?
-            .turn(now, self.worker.options.grace, &mut self.output)?;
-        let running = self.running.take()?;
+            .turn(now, room, self.worker.options.grace, &mut self.output)?;
+        let mut running = self.running.take()?;
+        if room.is_some() && running.is_streamed && running.reply.len() > running.reply_max {
+            // The stream has all of it.
+            running.reply = Vec::new();
+        }
+        let advice = match self.worker.options.on_broadcast {
+            OnBroadcast::Command(_) if running.is_streamed => {
+                "to lift the limit of --stream, upgrade zhit on both hosts"
+            }
+            OnBroadcast::Command(_) => "use --stream, which has no limit, or a Hit (zhit client)",
+            _ => "use a Hit (zhit client)",
+        };
         let is_cut = running.stderr.len() >= STDERR_SHOWN_BYTES;
         let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
         // If a server has not answered in time, this says that it hangs.
@@ -144,7 +157,7 @@ impl BroadcastRunner {
         // The note about the memory limit says more than the status. Other notes about a signal do not.
         let has_limit = self.worker.latest_options().kill_memory.is_some();
         let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
-        let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim());
+        let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_)) && failed_servers.is_empty();
         let note = kill.unwrap_or_else(|| explain(self.worker.sandbox.as_ref().filter(|_| has_failed), note));
         Some(Answer {
@@ -172,9 +185,9 @@ impl BroadcastRunner {
     }
 
     /// Adds the handler's events to `poll`.
-    pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
+    pub(super) fn wait_for<'a>(&'a self, room: Option<usize>, poll: &mut Poll<'a>) {
         if let Some(running) = &self.running {
-            running.handler.wait_for(usize::MAX, poll);
+            running.handler.wait_for(running.readable(room), poll);
         }
     }
 
@@ -185,10 +198,20 @@ impl BroadcastRunner {
 }
 
 impl Running {
+    /// How many bytes to read from the handler. Only a streamed command waits for its reader.
+    const fn readable(&self, room: Option<usize>) -> usize {
+        match room {
+            Some(room) if self.is_streamed => room,
+            _ => usize::MAX,
+        }
+    }
+
     /// Does what is possible now. Returns the end of the reply when the handler has ended.
-    fn turn(&mut self, now: Moment, grace: Duration, streamed: &mut Output) -> Option<Reply> {
+    fn turn(&mut self, now: Moment, room: Option<usize>, grace: Duration, streamed: &mut Output) -> Option<Reply> {
         let mut done = TurnResult::default();
-        self.handler.turn(now, usize::MAX, &mut done);
+        let readable = self.readable(room);
+        self.handler.turn(now, readable, &mut done);
+        let read: usize = done.output.iter().map(|(_, bytes)| bytes.len()).sum();
         for (channel, bytes) in done.output {
             if self.is_streamed && channel != Channel::Note {
                 streamed.push((self.id, channel, bytes.clone()));
@@ -196,29 +219,41 @@ impl Running {
             match channel {
                 Channel::Body if self.reply.len() <= self.reply_max => self.reply.extend_from_slice(&bytes),
                 Channel::Stderr if !self.is_streamed => keep_tail(&mut self.stderr, &bytes, STDERR_SHOWN_BYTES),
-                // A reply beyond its limit is refused, so the rest is not needed.
+                // A reply beyond its limit is streamed or refused, so the rest is not needed.
                 Channel::Body | Channel::Stderr | Channel::Note => {}
             }
         }
         if let Some(end) = done.end {
             return end.reply;
         }
-        if self.reply.len() > self.reply_max {
+        let is_unlimited = room.is_some() && self.is_streamed;
+        if self.reply.len() > self.reply_max && !is_unlimited {
             self.handler.stop(now, Status::Refused, grace);
         }
-        // The handler has its whole input, and output has room. So nothing else can delay its progress.
+        // The handler has its whole input, so only the reader can delay its progress.
+        let is_blocked = read >= readable;
         let (state, progress) = (self.handler.state(), self.handler.progress());
-        self.state = self.stall.update(now, state, progress, false);
+        self.state = self.stall.update(now, state, progress, is_blocked);
         None
     }
 }
 
 /// The answer's status, note and body after the handler has ended. A reply that is too long is refused, even if the
 /// handler has succeeded.
-fn conclude((status, note): Reply, (reply, reply_max): (Vec<u8>, usize), stderr: &str) -> (Status, String, Bytes) {
+fn conclude(
+    (status, note): Reply,
+    (reply, reply_max): (Vec<u8>, usize),
+    stderr: &str,
+    advice: &str,
+) -> (Status, String, Bytes) {
     if reply.len() > reply_max {
+        let effect = if status == Status::Refused {
+            "the command was stopped"
+        } else {
+            "it was dropped"
+        };
         let note =
-            format!("the reply is longer than {reply_max} bytes, the limit of a broadcast; use a Hit (zhit client)");
+            format!("the reply is longer than {reply_max} bytes, the limit of a broadcast, so {effect}; {advice}");
         return (Status::Refused, note, Bytes::new());
     }
     let note = match status {
@@ -236,7 +271,7 @@ mod tests {
     use super::*;
 
     fn concluded(status: Status, body: &[u8], stderr: &str) -> (Status, String, Bytes) {
-        conclude((status, "why".to_owned()), (body.to_vec(), 4), stderr)
+        conclude((status, "why".to_owned()), (body.to_vec(), 4), stderr, "advice")
     }
 
     #[test]

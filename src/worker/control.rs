@@ -213,7 +213,7 @@ impl Control {
     /// Collects the answer of the broadcast that runs, starts the next one, and sends all answers that are due.
     fn turn_broadcasts(&mut self) -> Result<(), NetError> {
         let now = clock::now();
-        let done = self.runner.turn(now);
+        let done = self.runner.turn(now, self.broadcasts.output_room(now));
         self.on_broadcast_turn(now, done);
         self.broadcasts.on_tick(now, self.runner.state(), &mut self.actions);
         while !self.actions.is_empty() {
@@ -223,7 +223,7 @@ impl Control {
                         self.send(&Message::Answer(answer))?;
                     }
                     answers::Action::Run(ask) => {
-                        let done = self.runner.run(now, ask);
+                        let done = self.runner.run(now, ask, self.broadcasts.output_room(now));
                         self.on_broadcast_turn(now, done);
                     }
                     answers::Action::Stop(id) => self.runner.stop(now, id),
@@ -459,7 +459,8 @@ impl Control {
         let broker = self.link.watch(&mut poll, true);
         let stopped = poll.fd(&self.waker, Interest::READ);
         let ended: Vec<_> = ends.iter().map(|end| poll.fd(end, Interest::READ)).collect();
-        self.runner.wait_for(&mut poll);
+        let room = self.broadcasts.output_room(clock::now());
+        self.runner.wait_for(room, &mut poll);
         self.servers.wait_for(&mut poll);
         let ready = poll.wait(Some(timeout))?;
         if ready.readable(stopped) {

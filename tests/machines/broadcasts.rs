@@ -10,6 +10,7 @@ mod in_flight;
 mod issuer;
 mod network;
 mod outage;
+mod pipe;
 mod user;
 mod views;
 mod worker;
@@ -45,6 +46,9 @@ fn a_missing_rule_is_noticed() {
         Rule::B7,
         Rule::B8,
         Rule::EarlyAnswer,
+        Rule::B9,
+        Rule::EndlessBlock,
+        Rule::SilentGap,
     ] {
         SIMULATOR.check_that_seeds_notice(rule);
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use entry::{Entry, State};
 
+use super::stream::Limits;
 use crate::protocol::ids::{BroadcastId, Member, Peer, Side};
 use crate::protocol::limits::{BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
 use crate::protocol::message::{Answer, Ask, Channel, Standing, WorkState};
@@ -49,6 +50,7 @@ pub struct Broadcasts {
     is_leaving: bool,
     is_private: bool,
     asks_servers: bool,
+    stream_limits: Limits,
 }
 
 impl Broadcasts {
@@ -62,6 +64,7 @@ impl Broadcasts {
             is_leaving: false,
             is_private: false,
             asks_servers: false,
+            stream_limits: Limits::DEFAULT,
         }
     }
 
@@ -77,6 +80,20 @@ impl Broadcasts {
     pub const fn asking_servers(mut self, asks_servers: bool) -> Self {
         self.asks_servers = asks_servers;
         self
+    }
+
+    /// Sets when a streamed command blocks, and for how long.
+    #[must_use]
+    pub const fn with_stream_limits(mut self, limits: Limits) -> Self {
+        self.stream_limits = limits;
+        self
+    }
+
+    /// How many bytes to read from the running command now (rule B9); `None`: its output is limited like a reply.
+    pub fn output_room(&self, now: Moment) -> Option<usize> {
+        let mut entries = self.entries.iter().rev();
+        let running = entries.find(|entry| matches!(entry.state, State::Running))?;
+        running.stream.as_ref()?.room(now)
     }
 
     /// Whether no broadcast runs, waits, or has output left to stream.
@@ -111,7 +128,7 @@ impl Broadcasts {
         if let Some(entry) = entry.filter(|_| !is_off(Rule::B2)) {
             return entry.on_ask(now, ask, out);
         }
-        let mut new = Entry::new(now, self.me, ask);
+        let mut new = Entry::new(now, self.me, ask, self.stream_limits);
         if self.is_prompt {
             new.due_at += self.interval;
         }
@@ -135,7 +152,7 @@ impl Broadcasts {
             ..refusal("the command did not start")
         };
         if self.find(id).is_none() && !is_off(Rule::B7) {
-            let mut new = Entry::new(now, member, ask);
+            let mut new = Entry::new(now, member, ask, self.stream_limits);
             new.end(now, dropped(), &mut Vec::new());
             self.make_room();
             self.entries.push_back(new);
@@ -157,6 +174,9 @@ impl Broadcasts {
                 refusal("still running in the worker's server, which is not killed for this")
             }
             State::Running => {
+                if let Some(stream) = &mut entry.stream {
+                    stream.on_cancel();
+                }
                 out.push(Action::Stop(id));
                 Answer::default()
             }

@@ -158,7 +158,7 @@ impl Member {
     pub fn reply_bytes(&self) -> usize {
         self.stream
             .as_ref()
-            .map_or(self.reply.len(), |stream| stream.pull.received[0] as usize)
+            .map_or(self.reply.len(), |stream| stream.stdout_bytes() as usize)
     }
 
     /// Whether it was asked, and nothing shows that its command has ended.

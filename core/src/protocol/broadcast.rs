@@ -95,7 +95,7 @@ pub struct Ask {
     /// Deadline of the request in milliseconds; 0: none.
     #[n(1)]
     pub timeout_ms: u32,
-    /// Most bytes in a reply.
+    /// Most bytes in a reply, or [`Ask::UNLIMITED`].
     #[n(2)]
     pub reply_max: u32,
     /// The return path to the issuer.
@@ -124,13 +124,19 @@ pub struct Ask {
     pub body: Bytes,
 }
 
+impl Ask {
+    /// The `reply_max` that asks for a stream without a limit (rule B9). Brokers of 0.9.0 would drop a new field, but they pass this value
+    /// on, and older workers reduce it to their own limit.
+    pub const UNLIMITED: u32 = u32::MAX;
+}
+
 /// Allows a worker to send one [`Part`], as soon as it has output (rule B8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Pull {
     /// How many parts the issuer has accepted.
     #[n(0)]
     pub number: u32,
-    /// How many bytes of stdout and of stderr they contained.
+    /// How many bytes of stdout and of stderr they contained, modulo 2³².
     #[n(1)]
     pub received: [u32; 2],
     /// Most bytes of each in the next part; 0: only keep the output.

@@ -257,6 +257,15 @@ pub const FATES_MAX: usize = 8192;
 /// Most bytes in the request of a broadcast, and in each reply: one frame. Larger ones need a Hit.
 pub const BROADCAST_BYTES_MAX: usize = FRAME_BYTES_MAX;
 
+/// Most unconfirmed bytes that a worker stores of each streamed channel (rule B9). Any output that fits into a reply never blocks.
+pub const STREAM_UNREAD_BYTES_MAX: usize = BROADCAST_BYTES_MAX;
+
+/// The issuer splits longer streamed lines, because it holds each line until it is complete.
+pub const STREAM_LINE_BYTES_MAX: usize = BROADCAST_BYTES_MAX;
+
+/// The reader of a stream is gone after this time without a pull (rule B9). It outlasts the replacement of a broker.
+pub const STREAM_READER_ABSENCE_MAX: Duration = ANSWER_KEPT_FOR;
+
 /// Longest routing id that a broker accepts. libzmq creates ids of five bytes.
 pub const ROUTING_ID_BYTES_MAX: usize = 15;
 

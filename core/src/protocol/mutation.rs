@@ -90,6 +90,12 @@ pub enum Rule {
     B8,
     /// B8: a worker answers before the issuer has all of its output.
     EarlyAnswer,
+    /// A streamed command does not block when its reader is behind.
+    B9,
+    /// B9: a command stays blocked although its reader is gone.
+    EndlessBlock,
+    /// B9: the answer does not mention dropped output.
+    SilentGap,
     /// A vote stays after a sign of life.
     L12,
     /// Workers that have not voted do not count, even if their loops turn.

@@ -67,6 +67,15 @@ impl User {
             let name = member.name();
             assert!(!is_too_few || worker.runs == 0, "{name} ran despite --expect");
             assert!(!worker.is_running() || member.may_still_run(), "{name} runs unreported");
+            if worker.stdout.has_overflowed {
+                let is_complete = read[0] == worker.written[0];
+                match &member.verdict {
+                    Some(Verdict::Failed(_, note)) if note.contains("dropped") => {}
+                    Some(Verdict::Ok | Verdict::Failed(..)) => assert!(is_complete, "B9: {name} hides a gap"),
+                    _ => {}
+                }
+                continue;
+            }
             let channels = if config.mode == Mode::Stream { 2 } else { 1 };
             for (read, written) in read.iter().zip(&worker.written).take(channels) {
                 assert!(written.starts_with(read), "B8: {name} wrote something else");

@@ -10,6 +10,7 @@ use zhit_core::protocol::{Message, Moment, Status, Term};
 use zhit_core::state::WorkerState;
 
 use super::network::{Arrived, Network};
+use super::pipe::{LIMITS, Pipe};
 use super::world::{INTERVAL, NAMES, PATIENCE};
 use crate::support::rng::Rng;
 
@@ -54,6 +55,7 @@ pub(crate) struct Worker {
     pub(crate) runs: u32,
     /// The stdout and stderr of its command.
     pub(crate) written: [Vec<u8>; 2],
+    pub(crate) stdout: Pipe,
     pub(crate) is_cancelled: bool,
     is_terminated: bool,
     pub(crate) inbox: Vec<Message>,
@@ -92,7 +94,7 @@ impl Worker {
         Self {
             host,
             member,
-            machine: Broadcasts::new(member, INTERVAL, false),
+            machine: Broadcasts::new(member, INTERVAL, false).with_stream_limits(LIMITS),
             known: None,
             heartbeat_at: now,
             turned_at: now,
@@ -105,6 +107,7 @@ impl Worker {
             longest_job_ms,
             runs: 0,
             written: Default::default(),
+            stdout: Pipe::default(),
             is_cancelled: false,
             is_terminated: false,
             inbox: Vec::new(),
@@ -122,13 +125,21 @@ impl Worker {
     /// The command sometimes writes, and stops in the middle of a line.
     fn write(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let mut rng = Rng::of([self.member.incarnation.0, now.as_micros(), 0]);
-        if let Some((job, _)) = self.jobs.first()
-            && rng.chance(3.0)
-        {
+        let Some((job, _)) = self.jobs.first() else { return };
+        if self.stdout.unread.is_empty() && rng.chance(3.0) {
             let channel = rng.pick(&[(2, Channel::Body), (1, Channel::Stderr)]);
             let text = format!("{}{}", rng.next(), rng.pick(&[(1, ""), (1, "\n"), (1, "\nx")]));
-            self.written[usize::from(channel == Channel::Stderr)].extend(text.bytes());
-            self.machine.on_output(job.id, channel, text.as_bytes(), out);
+            if channel == Channel::Stderr {
+                self.written[1].extend(text.bytes());
+                self.machine.on_output(job.id, channel, text.as_bytes(), out);
+            } else {
+                self.stdout.unread = text.into_bytes();
+            }
+        }
+        let bytes = self.stdout.read(now, self.machine.output_room(now), self.is_cancelled);
+        if !bytes.is_empty() {
+            self.written[0].extend(&bytes);
+            self.machine.on_output(job.id, Channel::Body, &bytes, out);
         }
     }
 
@@ -170,6 +181,11 @@ impl Worker {
                 Message::Disconnect(_) => self.known = None,
                 Message::Ask(ask) => {
                     self.is_cancelled |= ask.cancels && ask.members.contains(&self.member);
+                    if let Some(pull) = ask.pull
+                        && ask.members.contains(&self.member)
+                    {
+                        self.stdout.on_pull(now, pull);
+                    }
                     self.machine.on_ask(now, ask, &mut out);
                 }
                 _ => {}
@@ -211,7 +227,12 @@ impl Worker {
     /// Ends a request whose time is over, and reports the state of the others.
     fn run_jobs(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let stopped = now < self.stopped.until;
-        if let Some((job, _)) = self.jobs.first().filter(|(_, until)| *until <= now && !stopped) {
+        let is_blocked = !self.stdout.unread.is_empty() && !self.is_terminated;
+        if let Some((job, until)) = self.jobs.first()
+            && *until <= now
+            && !stopped
+            && !is_blocked
+        {
             let status = if self.is_terminated {
                 Status::Cancelled
             } else if self.member.incarnation.0.is_multiple_of(5) {

@@ -91,6 +91,47 @@ fn a_stream_survives_its_broker_and_ctrl_c_cancels_it() {
 }
 
 #[test]
+fn only_a_stream_may_be_longer_than_a_reply() {
+    let host = Host::new();
+    let all = workers(&host, 1, SHELL);
+    let script = "seq 300000; until [ -e go ]; do sleep 0.01; done; seq 300001 600000";
+    patient_broadcast(&host, &[script])
+        .run()
+        .code(1)
+        .says("the command was stopped; use --stream");
+    let mut stream = patient_broadcast(&host, &["--stream", script]).start();
+    stream.wait_for_stdout(4_000_000);
+    signal(host.elected_broker().expect("a broker"), Signal::KILL);
+    host.make_file("go");
+    let expected: String = (1..=600_000)
+        .flat_map(|n| ["alpha/w1: ".to_owned(), format!("{n}\n")])
+        .collect();
+    assert!(stream.wait().code(0).text() == expected, "the output differs");
+    end(all);
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn a_command_finishes_without_its_reader_which_then_reports_the_gap() {
+    let host = Host::new();
+    let all = workers(&host, 1, SHELL);
+    let script = "echo >began; until [ -e go ]; do sleep 0.01; done; seq 1000000; echo >finished";
+    let mut stream = patient_broadcast(&host, &["--stream", script]).start();
+    host.wait_for_file("began");
+    stream.signal(Signal::STOP);
+    host.make_file("go");
+    host.wait_for_file("finished");
+    stream.signal(Signal::CONT);
+    stream
+        .wait()
+        .code(1)
+        .says("the command succeeded, but")
+        .says("bytes of stdout were dropped");
+    end(all);
+    host.stop();
+}
+
+#[test]
 fn ctrl_c_cancels_a_stream_that_nobody_reads() {
     let host = Host::new();
     let all = workers(&host, 1, SHELL);

@@ -3,11 +3,19 @@
 use bytes::Bytes;
 
 use super::{Action, refusal};
-use crate::broadcast::stream::Sender;
-use crate::protocol::Moment;
+use crate::broadcast::stream::{Limits, Sender};
 use crate::protocol::ids::Member;
 use crate::protocol::limits::ANSWER_KEPT_FOR;
 use crate::protocol::message::{Answer, Ask, Part, Standing};
+use crate::protocol::{Moment, Status};
+
+/// The answer to a reader that returns after the end of the command, and too late.
+const OUTPUT_DROPPED: &str =
+    "it has run, but the reader was gone for too long; its result and remaining output were dropped";
+
+/// The answer if a long stream has ended, and its rest cannot be sent.
+const CANNOT_STREAM: &str =
+    "it has run, but its remaining output was dropped, because the new broker is too old to stream";
 
 #[derive(Debug)]
 pub(super) enum State {
@@ -35,7 +43,8 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(now: Moment, member: Member, ask: Ask) -> Self {
+    pub(super) fn new(now: Moment, member: Member, ask: Ask, limits: Limits) -> Self {
+        let limits = (ask.reply_max == Ask::UNLIMITED).then_some(limits);
         Self {
             answer: Answer {
                 id: ask.id,
@@ -46,11 +55,7 @@ impl Entry {
             due_at: now,
             received_at: (!ask.cancels).then_some(now),
             has_started: false,
-            stream: ask.pull.map(|pull| {
-                let mut stream = Box::<Sender>::default();
-                stream.on_pull(pull);
-                stream
-            }),
+            stream: ask.pull.map(|pull| Box::new(Sender::new(now, pull, limits))),
             state: State::Waiting(ask),
         }
     }
@@ -77,15 +82,20 @@ impl Entry {
     pub(super) fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         self.answer.path = ask.path;
         if let (Some(stream), Some(pull)) = (&mut self.stream, ask.pull) {
-            let part = stream.on_pull(pull);
+            let part = stream.on_pull(now, pull);
             self.send_part(part, out);
-        } else {
+        } else if let Some(stream) = self.stream.take() {
             // Needed by: streams on a host where a broker of 0.8.0 takes over. The issuer gets the whole reply at the end.
-            self.stream = None;
+            if self.answer.status == Some(Status::Ok) && !stream.is_within(&self.answer.body) {
+                self.answer = self.address(refusal(CANNOT_STREAM));
+            }
         }
         match self.state {
             State::Waiting(_) | State::Running if self.stream.is_some() => {}
             State::Waiting(_) | State::Running => self.due_at = now,
+            State::AnswerDropped if self.has_started && ask.pull.is_some() => {
+                self.end(now, refusal(OUTPUT_DROPPED), out);
+            }
             State::AnswerDropped if self.has_started => {
                 self.end(now, refusal("it has run, but its answer is not stored any more"), out);
             }
@@ -107,6 +117,9 @@ impl Entry {
         (self.state, self.answer) = (State::Answered, self.address(answer));
         if let Some(stream) = &mut self.stream {
             stream.finish(&self.answer.body);
+            if let Some(loss) = stream.loss() {
+                add_loss(&mut self.answer, loss);
+            }
             let part = stream.next_part();
             self.send_part(part, out);
         }
@@ -141,5 +154,17 @@ impl Entry {
             (self.state, self.stream) = (State::AnswerDropped, None);
             self.answer.body = Bytes::new();
         }
+    }
+}
+
+/// Makes the answer report dropped output, and fail even if the command has succeeded (rule B9).
+fn add_loss(answer: &mut Answer, loss: String) {
+    if answer.status == Some(Status::Ok) {
+        answer.status = Some(Status::Refused);
+        answer.note = format!("the command succeeded, but {loss}");
+    } else if answer.note.is_empty() {
+        answer.note = loss;
+    } else {
+        answer.note = format!("{loss}; {}", answer.note);
     }
 }

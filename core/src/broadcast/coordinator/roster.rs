@@ -9,7 +9,7 @@ use super::{Action, CHECK_EVERY, Coordinator, Phase};
 use crate::broadcast::Mode;
 use crate::broadcast::member::{Books, Member, Verdict};
 use crate::protocol::ids;
-use crate::protocol::limits::{BROADCAST_BYTES_MAX, CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX};
+use crate::protocol::limits::{CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX, STREAM_READER_ABSENCE_MAX};
 use crate::protocol::message::{Ask, Check, ListedWorker, Roll, Roster};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -273,7 +273,7 @@ impl Coordinator {
             let ask = Ask {
                 id: self.config.id,
                 timeout_ms: milliseconds(timeout),
-                reply_max: BROADCAST_BYTES_MAX as u32,
+                reply_max: self.reply_max(),
                 members,
                 body: self.config.body.clone(),
                 start_within_ms: if self.is_cancelling { Some(0) } else { left_ms },
@@ -310,7 +310,8 @@ impl Coordinator {
     /// it takes a part of them each time.
     pub(super) fn check(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.check_at = now + CHECK_EVERY;
-        let interval = self.config.interval;
+        // Even with a long interval, a worker must get several pulls before it takes the reader for gone.
+        let interval = self.config.interval.min(STREAM_READER_ABSENCE_MAX / 3);
         let (mut all, mut again) = (Vec::new(), Vec::new());
         let asked = self.next.min(self.members.len());
         let from = self.check_from.min(asked);

@@ -3,6 +3,7 @@
 use super::{Action, Coordinator};
 use crate::broadcast::Mode;
 use crate::broadcast::stream::{Lines, share};
+use crate::protocol::limits::BROADCAST_BYTES_MAX;
 use crate::protocol::message::{Answer, Ask, Pull};
 use crate::protocol::{Message, Moment};
 
@@ -47,7 +48,7 @@ impl Coordinator {
         let (Some(stream), None) = (&member.stream, &member.verdict) else {
             return;
         };
-        let mut pull = stream.pull;
+        let mut pull = stream.pull();
         match &mut self.paused {
             Some(held) => _ = held.insert(place),
             None => pull.room = share(self.under_way),
@@ -62,6 +63,15 @@ impl Coordinator {
             ..Ask::default()
         };
         out.push(Action::Send(member.host_index, Message::Ask(ask)));
+    }
+
+    /// The limit that goes with the request.
+    pub(super) fn reply_max(&self) -> u32 {
+        if self.config.mode == Mode::Stream {
+            Ask::UNLIMITED
+        } else {
+            BROADCAST_BYTES_MAX as u32
+        }
     }
 
     /// The pull that goes with the request.

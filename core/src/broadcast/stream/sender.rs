@@ -1,0 +1,197 @@
+//! The worker's end of a stream.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::SHARE_BYTES_MAX;
+use super::buffer::Buffer;
+use crate::protocol::Moment;
+use crate::protocol::limits::{BROADCAST_BYTES_MAX, STREAM_READER_ABSENCE_MAX, STREAM_UNREAD_BYTES_MAX};
+use crate::protocol::message::{Channel, Part, Pull};
+use crate::protocol::mutation::{Rule, is_off};
+
+/// A cancelled command may store this many times the usual output, so that it can empty its pipe and exit without a reader.
+const CANCELLED_FACTOR: usize = 3;
+
+/// When a command blocks, and for how long. The simulator uses smaller values.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The command blocks when this much of its stdout is unconfirmed.
+    pub unread_stdout_bytes: usize,
+    /// The reader is gone after this time without a pull.
+    pub reader_absence: Duration,
+}
+
+impl Limits {
+    /// The limits of a real worker.
+    pub const DEFAULT: Self = Self {
+        unread_stdout_bytes: STREAM_UNREAD_BYTES_MAX,
+        reader_absence: STREAM_READER_ABSENCE_MAX,
+    };
+}
+
+#[derive(Debug)]
+pub(in crate::broadcast) struct Sender {
+    stdout: Buffer,
+    stderr: Buffer,
+    pull: Pull,
+    pulled_at: Moment,
+    is_served: bool,
+    is_cancelled: bool,
+    /// `None`: the issuer accepts only [`BROADCAST_BYTES_MAX`] of each channel in all.
+    /// Needed by: issuers of 0.9.0.
+    limits: Option<Limits>,
+}
+
+impl Sender {
+    pub(in crate::broadcast) fn new(now: Moment, pull: Pull, limits: Option<Limits>) -> Self {
+        Self {
+            stdout: Buffer::default(),
+            stderr: Buffer::default(),
+            pull,
+            pulled_at: now,
+            is_served: false,
+            is_cancelled: false,
+            limits,
+        }
+    }
+
+    /// How many bytes to read from the command now (rule B9); `None`: the limit of a reply applies instead.
+    pub(in crate::broadcast) fn room(&self, now: Moment) -> Option<usize> {
+        let is_gone = now.since(self.pulled_at) >= self.limits?.reader_absence;
+        if (is_gone && !is_off(Rule::EndlessBlock)) || is_off(Rule::B9) {
+            return Some(usize::MAX);
+        }
+        Some(self.stdout_room())
+    }
+
+    fn stdout_room(&self) -> usize {
+        let Some(limits) = self.limits else {
+            return room_in_reply(&self.stdout);
+        };
+        let factor = if self.is_cancelled { CANCELLED_FACTOR } else { 1 };
+        (limits.unread_stdout_bytes * factor).saturating_sub(self.stdout.unread().len())
+    }
+
+    fn stderr_room(&self) -> usize {
+        let unread = self.stderr.unread().len();
+        if self.limits.is_none() {
+            room_in_reply(&self.stderr)
+        } else if self.stderr.is_in_gap && unread > STREAM_UNREAD_BYTES_MAX / 2 {
+            // Otherwise a slow reader would get a note with every part.
+            0
+        } else {
+            STREAM_UNREAD_BYTES_MAX.saturating_sub(unread)
+        }
+    }
+
+    pub(in crate::broadcast) const fn on_cancel(&mut self) {
+        self.is_cancelled = true;
+    }
+
+    /// Stores output, and drops what does not fit.
+    pub(in crate::broadcast) fn write(&mut self, channel: Channel, bytes: &[u8]) {
+        if channel == Channel::Stderr {
+            if self.stderr.write(bytes, self.stderr_room()) {
+                let note = match self.limits {
+                    Some(_) => format!(
+                        "more than {STREAM_UNREAD_BYTES_MAX} bytes of stderr were unread; some are dropped here"
+                    ),
+                    None => format!("stderr is longer than {BROADCAST_BYTES_MAX} bytes; the rest is dropped"),
+                };
+                self.stderr.add_note(&note);
+            }
+        } else if self.stdout.write(bytes, self.stdout_room())
+            && let Some(limits) = self.limits
+        {
+            let seconds = limits.reader_absence.as_secs();
+            let note = format!("stdout has a gap, because the reader was gone for {seconds} seconds");
+            self.stderr.add_note(&note);
+        }
+    }
+
+    /// Stores whatever the whole reply adds. Servers and the builtin statistics write nothing earlier.
+    pub(in crate::broadcast) fn finish(&mut self, reply: &[u8]) {
+        if self.is_within(reply) {
+            self.write(Channel::Body, &reply[self.stdout.written as usize..]);
+        }
+    }
+
+    /// Whether `reply` is long enough to contain all of stdout.
+    pub(in crate::broadcast) const fn is_within(&self, reply: &[u8]) -> bool {
+        self.stdout.written <= reply.len() as u64
+    }
+
+    /// Describes the stdout that was dropped for lack of a reader, if any.
+    pub(in crate::broadcast) fn loss(&self) -> Option<String> {
+        let seconds = self.limits?.reader_absence.as_secs();
+        let dropped = self.stdout.dropped;
+        if dropped == 0 || is_off(Rule::SilentGap) {
+            return None;
+        }
+        Some(format!(
+            "{dropped} bytes of stdout were dropped, because the reader was gone for {seconds} seconds"
+        ))
+    }
+
+    /// Whether the issuer has all output so far.
+    pub(in crate::broadcast) fn is_delivered(&self) -> bool {
+        (self.stdout.unread().is_empty() && self.stderr.unread().is_empty()) || is_off(Rule::EarlyAnswer)
+    }
+
+    /// Returns the part to send now. A pull that was served gets an empty one, since the first may only be slow. If that was lost, the
+    /// issuer accepts the empty part, and pulls the same bytes again.
+    pub(in crate::broadcast) fn on_pull(&mut self, now: Moment, pull: Pull) -> Option<(Part, Bytes)> {
+        self.pulled_at = now;
+        if pull.number == self.pull.number && self.is_served {
+            let part = Part {
+                number: pull.number,
+                stdout_bytes: 0,
+            };
+            return Some((part, Bytes::new()));
+        }
+        // The numbers wrap around, like the offsets.
+        let is_outdated = pull.number.wrapping_sub(self.pull.number) > u32::MAX / 2;
+        if !is_outdated {
+            self.pull = pull;
+            self.is_served = false;
+            self.stdout.confirm(pull.received[0]);
+            self.stderr.confirm(pull.received[1]);
+        }
+        self.next_part()
+    }
+
+    /// Returns new output, if a pull waits for it.
+    pub(in crate::broadcast) fn next_part(&mut self) -> Option<(Part, Bytes)> {
+        if self.is_served {
+            return None;
+        }
+        let room = (self.pull.room as usize).min(SHARE_BYTES_MAX);
+        let stdout = fitting(self.stdout.unread(), room);
+        let stderr = fitting(self.stderr.unread(), room);
+        if stdout.is_empty() && stderr.is_empty() {
+            return None;
+        }
+        self.is_served = true;
+        let part = Part {
+            number: self.pull.number,
+            stdout_bytes: stdout.len() as u32,
+        };
+        Some((part, [stdout, stderr].concat().into()))
+    }
+}
+
+/// How many more bytes fit into the limit of a reply.
+const fn room_in_reply(buffer: &Buffer) -> usize {
+    (BROADCAST_BYTES_MAX as u64).saturating_sub(buffer.written) as usize
+}
+
+/// The start of `bytes` that fits into `room`. It ends with a whole line if possible, because the issuer may never pull the rest.
+fn fitting(bytes: &[u8], room: usize) -> &[u8] {
+    if bytes.len() <= room {
+        return bytes;
+    }
+    let newline = bytes[..room].iter().rposition(|byte| *byte == b'\n');
+    &bytes[..newline.map_or(room, |at| at + 1)]
+}
