@@ -2,10 +2,11 @@
 
 use super::Shared;
 use super::leasing::Leasing;
+use super::queue::PendingOpen;
 use super::registry::Registry;
 use crate::permissions::{Access, AccessRole, Principal};
 use crate::protocol::head::Command;
-use crate::protocol::message::{Message, Open, RefusalReason};
+use crate::protocol::message::{Message, Open, Placement, RefusalReason};
 use crate::protocol::{Attach, HitKey};
 
 /// Whether the owner of a key may send this message. This depends on its role (the table in
@@ -83,12 +84,31 @@ pub(super) fn end_if_forbidden(access: &Access, leasing: &mut Leasing, shared: &
         let mut principals = access.values().filter(|guest| guest.name == owner);
         principals.any(|guest| pool.is_none_or(|pool| guest.may_use(pool)))
     };
-    if owner.is_some_and(|owner| !may_go_on(owner))
-        && let Some(slot) = leasing.cancel(hit)
-    {
+    if owner.is_none_or(may_go_on) {
+        return;
+    }
+    if let Some(pending) = leasing.queued(hit) {
+        refuse_waiting(shared, pending);
+    }
+    if let Some(slot) = leasing.cancel(hit) {
         let why = "your key may no longer use its pool";
         shared.abandon(slot, hit, Attach(0), why.to_owned());
     }
+}
+
+/// Tells a client in the queue that it has lost its access. This is the last chance, because the socket drops all further messages from
+/// a revoked key. Unlike other refusals, it names no other hosts.
+fn refuse_waiting(shared: &mut Shared, pending: &PendingOpen) {
+    let host = &shared.config.host;
+    let pool = &pending.open.pool;
+    let placement = Placement {
+        hit: pending.open.hit,
+        attempt: pending.open.attempt,
+        refusal: Some(RefusalReason::Forbidden),
+        trouble: format!("your key may no longer use pool {pool} on {host}; check its entry in the layout on {host}"),
+        ..Placement::default()
+    };
+    shared.send(pending.client, Message::Placement(placement));
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use super::ended_hits::{End, EndedHits, Outcome};
 use super::lease::{Lease, Leases};
 use super::members::Members;
 use super::permits::Permits;
-use super::queue::Queue;
+use super::queue::{PendingOpen, Queue};
 use super::recovery::Recovery;
 use super::registry::{Registry, SlotKey};
 use super::wants::Wants;
@@ -115,6 +115,11 @@ impl Leasing {
     pub(super) fn owner_of(&self, hit: HitKey) -> Option<&str> {
         let queued = || self.queue.get(hit).map(|pending| pending.open.owner.as_str());
         self.leases.get(hit).map(Lease::owner).or_else(queued)
+    }
+
+    /// The OPEN of a Hit that waits for a slot.
+    pub(super) fn queued(&self, hit: HitKey) -> Option<&PendingOpen> {
+        self.queue.get(hit)
     }
 
     /// Number of a guest's Hits that have a slot or wait for one.

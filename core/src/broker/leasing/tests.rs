@@ -1312,6 +1312,29 @@ fn a_new_broker_keeps_the_limit_of_a_guests_hits() {
     assert!(sent.len() == 1 && sent[0].starts_with("PLACEMENT (Limit)"), "{sent:?}");
 }
 
+/// A refused client tries other hosts, so a Hit that has a slot must end in another way.
+#[test]
+fn revoking_a_guest_refuses_only_its_waiting_clients() {
+    let mut bench = Bench::new();
+    let web_key = bench.admit("web", AccessRole::Client, None);
+    bench.register("slot", 1, None);
+    bench.receive_open("served", web_key, open(1, 1));
+    bench.receive_open("waiting", web_key, open(2, 1));
+    bench.open("local", open(3, 1));
+    bench.sent();
+    bench.admit("other", AccessRole::Client, None);
+    let mut refusals = Vec::new();
+    for action in &bench.out {
+        if let Action::Send(to, Message::Placement(placement)) = action {
+            refusals.push((*to, placement.hit, placement.refusal));
+        }
+    }
+    assert_eq!(
+        refusals,
+        [(peer("waiting").public(), key(2), Some(RefusalReason::Forbidden))]
+    );
+}
+
 /// The guest may only use the pool that it has named. The slot of the Hit had not registered yet.
 #[test]
 fn an_open_for_another_pool_does_not_get_a_reported_hit() {
