@@ -145,6 +145,17 @@ impl Watched for Client {
 }
 
 impl Greeting {
+    fn log_timeout(&self, now: Moment) {
+        let cause = if self.is_first {
+            "the caller sent nothing; check that it uses TLS"
+        } else {
+            "the caller stopped halfway; check whether it hangs, or the network drops large packets"
+        };
+        let seconds = HANDSHAKE_MAX.as_secs();
+        let text = format!("{}: the TLS handshake timed out after {seconds}s: {cause}", self.from);
+        log(now, &text);
+    }
+
     fn turn(mut self, now: Moment, framing: SocketFraming) -> Turned {
         let mut early = Vec::new();
         while let Some(bytes) = self.stream.read(CHUNK_BYTES_MAX) {
@@ -179,7 +190,12 @@ impl Greeting {
             }
         }
         self.stream.flush();
-        if self.stream.has_ended() || self.stream.is_broken() || self.until <= now {
+        // Health checks connect and leave, so this is not worth a log line.
+        if self.stream.has_ended() || self.stream.is_broken() {
+            return (Client::Closed, None);
+        }
+        if self.until <= now {
+            self.log_timeout(now);
             return (Client::Closed, None);
         }
         if self.tls.is_handshaking() {

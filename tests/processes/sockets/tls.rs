@@ -103,3 +103,27 @@ fn a_listener_with_tls_serves_only_clients_with_a_certificate() {
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }
+
+#[test(wide("real time"))]
+fn handshakes_that_time_out_are_logged_at_a_limited_rate() {
+    const SILENT_CALLERS: usize = 200;
+    let host = Host::serving(1, &["--server", "--", server()]);
+    let tls = Tls::new(&host.room()).expect("certificates");
+    let address = addresses(&["listener"]).remove(0);
+    let mut flags = vec!["--listen", &address];
+    flags.extend(tls.listener_flags.iter().map(String::as_str));
+    let mut listener = host.client(&flags).start();
+    listener.wait_for_stderr("is a Hit");
+    let connect = || TcpStream::connect(&address).expect("a connection");
+    let mut stalled = connect();
+    tls.client().write_tls(&mut stalled).expect("the first message");
+    listener.wait_for_stderr("the TLS handshake timed out after 10s: the caller stopped halfway");
+    let silent: Vec<TcpStream> = (0..SILENT_CALLERS).map(|_| connect()).collect();
+    for mut caller in silent {
+        assert_eq!(caller.read(&mut [0]).expect("the end"), 0);
+    }
+    let log = listener.end_by(Signal::TERM).code(0).stderr;
+    let lines = log.matches("timed out after 10s: the caller sent nothing").count();
+    assert!((1..SILENT_CALLERS).contains(&lines), "{log}");
+    host.stop();
+}
