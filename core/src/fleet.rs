@@ -124,6 +124,8 @@ pub struct Policy {
 pub struct Summary {
     /// Its id.
     pub id: ServerId,
+    /// The number of its version. The first is 1, and each reload or edit adds one.
+    pub version: u64,
     /// Its state.
     pub state: ProcessState,
     /// Number of Hits that it has now.

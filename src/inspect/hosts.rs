@@ -86,6 +86,7 @@ pub(super) fn state_without_problem(pong: &Pong) -> Cell {
 
 fn worker_object(worker: &PongWorker) -> Value {
     let crash = LastCrash::of(worker);
+    let refused_template = worker.processes.refused_template.as_deref();
     let mut object = json!({
         "worker": worker.worker.to_string(),
         "pool": worker.pool,
@@ -110,6 +111,8 @@ fn worker_object(worker: &PongWorker) -> Value {
         "sandbox": worker.processes.is_sandboxed,
         "memory_kills": worker.work.as_ref().map_or(0, |work| work.memory_kills),
         "peak_memory": peak_memory(worker),
+        "refused_template_pid": refused_template.map(|template| template.pid),
+        "refused_template_memory_bytes": refused_template.map(|template| template.memory_bytes),
         "processes": worker.processes.list.iter().map(process_object).collect::<Vec<_>>(),
     });
     if let Some(demand) = &worker.processes.demand {
@@ -133,6 +136,7 @@ fn process_object(process: &ServerProcess) -> Value {
         "busy": process.busy,
         "hits": process.hits,
         "memory_bytes": process.memory_bytes,
+        "release": (process.release != 0).then_some(process.release),
     })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
-use zhit_core::text::human::{count, span};
+use zhit_core::text::human::{count, size, span};
 
 use super::hosts::idle_slots;
 use crate::term::{Cell, Paint};
@@ -45,17 +45,64 @@ pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     })
 }
 
-/// The servers of a worker that get no new Hits, but have not exited. `None`: there are none.
-fn old_servers(worker: &PongWorker) -> Option<String> {
-    let all = worker.processes.list.iter().filter(|process| process.pid != 0);
-    let old = all.filter(|process| matches!(process.state, ProcessState::Finishing | ProcessState::Stopping));
-    let old = old.map(|process| format!("pid {} with {}", process.pid, count(process.busy.into(), "Hit")));
-    let old: Vec<String> = old.collect();
-    match old.len() {
-        0 => None,
-        1 => Some(format!("an old server still runs: {}", some_of(&old))),
-        _ => Some(format!("old servers still run: {}", some_of(&old))),
+/// The servers of a worker that get no new Hits, but have not exited. Only those of an earlier release are called old, as in the
+/// worker's own messages.
+fn ending_servers(worker: &PongWorker) -> [Option<String>; 2] {
+    let list = &worker.processes.list;
+    let newest = list.iter().map(|process| process.release).max().unwrap_or_default();
+    let mut old = Vec::new();
+    let mut replaced = Vec::new();
+    for process in list {
+        if process.pid == 0 || !matches!(process.state, ProcessState::Finishing | ProcessState::Stopping) {
+            continue;
+        }
+        let name = format!("pid {} with {}", process.pid, count(process.busy.into(), "Hit"));
+        if process.release < newest {
+            old.push(name);
+        } else {
+            replaced.push(name);
+        }
     }
+    let line = |names: &[String], one: &str, several: &str| match names.len() {
+        0 => None,
+        1 => Some(format!("{one} still runs: {}", some_of(names))),
+        _ => Some(format!("{several} still run: {}", some_of(names))),
+    };
+    [
+        line(&old, "an old server", "old servers"),
+        line(&replaced, "a replaced server", "replaced servers"),
+    ]
+}
+
+/// Which servers run which release, if a worker's new Hits go to several. A server on trial has [its own line](trials).
+fn mixed_releases(worker: &PongWorker) -> Option<String> {
+    let mut releases: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+    for process in &worker.processes.list {
+        if process.state == ProcessState::Serving {
+            let names = releases.entry(process.release).or_default();
+            names.push(format!("pid {}", process.pid));
+        }
+    }
+    let number = releases.len();
+    if number < 2 {
+        return None;
+    }
+    let (_, newest) = releases.pop_last()?;
+    let older: Vec<String> = releases.into_values().flatten().collect();
+    Some(format!(
+        "{number} releases are serving: the newest in {}; older code in {}",
+        some_of(&newest),
+        some_of(&older)
+    ))
+}
+
+fn refused_template(worker: &PongWorker) -> Option<String> {
+    let template = worker.processes.refused_template.as_ref()?;
+    Some(format!(
+        "the template of the refused release stays until the next reload: pid {} with {}",
+        template.pid,
+        size(template.memory_bytes)
+    ))
 }
 
 /// The servers of a worker that must still prove that they work. `None`: there are none.
@@ -82,9 +129,13 @@ fn some_of(names: &[String]) -> String {
 pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
     let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
     for (host, worker) in workers {
+        let [old, replaced] = ending_servers(worker);
         let texts = [
             (false, trouble(worker).map(|(_, text)| text)),
-            (true, old_servers(worker)),
+            (true, old),
+            (true, replaced),
+            (true, mixed_releases(worker)),
+            (true, refused_template(worker)),
             (true, trials(worker)),
         ];
         for (is_harmless, text) in texts {

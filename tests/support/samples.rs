@@ -724,9 +724,11 @@ fn processes() -> Processes {
         busy: 1,
         hits: u32::MAX,
         memory_bytes: u64::MAX,
+        release: 0,
     };
     Processes {
         failing_grace_ms: None,
+        refused_template: None,
         list: vec![process],
         unstarted: 1,
         stuck: 2,

@@ -101,8 +101,10 @@ enum Step {
 #[derive(Clone, Copy, Debug, Default)]
 struct Server {
     state: State,
-    /// The number of the version whose template makes its process; `None`: it needs no template.
-    copy_of: Option<u64>,
+    /// The number of the version that it runs.
+    version: u64,
+    /// Whether the template of that version makes its process.
+    is_copy: bool,
     /// Number of Hits since the last start.
     begun: u32,
     /// Number of open Hits.
@@ -420,7 +422,9 @@ impl Position {
         self.newest += self.stride;
         let start_at = now + self.pause();
         let server = self.servers.entry(self.newest).or_default();
-        (server.state, server.copy_of) = (State::Waiting { start_at }, self.policy.preload.and(Some(self.version)));
+        server.state = State::Waiting { start_at };
+        server.version = self.version;
+        server.is_copy = self.policy.preload.is_some();
     }
 
     /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.
@@ -586,6 +590,7 @@ impl Position {
     pub(super) fn summaries(&self) -> impl Iterator<Item = Summary> {
         self.servers.iter().map(|(id, server)| Summary {
             id: *id,
+            version: server.version,
             state: match server.state {
                 State::Waiting { .. } => ProcessState::Waiting,
                 State::Starting => ProcessState::Starting,

@@ -4,11 +4,12 @@ use humantime::format_duration;
 
 use super::position::Obstacle;
 use super::trial::Old;
-use super::{Fleet, Position, ServerId};
-use crate::protocol::message::Outcome;
+use super::{Fleet, Position, ServerId, TemplateId};
+use crate::protocol::message::{Outcome, ProcessState};
 
 const STAYS: &str = "the old server stays in use";
 const NONE_LEFT: &str = "no old server is left";
+const NONE_SERVES: &str = "no old server takes new Hits";
 
 /// How the latest version stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +79,7 @@ impl Fleet {
             return trial.follows_failure.then(|| text.to_owned());
         };
         let next = match self.standing() {
-            _ if trial.old == Old::Gone => format!("and {NONE_LEFT}"),
+            _ if trial.old == Old::Gone => format!("and {}", self.end_of_old_version()),
             Standing::Refused => "so it is refused until the next reload".to_owned(),
             _ => format!(
                 "so it gets one page every {}",
@@ -97,7 +98,7 @@ impl Fleet {
         let (position, is_new) = (self.position(id), self.renewed_as(id).is_some());
         let is_refusal = is_new && self.latest.number > 1 && self.standing() == Standing::CannotStart;
         let old = match self.trial.filter(|_| is_new) {
-            Some(trial) if trial.old == Old::Gone => is_refusal.then(|| NONE_LEFT.to_owned()),
+            Some(trial) if trial.old == Old::Gone => is_refusal.then(|| self.end_of_old_version().to_owned()),
             Some(_) => self.fate_of_old_version(),
             None => position.current().map(|_| self.fate_of_server(position)),
         };
@@ -116,6 +117,24 @@ impl Fleet {
             return self.renewed_as(id).is_some() && self.standing() == Standing::CannotStart;
         }
         !position.is_settled() && !position.is_asleep()
+    }
+
+    /// The template of a version that was refused. It keeps its memory until the next reload.
+    pub fn refused_template(&self) -> Option<TemplateId> {
+        if self.trial.is_none() || self.renewal() != Outcome::Refused {
+            return None;
+        }
+        self.templates.usable(self.latest.number)
+    }
+
+    /// Describes an old version that has stopped serving. Its servers may still be finishing their Hits, or exiting.
+    fn end_of_old_version(&self) -> &'static str {
+        let mut running = self.summaries().filter(|server| server.state != ProcessState::Waiting);
+        if running.any(|server| server.version < self.latest.number) {
+            NONE_SERVES
+        } else {
+            NONE_LEFT
+        }
     }
 
     /// How long the old version will serve; `None`: it does not serve.

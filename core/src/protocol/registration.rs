@@ -105,6 +105,20 @@ pub struct Processes {
     /// period, as long as a healthy worker can take the others.
     #[n(7)]
     pub failing_grace_ms: Option<u32>,
+    /// Set while the template of a refused version still runs.
+    #[n(8)]
+    pub refused_template: Option<Box<TemplateProcess>>,
+}
+
+/// A template of `--preload`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct TemplateProcess {
+    /// Process id.
+    #[n(0)]
+    pub pid: u32,
+    /// Its resident memory.
+    #[n(1)]
+    pub memory_bytes: u64,
 }
 
 /// The servers of a worker that starts them on demand (`--min-processes`).
@@ -191,6 +205,9 @@ pub struct ServerProcess {
     /// Its resident memory, together with the processes that it has started.
     #[n(5)]
     pub memory_bytes: u64,
+    /// Which release it runs. The worker's first is 1, and each reload or edit adds one. 0 if the worker or broker is too old to tell.
+    #[cbor(n(6), skip_if = "fields::is_default")]
+    pub release: u32,
 }
 
 wire_enum! {

@@ -181,10 +181,12 @@ fn a_narrow_terminal_shows_reasons_the_last_crash_and_old_servers() {
         }));
         worker
     };
-    let full = with_processes(
+    let mut full = with_processes(
         worker(3, "app", 817, 2, 2),
         [(1, ProcessState::Finishing), (1, ProcessState::Serving)],
     );
+    full.processes.list[0].release = 1;
+    full.processes.list[1].release = 2;
     let pong = pong(vec![broken(1, 90_000, "hang"), broken(2, 62_000, "SIGSEGV"), full]);
     let mut report = Report::new(Format::Text, Screen::terminal(80, false), "alpha", None);
     let wanted = " ms
@@ -198,6 +200,33 @@ crash report of cad: /crashes/2
 WORKER ";
     let shown = answered(&mut report, 1, &pong, RTT);
     assert!(shown.contains(wanted) && !shown.contains("SERVER"), "{shown}");
+}
+
+#[test]
+fn only_servers_of_an_earlier_release_count_as_old_or_as_a_second_release() {
+    use ProcessState::{Finishing, OnTrial, Serving};
+    let shown = |all: [(u32, ProcessState); 2]| {
+        let mut worker = with_processes(worker(1, "app", 817, 2, 2), all.map(|(_, state)| (1, state)));
+        for (process, (release, _)) in worker.processes.list.iter_mut().zip(all) {
+            process.release = release;
+        }
+        let lines = troubles::lines([("alpha", &worker)].into_iter());
+        let texts: Vec<&str> = lines.iter().map(Cell::text).collect();
+        texts.concat().replace("pool app, alpha/w1: ", "")
+    };
+    // Workers of 0.9.0 report no release.
+    for release in [0, 2] {
+        assert_eq!(shown([(release, Serving), (release, Serving)]), "");
+        assert_eq!(
+            shown([(release, Finishing), (release, Serving)]),
+            "a replaced server still runs: pid 900 with 1 Hit"
+        );
+    }
+    assert_eq!(
+        shown([(3, Serving), (1, Serving)]),
+        "2 releases are serving: the newest in pid 900; older code in pid 901"
+    );
+    assert!(!shown([(1, Serving), (2, OnTrial)]).contains("releases"));
 }
 
 #[test]
@@ -303,7 +332,8 @@ fn json_has_one_object_in_each_line() {
         r#""queued":0,"workers_total":1,"slots":{"slots":4,"idle":3,"busy":1,"draining":0,"silent":0,"without_server":0,"drained":0},"#,
         r#""workers":[{"worker":"w1","pool":"default","pid":815,"slots":4,"idle":3,"busy":1,"silent_ms":412,"#,
         r#""draining":false,"hung":0,"still_ms":0,"silent":false,"server":"working","trouble":null,"sandbox":false,"processes":[],"#,
-        r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null,"memory_kills":0,"peak_memory":null}]}"#,
+        r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null,"memory_kills":0,"peak_memory":null,"#,
+        r#""refused_template_pid":null,"refused_template_memory_bytes":null}]}"#,
         "\n"
     );
     assert_same(

@@ -331,9 +331,10 @@ impl Supervisor {
 
     /// Lists the processes for `zhit ping`.
     pub(in crate::worker) fn describe(&self) -> Processes {
-        self.servers.describe(|id| {
+        let process_of = |id| {
             let process = self.process(id)?;
             Some((process.leader.pid(), process.memory_bytes))
-        })
+        };
+        self.servers.describe(process_of, |id| self.templates.describe(id))
     }
 }

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use rustix::process::Signal;
+use zhit_core::text::human::size;
+
 use crate::support::host::{Host, NEVER, eventually};
 use crate::support::site::{Site, server, text};
 
@@ -42,5 +45,32 @@ fn the_old_template_serves_until_a_new_release_works() {
     }
     fs::remove_file(broken).unwrap();
     eventually("the new release", || (template() != old).then_some(()));
+    site.stop();
+}
+
+#[test]
+fn ping_lists_the_template_of_a_refused_release() {
+    let script = r#"[ -e "$ROOM/broken" ] && export BROKEN=1; exec "$0""#;
+    let flags = ["--preload", "--processes", "1", "--grace", "200ms"];
+    let command = ["--server", "--", "sh", "-c", script, server()];
+    let mut site = Site::of(Host::serving(1, &[&flags[..], &command].concat()), &["--wait", NEVER]);
+    let refused_template = |site: &Site| site.host.pong_now()?.workers.pop()?.processes.refused_template;
+    let old = text(site.connect().ask(b"P"));
+    assert_eq!(refused_template(&site), None);
+    site.host.make_file("broken");
+    site.host.worker().signal(Signal::HUP);
+    let refused = eventually("the refusal", || {
+        site.connect().ask(b"P");
+        refused_template(&site)
+    });
+    assert_ne!(refused.pid.to_string(), old);
+    assert!(refused.memory_bytes > 100_000, "{refused:?}");
+    let (pid, memory) = (refused.pid, size(refused.memory_bytes));
+    let line = format!("the template of the refused release stays until the next reload: pid {pid} with {memory}");
+    let screen = site.host.zhit(&["ping"]).run().code(3).text();
+    assert!(screen.contains(&line), "{screen}");
+    fs::remove_file(site.host.room().join("broken")).unwrap();
+    site.host.worker().signal(Signal::HUP);
+    eventually("the repair", || refused_template(&site).is_none().then_some(()));
     site.stop();
 }

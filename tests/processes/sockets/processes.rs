@@ -360,3 +360,30 @@ fn wrong_flags_for_processes_say_what_to_write() {
             .says(advice);
     }
 }
+
+#[test]
+fn ping_says_when_a_release_has_reached_only_some_processes() {
+    let script = r#"[ ! -e "$ROOM/broken$ZHIT_PROCESS" ] && exec "$0""#;
+    let flags = ["--processes", "2", "--server", "--", "sh", "-c", script, server()];
+    let mut site = Site::of(Host::serving(2, &flags), &["--wait", NEVER]);
+    site.host.zhit(&["ping", "--wait-ready", AMPLE]).run().code(0);
+    let screen = |site: &Site| site.host.zhit(&["ping"]).run().text();
+    assert!(!screen(&site).contains("releases"));
+    site.host.make_file("broken2");
+    site.host.worker().signal(Signal::HUP);
+    eventually("two releases", || {
+        page(&site);
+        screen(&site).contains("2 releases are serving").then_some(())
+    });
+    let json = site.host.zhit(&["ping", "--format", "json"]).run().text();
+    assert!(
+        json.contains(r#""release":1"#) && json.contains(r#""release":2"#),
+        "{json}"
+    );
+    fs::remove_file(site.host.room().join("broken2")).unwrap();
+    eventually("one release", || {
+        page(&site);
+        (!screen(&site).contains("releases")).then_some(())
+    });
+    site.stop();
+}

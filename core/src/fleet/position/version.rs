@@ -113,11 +113,14 @@ impl Position {
 
     /// The version whose template makes the process of this server.
     pub(in crate::fleet) fn copy_of(&self, id: ServerId) -> Option<u64> {
-        self.servers.get(&id)?.copy_of
+        let server = self.servers.get(&id)?;
+        server.is_copy.then_some(server.version)
     }
 
     pub(in crate::fleet) fn has_copy_of(&self, version: u64) -> bool {
-        self.servers.values().any(|server| server.copy_of == Some(version))
+        self.servers
+            .values()
+            .any(|server| server.is_copy && server.version == version)
     }
 
     /// Replaces a server that cannot start, because the template of its version is gone.

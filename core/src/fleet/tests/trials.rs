@@ -162,12 +162,20 @@ fn a_failing_version_stays_a_trouble_whatever_ends_the_old_servers() {
         if failed_before > 0 {
             bench.tries(1020, FAILS);
         }
-        for id in [bench.claim(1500), bench.claim(1500)].map(Option::unwrap) {
+        let old = [bench.claim(1500), bench.claim(1500)].map(Option::unwrap);
+        for id in old {
             bench.does(|fleet, out| fleet.on(at(1500), id, end, out));
         }
         bench.starts(2000);
         for _ in failed_before..2 {
             assert!(bench.page(2000, FAILS) > 3, "{end:?}");
+        }
+        if end != Event::Failed {
+            let expected = "the new server has failed 2 pages and served none, and no old server takes new Hits";
+            assert_eq!(bench.trouble(), expected, "{end:?}");
+            for id in old {
+                bench.does(|fleet, out| fleet.on(at(2000), id, Event::Failed, out));
+            }
         }
         let expected = "the new server has failed 2 pages and served none, and no old server is left";
         assert_eq!(bench.trouble(), expected, "{end:?}");

@@ -1,9 +1,9 @@
 //! Questions about the servers, for the slots, the broker, `zhit ping` and `zhit reload`.
 
-use zhit_core::fleet::{ServerId, Standing};
+use zhit_core::fleet::{ServerId, Standing, TemplateId};
 use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
-use zhit_core::protocol::message::{Outcome, Processes, ServerProcess, ServerState};
+use zhit_core::protocol::message::{Outcome, Processes, ServerProcess, ServerState, TemplateProcess};
 use zhit_core::text::human::count;
 
 use super::diagnosis::Trouble;
@@ -63,7 +63,11 @@ impl Servers {
     }
 
     /// Lists the processes for `zhit ping`. `process_of` returns the pid and the resident bytes of a server's process.
-    pub(crate) fn describe(&self, process_of: impl Fn(ServerId) -> Option<(u32, u64)>) -> Processes {
+    pub(crate) fn describe(
+        &self,
+        process_of: impl Fn(ServerId) -> Option<(u32, u64)>,
+        template_of: impl Fn(TemplateId) -> Option<TemplateProcess>,
+    ) -> Processes {
         let now = (self.clock)();
         let (_, last_memory_kill) = handler::memory_kills();
         self.read(|state| {
@@ -82,6 +86,7 @@ impl Servers {
                 history: Some(Box::new(history)),
                 demand: state.demand().map(Box::new),
                 failing_grace_ms: state.failing_grace_ms(),
+                refused_template: state.fleet().refused_template().and_then(template_of).map(Box::new),
             }
         })
     }
@@ -121,6 +126,7 @@ impl State {
                 busy: summary.open,
                 hits: summary.begun,
                 memory_bytes,
+                release: u32::try_from(summary.version).unwrap_or(u32::MAX),
             })
         });
         listed.take(LISTED_PROCESSES_MAX).collect()

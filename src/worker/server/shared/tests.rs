@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use zhit_core::diagnosis::Symptom;
 use zhit_core::fleet::{ServerId, TemplateId};
-use zhit_core::protocol::message::Outcome;
+use zhit_core::protocol::message::{Outcome, ProcessState};
 use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, WorkerId};
 
 use self::rng::Rng;
@@ -85,6 +85,8 @@ struct World {
     broadcasts: Vec<Claim>,
     /// How many Hits have been given a server.
     served: u32,
+    /// The number of the latest release.
+    releases: u32,
     _dir: tempfile::TempDir,
 }
 
@@ -136,6 +138,7 @@ impl World {
             hits: BTreeMap::new(),
             broadcasts: Vec::new(),
             served: 0,
+            releases: 0,
             _dir: dir,
         }
     }
@@ -317,7 +320,7 @@ impl World {
             35..75 => self.step_control(),
             75..87 => self.observe(true),
             87..95 => NOW.set(now() + self.rng.millis(1..1500)),
-            95 if self.rng.chance(50.0) => self.servers.set(&self.handler, GRACE),
+            95 if self.rng.chance(50.0) => self.reload(),
             95..98 => self.servers.on_wakes(Some(self.served + 1)),
             _ if self.broadcasts.is_empty() => self.broadcasts = Claim::for_broadcast(&self.servers),
             _ => self.broadcasts.clear(),
@@ -326,7 +329,7 @@ impl World {
 
     /// Reloads, and lets Hits succeed until the new version has passed its trial.
     fn reload_successfully(&mut self) {
-        self.servers.set(&self.handler, GRACE);
+        self.reload();
         for _ in 0..STEPS {
             NOW.set(now() + Duration::from_millis(100));
             self.step_control();
@@ -349,6 +352,29 @@ impl World {
         assert_eq!(self.view(), self.control.seen, "seed {seed}: a change woke nobody");
     }
 
+    /// What the worker says about its old servers must agree with the processes that it lists. Returns whether it said anything.
+    fn check_claims_about_old_servers(&self, seed: u64) -> bool {
+        let said = self.servers.readiness().trouble + &self.servers.renewal().1;
+        let mut old = self.servers.describe(|_| None, |_| None).list;
+        old.retain(|process| process.release < self.releases && process.state != ProcessState::Waiting);
+        let is_none_left = said.contains("no old server is left");
+        let is_none_serving = said.contains("no old server takes new Hits");
+        if is_none_left {
+            assert!(old.is_empty(), "seed {seed}: {said}: {old:?}");
+        }
+        if is_none_serving {
+            let mut states = old.iter().map(|process| process.state);
+            let all_end = states.all(|state| matches!(state, ProcessState::Finishing | ProcessState::Stopping));
+            assert!(all_end, "seed {seed}: {said}: {old:?}");
+        }
+        is_none_left || is_none_serving
+    }
+
+    fn reload(&mut self) {
+        self.releases += 1;
+        self.servers.set(&self.handler, GRACE);
+    }
+
     /// Releases all claims and shuts down. Time stands still, so a leaked claim would keep its server forever.
     fn check_shutdown(mut self, seed: u64) {
         self.servers.drain();
@@ -360,7 +386,7 @@ impl World {
             self.observe(false);
             self.check_wake_ups(seed);
         }
-        let left = self.servers.describe(|_| None).list;
+        let left = self.servers.describe(|_| None, |_| None).list;
         assert!(self.servers.have_ended(), "seed {seed}: servers are left: {left:?}");
         assert!(self.control.processes.is_empty(), "seed {seed}: a process is left");
         let is_empty = self
@@ -375,7 +401,7 @@ fn no_claim_leaks_and_no_wake_up_is_lost() {
     let mut served = 0;
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
-        world.servers.set(&world.handler, GRACE);
+        world.reload();
         for _ in 0..STEPS {
             world.step();
             world.check_wake_ups(seed);
@@ -384,6 +410,20 @@ fn no_claim_leaks_and_no_wake_up_is_lost() {
         world.check_shutdown(seed);
     }
     assert!(served > 10 * SEEDS, "only {served} Hits got a server");
+}
+
+#[test]
+fn no_message_denies_an_old_server_that_still_runs() {
+    let mut claims = 0;
+    for seed in 0..SEEDS {
+        let mut world = World::new(seed);
+        world.reload();
+        for _ in 0..STEPS {
+            world.step();
+            claims += u64::from(world.check_claims_about_old_servers(seed));
+        }
+    }
+    assert!(claims > SEEDS, "only {claims} messages were checked");
 }
 
 /// A Hit on an address can outlive the reload to a preloaded server, whose later reloads swap the first position with its twin.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tracing::warn;
 use zhit_core::fleet::{ServerId, TemplateId};
+use zhit_core::protocol::message::TemplateProcess;
 
 use super::probe::Probe;
 use super::process::{Process, StartError};
@@ -57,6 +58,8 @@ impl Templates {
             probe,
         } = *pending;
         process.pass_on_output(false, output);
+        // A template does no work of its own, so one measurement is enough.
+        process.memory_bytes = process.leader.resident_bytes();
         let mut template = Template::new(process, loading, pid);
         let fitness = template.check(&closed);
         self.unnamed.insert(launch.id, template);
@@ -160,6 +163,14 @@ impl Templates {
         {
             news.push(broken(id, template, "hangs".to_owned()));
         }
+    }
+
+    pub(super) fn describe(&self, id: TemplateId) -> Option<TemplateProcess> {
+        let template = self.known.get(&id)?;
+        Some(TemplateProcess {
+            pid: template.pid,
+            memory_bytes: template.process.memory_bytes,
+        })
     }
 
     pub(super) fn end(&mut self, id: TemplateId) {
