@@ -12,6 +12,13 @@ use crate::runtime::expects_broker;
 use crate::term::exit::Failure;
 use crate::term::{fold, note};
 
+/// The hosts of the cluster that a command cannot ask.
+pub(super) struct Unasked {
+    pub(super) count: usize,
+    /// Names the hosts, the cause and the fix.
+    pub(super) text: String,
+}
+
 impl Prober<'_> {
     /// Asks the brokers of the target's host or of all hosts these questions and PING, and waits up to `wait` for the
     /// answers. `by`: who ends a Hit.
@@ -42,19 +49,31 @@ impl Prober<'_> {
 
     /// Prints a note if the broker knows hosts that this command has not asked.
     pub(super) fn note_unasked_hosts(&self, options: &PingOptions) {
-        let Some((broker, hosts)) = self.brokers.hosts_of_broker().filter(|_| self.shows_all_hosts) else {
-            return;
-        };
+        if let Some(unasked) = self.unasked_hosts(options) {
+            note(&format_args!("ping: {}", unasked.text));
+        }
+    }
+
+    /// The hosts that the broker knows, but this command has not asked; `None` if there are none.
+    pub(super) fn unasked_hosts(&self, options: &PingOptions) -> Option<Unasked> {
+        if !self.shows_all_hosts {
+            return None;
+        }
+        let (broker, hosts) = self.brokers.hosts_of_broker()?;
         let is_unasked = |host: &&String| **host != options.place.host && !self.brokers.others().contains_key(*host);
         let unasked: Vec<String> = hosts.iter().filter(is_unasked).cloned().collect();
-        if !unasked.is_empty() {
-            let hosts = fold(&unasked);
-            let text = match options.place.no_key() {
-                Some(why) => format!("not asked: {hosts}, because {why}"),
-                None => options.place.explain_unknown_hosts(&hosts, broker, self.home()),
-            };
-            note(&format_args!("ping: {text}"));
+        if unasked.is_empty() {
+            return None;
         }
+        let hosts = fold(&unasked);
+        let text = match options.place.no_key() {
+            Some(why) => format!("not asked: {hosts}, because {why}"),
+            None => options.place.explain_unknown_hosts(&hosts, broker, self.home()),
+        };
+        Some(Unasked {
+            count: unasked.len(),
+            text,
+        })
     }
 
     /// Why a host does not tell this command's key who uses its slots; `None`: all hosts that have answered do.

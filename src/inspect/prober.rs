@@ -73,7 +73,7 @@ impl<'a> Prober<'a> {
             target_host: target_host.clone(),
             own_host,
             is_outside: options.is_outside,
-            shows_all_hosts: options.target.is_none() && matches!(options.task, Task::Ping | Task::Hits),
+            shows_all_hosts: options.target.is_none() && matches!(options.task, Task::Ping | Task::Hits | Task::Top),
         })
     }
 

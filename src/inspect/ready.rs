@@ -1,5 +1,6 @@
 //! `zhit ping --wait-ready`: waits until workers can serve.
 
+use std::collections::BTreeSet;
 use std::iter::once;
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
     // Needed by: scripts that start a worker on a machine outside the cluster, and wait for it.
     let prefers_own = options.pool.is_none() && options.workers.is_none();
     let mut has_other = false;
+    let mut noted = BTreeSet::new();
     while clock::now() < ends_at {
         let found = check(options, ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT), prober)?;
         if let Some(found) = found.filter(|found| found.ready >= options.workers.unwrap_or(1)) {
@@ -52,26 +54,42 @@ pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
             }
         }
         last = found.or(last);
+        // The wait goes on, because workers may still start on this machine, and a host may learn the key.
+        for problem in key_problems(options, last, prober) {
+            if noted.insert(problem.clone()) {
+                note(&format_args!("ping: {problem}; still waiting"));
+            }
+        }
         if let Some(number) = prober.pause_until(ends_at.min(clock::now() + READY_CHECK_PAUSE))? {
             return Err(Ended::with(Exit::of_signal(number), ""));
         }
     }
     let patience = span(patience);
+    let problems = key_problems(options, last, prober);
     match last {
         Some(found) if has_other && found.is_of_cluster => Ok(()),
         Some(found) => Err(Ended::with(Exit::NoSlot, explain(options, found, &patience, prober))),
+        None if !problems.is_empty() => Err(Ended::with(Exit::NoBroker, problems.join("; "))),
         None if prober.needs_no_broker(options)? => {
-            let refusals: Vec<&str> = prober.brokers.refusals().iter().map(String::as_str).collect();
             let why = format!(
                 "no broker of the cluster has answered within {patience}; to see why, run {} ping",
                 shell::zhit()
             );
-            Err(Ended::with(
-                Exit::NoBroker,
-                if refusals.is_empty() { why } else { refusals.join("; ") },
-            ))
+            Err(Ended::with(Exit::NoBroker, why))
         }
         None => Err(prober.no_broker(&format!("no answer within {patience}"), false)),
+    }
+}
+
+/// The problems with keys that hide workers from this command. `found` is the last answer, if there was one.
+fn key_problems(options: &PingOptions, found: Option<Found>, prober: &mut Prober<'_>) -> Vec<String> {
+    match found {
+        // The broker that answered forwards the questions, so it does not matter whether other hosts know the key.
+        Some(found) if found.is_of_cluster => Vec::from_iter(options.place.no_key()),
+        None if options.is_outside || prober.remote_target().is_some() => {
+            prober.brokers.refusals().iter().cloned().collect()
+        }
+        _ => Vec::new(),
     }
 }
 
@@ -122,6 +140,11 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
         ),
         None => format!("no slot{of_pool} was ready"),
     };
+    if found.is_of_cluster
+        && let Some(why) = options.place.no_key()
+    {
+        return format!("{what} within {patience}, on this host alone, because {why}");
+    }
     let place = match prober.remote_target() {
         Some(host) => format!("on {host}"),
         None if found.is_of_cluster => "on the hosts that answer".to_owned(),

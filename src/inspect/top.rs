@@ -121,6 +121,7 @@ impl Poller<'_> {
     /// Asks all brokers, and then some of the busy slots. `None`: no broker has ever answered.
     fn ask(&mut self) -> Result<Option<Facts>, Failure> {
         let wait = self.options.wait.min(ANSWER_WITHIN);
+        self.prober.brokers.forget_hosts();
         let hosts = self
             .prober
             .ask_cluster(self.options, &[Question::Usage], String::new(), wait)?;
@@ -140,10 +141,12 @@ impl Poller<'_> {
         }
         let requests = self.requests.longest(clock::now());
         let cluster = &self.options.place.cluster;
-        Ok(Some(Facts {
-            refusal,
-            ..Facts::new(cluster, pool, &hosts, &self.rates, requests)
-        }))
+        let mut facts = Facts::new(cluster, pool, &hosts, &self.rates, requests);
+        facts.refusal = refusal;
+        if let Some(unasked) = self.prober.unasked_hosts(self.options) {
+            facts.add_unasked(unasked);
+        }
+        Ok(Some(facts))
     }
 }
 

@@ -321,6 +321,11 @@ impl BrokerClient {
         self.ask(&Message::Ping(Ping::HOSTS))
     }
 
+    /// Makes the next [`ask_for_hosts`](Self::ask_for_hosts) ask again, because the broker's layout may have changed.
+    pub fn forget_hosts(&mut self) {
+        self.hosts_of_broker = None;
+    }
+
     /// The host of the broker that has told its hosts, and these other hosts.
     pub fn hosts_of_broker(&self) -> Option<(&str, &[String])> {
         let (broker, hosts) = self.hosts_of_broker.as_ref()?;

@@ -23,7 +23,7 @@ static MONITORS: AtomicU64 = AtomicU64::new(0);
 pub enum Refusal {
     /// The host does not know the key of this process.
     UnknownKey,
-    /// The host has no key, or another one than in the layout.
+    /// The handshake broke off. The host has no key or a different one, or a tunnel accepted the connection and found nothing behind it.
     OtherKey,
     /// The host requires a key, but the layout has none for it.
     WantsKey,
@@ -42,7 +42,7 @@ impl Refusal {
             }
             Self::OtherKey => format!(
                 "{host} answers, but not with the key in your layout; compare it with the output of zhit keygen -y on {host}. If \
-                 they agree, the address leads to another host, or the layout on {host} has no keys"
+                 they agree, the address leads to another host or to a tunnel with no broker behind it, or the layout on {host} has no keys"
             ),
             Self::WantsKey => {
                 format!("{host} wants a key, and your layout has none for it; copy the layout from {host}")

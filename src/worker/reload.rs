@@ -45,18 +45,22 @@ impl Reloads {
             )),
             options => Ok(options),
         };
-        match self.layout.read(read) {
+        let result = self.layout.read(read);
+        // Keys apply even if nothing else does, so that a revoked guest cannot reach the slots.
+        if let Ok(options) = &result {
+            self.worker.context.admit_only(options.guests.clone());
+        }
+        match result {
             // Otherwise the new handler would run in the old sandbox, or in none.
             Ok(options) if options.sandbox != self.worker.options.sandbox => {
                 error!(
-                    "cannot reload the layout: the sandbox has changed; restart the worker, which keeps its options until then"
+                    "cannot reload the layout: the sandbox has changed; restart the worker, which takes only the new keys until then"
                 );
                 self.waiting = None;
                 self.layout
-                    .need_restart("the sandbox, and until then no other change applies".to_owned());
+                    .need_restart("the sandbox, and until then no other change applies except keys".to_owned());
             }
             Ok(options) => {
-                self.worker.context.admit_only(options.guests.clone());
                 let changes = changes_after_restart(&self.worker.options, &options);
                 self.offer(options, is_layout_only);
                 if !changes.is_empty() {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write as _;
-use std::net::TcpStream;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -516,6 +517,98 @@ fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
     assert!(reply.starts_with("beta/"), "{reply}");
     ann.0.client(&["--close", &kept]).run().code(0);
     site.cluster.stop();
+}
+
+#[test]
+fn a_guest_that_is_revoked_while_it_waits_is_refused() {
+    let mut site = Site::new();
+    let (web, web_key) = site.guest("web");
+    let access = format!("access:\n  web: {{key: {web_key}, pools: [own]}}\n");
+    site.change(|layout| layout + &access);
+    site.serve();
+    let alpha = &site.cluster.hosts[0];
+    let opened = alpha.client(&["--pool", "own", "--open"]).run().code(0).text();
+    let waiting = web
+        .client(&["--pool", "own", "--on", "alpha", "--wait", NEVER, "x"])
+        .start();
+    alpha.wait_for("the guest in the queue", |pong| pong.queued == 1);
+    site.change(|layout| layout.replace(&access, ""));
+    site.reload();
+    waiting
+        .wait()
+        .code(7)
+        .says("your key may no longer use pool own on alpha");
+    site.cluster.hosts[0]
+        .client(&["--close", opened.trim_end()])
+        .run()
+        .code(0);
+    site.cluster.stop();
+}
+
+#[test]
+fn a_worker_whose_sandbox_has_changed_takes_the_new_keys() {
+    let mut site = Site::new();
+    let (web, web_key) = site.guest("web");
+    site.change(|layout| layout + "pools:\n  default: {handler: [cat]}\n");
+    site.cluster.hosts[0].start_worker(&[]);
+    site.cluster.hosts[0].wait_for_slots(1);
+    site.change(|layout| {
+        let layout = layout.replace("[cat]}", "[cat], sandbox: true}");
+        format!("{layout}access:\n  web: {{key: {web_key}, pools: [default]}}\n")
+    });
+    let reloaded = site.cluster.hosts[0].zhit(&["reload", "--wait", AMPLE]).run().text();
+    assert!(reloaded.contains("the sandbox"), "{reloaded}");
+    // On this route the worker checks the key, not the broker.
+    web.client(&["--route", "direct", "--wait", AMPLE, "x"]).run().code(0);
+    site.cluster.stop();
+}
+
+#[test]
+fn top_and_wait_ready_name_a_missing_key() {
+    let mut site = Site::new();
+    site.serve();
+    let alpha = &site.cluster.hosts[0];
+    let top = || alpha.zhit(&["top", "--count", "1"]).run().code(0).text();
+    assert!(top().starts_with("default: 2 hosts, "));
+    let key = key_of(alpha);
+    let hidden = key.with_extension("hidden");
+    fs::rename(&key, &hidden).expect("the key of alpha");
+    let screen = top();
+    assert!(screen.starts_with("default: 1 of 2 hosts, "), "{screen}");
+    assert!(screen.contains("not asked: beta, because the other hosts"), "{screen}");
+
+    let ping = |wait, workers| alpha.zhit(&["ping", "--wait-ready", wait, "--workers", workers]);
+    let mut waiting = ping(NEVER, "2").start();
+    waiting.wait_for_stderr("have it added to their layout, under access; still waiting");
+    waiting.end_by(Signal::TERM);
+    ping("2s", "2")
+        .run()
+        .code(5)
+        .says("on this host alone, because the other hosts");
+    // The workers of this host need no key.
+    ping(AMPLE, "1").run().code(0);
+    let keyless = Host::of_cluster("keyless", &site.cluster.layout, None);
+    let outside = keyless.zhit(&["ping", "--wait-ready", "1s"]).run().code(4);
+    outside.says("require a key, but there is none here");
+    fs::rename(hidden, key).expect("the key of alpha");
+    site.cluster.stop();
+}
+
+#[test]
+fn a_handshake_that_breaks_off_may_mean_an_empty_tunnel() {
+    let site = Site::new();
+    let (web, _) = site.guest("web");
+    let tunnel = TcpListener::bind(site.remote("alpha").address.to_string()).expect("the address of alpha");
+    // Like ssh -L, it closes each connection after a failed attempt to reach the other end. The thread ends with the test's process.
+    thread::spawn(move || {
+        for mut connection in tunnel.incoming().flatten() {
+            let _ = connection.read(&mut [0]);
+        }
+    });
+    let refused = web.client(&["--wait", AMPLE, "x"]).run().code(7);
+    refused
+        .says("not with the key in your layout")
+        .says("a tunnel with no broker behind it");
 }
 
 /// The layout gets its hosts and keys while broker and worker run. At no time may a client without a key connect.

@@ -8,7 +8,7 @@ use zhit_core::protocol::message::{Pong, Waiting};
 
 use super::rates::{Rates, Recent};
 use super::requests::Request;
-use crate::inspect::cluster::pool_of;
+use crate::inspect::cluster::{Unasked, pool_of};
 use crate::inspect::hosts::{OFF, drained_by, short_problem};
 use crate::inspect::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::troubles::{self, PoolState};
@@ -46,6 +46,8 @@ pub(super) struct Facts {
     /// What is wrong, in full; the worst comes first.
     pub(super) troubles: Vec<Cell>,
     pub(super) hosts: BTreeMap<String, Host>,
+    /// How many more hosts the cluster has, which this command cannot ask.
+    pub(super) unasked_hosts: usize,
     /// The requests that have run for a second, and idle Hits in pools for whose slots clients wait. The longest come first.
     pub(super) requests: Vec<Request>,
     /// The clients that have waited longest, with the hosts where they wait.
@@ -129,6 +131,12 @@ impl Facts {
             }
         });
         facts
+    }
+
+    /// The note goes above all troubles, because it qualifies every figure on the screen.
+    pub(super) fn add_unasked(&mut self, unasked: Unasked) {
+        self.unasked_hosts = unasked.count;
+        self.troubles.insert(0, Cell::painted(unasked.text, Paint::Warn));
     }
 }
 

@@ -97,7 +97,12 @@ fn summary(facts: &Facts) -> String {
         [0, 1, 2].map(|at| sum[at] + all[at])
     });
     let waiting: u64 = facts.hosts.values().map(|host| u64::from(host.queued)).sum();
-    let (hosts, slots) = (count(facts.hosts.len() as u64, "host"), count(slots, "slot"));
+    let asked = facts.hosts.len();
+    let mut hosts = count((asked + facts.unasked_hosts) as u64, "host");
+    if facts.unasked_hosts > 0 {
+        hosts = format!("{asked} of {hosts}");
+    }
+    let slots = count(slots, "slot");
     format!(
         "{}: {hosts}, {slots}: {idle} idle, {busy} busy; {waiting} waiting",
         facts.title
