@@ -153,6 +153,11 @@ impl Machine {
         self.mesh.announce(shared);
     }
 
+    /// The drain of this host, if it is drained.
+    pub const fn drain(&self) -> Option<&Drain> {
+        self.shared.drain.as_ref()
+    }
+
     /// Sets whether the host is drained. A new broker calls this before its first message.
     pub fn set_drain(&mut self, now: Moment, drain: Option<Drain>, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
@@ -165,7 +170,8 @@ impl Machine {
         });
     }
 
-    /// Completes [`Action::StoreDrain`]. If it has failed, nothing changes, and the operator gets the reason.
+    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a full disk needs it most.
+    /// A resume does not, or the next broker would silently drain the host again.
     pub fn on_drain_stored(
         &mut self,
         now: Moment,
@@ -173,13 +179,21 @@ impl Machine {
         stored: Result<(), String>,
         out: &mut Vec<Action>,
     ) {
-        if stored.is_ok() {
-            let drain = (manage.order != Order::Resume).then(|| Drain { by: manage.by.clone() });
-            self.set_drain(now, drain, out);
+        let mut refusal = String::new();
+        match (manage.order, stored) {
+            (Order::Resume, Ok(())) => self.set_drain(now, None, out),
+            (Order::Resume, Err(why)) => refusal = why,
+            (_, stored) => {
+                let drain = Drain {
+                    by: manage.by.clone(),
+                    unstored: stored.err().unwrap_or_default(),
+                };
+                self.set_drain(now, Some(drain), out);
+            }
         }
         self.handle(now, out, |machine| {
             operations::tell_workers(&mut machine.shared, manage);
-            operations::answer(&mut machine.shared, operator, manage, stored.err().unwrap_or_default());
+            operations::answer(&mut machine.shared, operator, manage, refusal);
         });
     }
 

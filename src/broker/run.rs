@@ -98,6 +98,8 @@ pub(super) struct Loop {
     published: net::HostsFile,
     /// An order to read the layout again. Its sender repeats it, so it can be dropped.
     reload: Option<Manage>,
+    /// When to retry if the drain could not be stored.
+    store_drain_at: Moment,
 }
 
 impl Loop {
@@ -123,6 +125,7 @@ impl Loop {
             warn_unlisted_at: Some(clock::now() + LISTED_WITHIN),
             published: net::HostsFile::default(),
             reload: None,
+            store_drain_at: Moment::ZERO,
             actions: Vec::new(),
         })
     }
@@ -285,6 +288,7 @@ impl Loop {
             self.on_frames(from, frames)?;
         }
         self.report_trouble();
+        self.retry_storing_drain();
         for dead in self.final_messages.take_finished(is_drained) {
             self.cleanup.clean_up_after(dead);
         }
@@ -520,14 +524,35 @@ impl Loop {
     }
 
     fn store_drain(&mut self, operator: Peer, order: &Manage) {
-        let drain = (order.order != Order::Resume).then(|| Drain { by: order.by.clone() });
-        let stored = store_drain(&self.dir, drain.as_ref()).map_err(|error| error.to_string());
-        if stored.is_ok() {
-            let done = if drain.is_some() { "drained" } else { "resumed" };
-            info!("{} has {done} this host", one_line(&order.by));
+        let is_drain = order.order != Order::Resume;
+        let stored = store_drain(&self.dir, is_drain.then_some(&order.by)).map_err(|error| error.to_string());
+        let by = one_line(&order.by);
+        match &stored {
+            Ok(()) if is_drain => info!("{by} has drained this host"),
+            Ok(()) => info!("{by} has resumed this host"),
+            Err(why) if is_drain => warn!("{by} has drained this host, but a new broker would end the drain: {why}"),
+            Err(_) => {}
         }
         self.machine
             .on_drain_stored(clock::now(), (operator, order), stored, &mut self.actions);
+    }
+
+    /// Tries once per interval to store a drain that only this broker knows.
+    fn retry_storing_drain(&mut self) {
+        let Some(drain) = self.machine.drain() else { return };
+        let now = clock::now();
+        if drain.unstored.is_empty() || now < self.store_drain_at {
+            return;
+        }
+        self.store_drain_at = now + self.machine.config().interval;
+        if store_drain(&self.dir, Some(&drain.by)).is_ok() {
+            info!("the drain is stored now, so it will survive a new broker");
+            let stored = Drain {
+                by: drain.by.clone(),
+                unstored: String::new(),
+            };
+            self.machine.set_drain(now, Some(stored), &mut self.actions);
+        }
     }
 
     fn wait(&mut self, stop: &Waker, longest: Duration) -> Result<(), Failure> {

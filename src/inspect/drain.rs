@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use zhit_core::Exit;
-use zhit_core::protocol::message::{Order, State};
+use zhit_core::protocol::message::{Order, ServerState, State};
 use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
 
 use super::cluster::{busy_slots, pool_of};
+use super::hosts::unstored_drain;
 use super::inquiry::{Answer, Inquiry, Question};
 use super::orders::{Host, error_text};
 use super::prober::Prober;
-use super::ready::{has_healthy_slot, has_slot};
+use super::ready::{has_healthy_slot, has_slot, workers_of};
 use super::{DrainOptions, PingOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Format, Output, Progress, json, print, shell};
+use crate::term::{Bar, Format, Output, Progress, json, note, print, shell};
 
 /// The progress line names so many Hits, and counts the others.
 const NAMED_MAX: usize = 2;
@@ -50,28 +51,38 @@ fn finish(options: &PingOptions, mut object: Value, result: Result<(), Failure>)
     result.and(printed).map(|()| Exit::Success)
 }
 
+/// What the broker last reported; `None`: unknown.
+#[derive(Default)]
+struct Known {
+    is_drained: Option<bool>,
+    /// Whether the drain will survive a new broker.
+    is_stored: Option<bool>,
+}
+
 /// Drains the host, and waits for its last Hit.
 pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
-    let mut is_drained = None;
-    let result = drain_and_wait(options, drain, prober, &mut is_drained);
-    let object = json!({"kind": "drain", "host": target(options), "drained": is_drained, "finished": result.is_ok()});
+    let mut known = Known::default();
+    let result = drain_and_wait(options, drain, prober, &mut known);
+    let object = json!({
+        "kind": "drain", "host": target(options), "drained": known.is_drained, "stored": known.is_stored, "finished": result.is_ok(),
+    });
     finish(options, object, result)
 }
 
-/// Sets `is_drained` whenever the broker reports its state.
+/// Updates `known` whenever the broker reports its state.
 fn drain_and_wait(
     options: &PingOptions,
     drain: &DrainOptions,
     prober: &mut Prober<'_>,
-    is_drained: &mut Option<bool>,
+    known: &mut Known,
 ) -> Result<(), Failure> {
     let (name, zhit) = (target(options), shell::zhit());
     let mut host = Host::connect(name, "drain", options, prober)?;
     if host.state()?.drain.is_none() {
-        *is_drained = Some(false);
+        known.is_drained = Some(false);
         begin(&mut host, drain.is_forced)?;
     }
-    *is_drained = Some(true);
+    known.is_drained = Some(true);
     say(
         options,
         &format!("{name} gets no new Hits until you run {zhit} resume {name}"),
@@ -82,12 +93,24 @@ fn drain_and_wait(
     let until = drain.wait.map(|wait| began_at + wait.max(options.timing.interval));
     loop {
         let state = host.state()?;
+        let was_unstored = known.is_stored == Some(false);
+        if let Some(warning) = unstored_drain(&state)
+            && !was_unstored
+        {
+            note(&format_args!("drain: {warning}"));
+        }
+        known.is_stored = state.drain.as_ref().map(|drain| drain.unstored.is_empty());
         if state.is_quiet {
             break;
         }
         if state.drain.is_none() {
-            *is_drained = Some(false);
-            return Err(host.error(Exit::Incomplete, "it was resumed or rebooted in the meantime"));
+            known.is_drained = Some(false);
+            let why = if was_unstored {
+                "it was resumed, or a new broker did not know of the drain"
+            } else {
+                "it was resumed or rebooted in the meantime"
+            };
+            return Err(host.error(Exit::Incomplete, why));
         }
         if until.is_some_and(|until| until <= clock::now()) {
             let waited = span(clock::now().since(began_at));
@@ -135,10 +158,19 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
         return Ok(());
     }
     let is_failing = |pool: &&str| answers.pongs().any(|pong| has_slot(pong, Some(pool)));
+    let is_broken = |pool: &&str| {
+        let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
+        workers.any(|worker| matches!(worker.server, ServerState::NoProgram | ServerState::Failed))
+    };
     let pools = last.join(", ");
     let why = if last.iter().all(is_failing) {
         format!(
             "the other hosts have only a failing version of pool {pools}; reload a working one there, or add --force"
+        )
+    } else if last.iter().all(is_broken) {
+        let zhit = shell::zhit();
+        format!(
+            "the other hosts have only broken workers of pool {pools}; fix what {zhit} ping reports, or add --force"
         )
     } else {
         format!("no other host has slots of pool {pools}; start a worker on another host, or add --force")

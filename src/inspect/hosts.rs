@@ -69,13 +69,28 @@ pub(super) fn drained_by(pong: &Pong) -> Option<&str> {
     Some(&pong.state.as_ref()?.drain.as_ref()?.by)
 }
 
+/// The warning about a drain that exists only in the broker's memory.
+pub(super) fn unstored_drain(state: &HostState) -> Option<String> {
+    let why = &state.drain.as_ref()?.unstored;
+    if why.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the drain will not survive a new broker until it can be stored: {}",
+        one_line(why)
+    ))
+}
+
 /// The line about the drain of this host; `None`: it is not drained.
 pub(super) fn drain_of(pong: &Pong) -> Option<Cell> {
     let (by, host) = (drained_by(pong)?, &pong.host);
-    let text = format!(
+    let mut text = format!(
         "{by} has drained {host}, so it gets no new Hits; to end this, run {} resume {host}",
         shell::zhit()
     );
+    if let Some(warning) = pong.state.as_deref().and_then(unstored_drain) {
+        text = format!("{text}; {warning}");
+    }
     Some(Cell::painted(text, Paint::Warn))
 }
 

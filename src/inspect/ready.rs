@@ -177,7 +177,7 @@ pub(super) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
     healthy.any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
-fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {
+pub(super) fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {
     let all = pong.workers.iter();
     all.filter(move |worker| pool.is_none_or(|pool| worker.pool == pool))
 }

@@ -30,17 +30,31 @@ pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
     };
     // In memory, the ids do not matter. They differ if only one of two brokers could read the id.
     let is_current = dir.is_in_memory() || boot == format!("{:x}", dir.boot()?);
-    Ok(is_current.then(|| Drain { by: by.to_owned() }))
+    Ok(is_current.then(|| stored_drain(by)))
 }
 
-/// Stores the drain of this host, or its end.
-pub fn store_drain(dir: &RuntimeDir, drain: Option<&Drain>) -> Result<(), RuntimeError> {
-    let path = dir.path().join(FILE);
-    match fs::remove_file(dir.open_path().join(FILE)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(RuntimeError::io("remove", path)(error)),
-        _ => {}
+fn stored_drain(by: &str) -> Drain {
+    Drain {
+        by: by.to_owned(),
+        unstored: String::new(),
     }
-    let Some(Drain { by }) = drain else { return Ok(()) };
+}
+
+/// Stores that this operator has drained the host; `None` stores the end of the drain.
+pub fn store_drain(dir: &RuntimeDir, by: Option<&str>) -> Result<(), RuntimeError> {
+    let path = dir.path().join(FILE);
+    let file = dir.open_path().join(FILE);
+    // A read-only file system refuses to remove even a file that does not exist.
+    let is_missing = || {
+        file.symlink_metadata()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    };
+    if let Err(error) = fs::remove_file(&file)
+        && !is_missing()
+    {
+        return Err(RuntimeError::io("remove", path)(error));
+    }
+    let Some(by) = by else { return Ok(()) };
     let text = format!("{:x}\n{by}", dir.boot()?);
     files::create(dir, FILE, |mut file| file.write_all(text.as_bytes())).map_err(RuntimeError::io("write", path))
 }
@@ -55,7 +69,7 @@ mod tests {
         let base = tempfile::tempdir_in("/dev/shm").unwrap();
         let dir = RuntimeDir::open(&RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap()).unwrap();
         fs::write(dir.path().join(FILE), "0\nann").unwrap();
-        assert_eq!(read_drain(&dir).unwrap(), Some(Drain { by: "ann".to_owned() }));
+        assert_eq!(read_drain(&dir).unwrap(), Some(stored_drain("ann")));
     }
 
     #[test]
@@ -63,13 +77,13 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let dir = RuntimeDir::open(&RuntimePath::new(Some(&base.path().join("rt")), "shop", "vm").unwrap()).unwrap();
         assert_eq!(read_drain(&dir).unwrap(), None);
-        let drain = Drain { by: "ann".to_owned() };
-        store_drain(&dir, Some(&drain)).unwrap();
+        let drain = stored_drain("ann");
+        store_drain(&dir, Some("ann")).unwrap();
         assert_eq!(read_drain(&dir).unwrap(), Some(drain.clone()));
         fs::write(dir.path().join(FILE), format!("{:x}\nann", dir.boot().unwrap() ^ 1)).unwrap();
         // In memory, the reboot itself removes the file.
         assert_eq!(read_drain(&dir).unwrap().is_some(), dir.is_in_memory());
-        store_drain(&dir, Some(&drain)).unwrap();
+        store_drain(&dir, Some("ann")).unwrap();
         assert_eq!(read_drain(&dir).unwrap(), Some(drain));
         store_drain(&dir, None).unwrap();
         assert_eq!(read_drain(&dir).unwrap(), None);

@@ -677,7 +677,10 @@ fn pong() -> Pong {
         }],
         hosts: vec!["beta".into()],
         state: Some(Box::new(HostState {
-            drain: Some(Drain { by: "ann".into() }),
+            drain: Some(Drain {
+                by: "ann".into(),
+                unstored: "the disk is full".into(),
+            }),
             is_quiet: true,
             drained_hosts: vec!["beta".into()],
             layout: [7; 16],

@@ -186,7 +186,7 @@ impl Shared {
     /// Why there are no slots for this client, for people; empty: the pool has no workers.
     pub(super) fn trouble_for(&self, open: &Open) -> String {
         match &self.drain {
-            Some(Drain { by }) if self.is_drained(&open.pool) && !open.is_pinned => {
+            Some(Drain { by, .. }) if self.is_drained(&open.pool) && !open.is_pinned => {
                 let host = &self.config.host;
                 format!("{by} has drained {host}; to end this, run zhit resume {host}")
             }

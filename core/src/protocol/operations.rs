@@ -181,6 +181,9 @@ pub struct Drain {
     /// The operator who has ordered it.
     #[cbor(n(0), with = "fields::note")]
     pub by: String,
+    /// Why the broker could not store it, so that the next broker will not know of it; empty: it is stored.
+    #[cbor(n(1), with = "fields::note", skip_if = "fields::is_default")]
+    pub unstored: String,
 }
 
 /// A process that does not use the whole current layout.

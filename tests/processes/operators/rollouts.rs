@@ -86,7 +86,8 @@ fn a_rollout_can_skip_a_host_that_is_down() {
 fn drain_and_resume_print_json_even_if_they_fail() {
     let site = Site::started();
     let alpha = site.hosts()[0];
-    let drained = json!({"kind": "drain", "host": "beta", "drained": true, "finished": true, "error": null});
+    let drained =
+        json!({"kind": "drain", "host": "beta", "drained": true, "stored": true, "finished": true, "error": null});
     assert_eq!(objects(alpha, "drain beta", 0), [drained]);
     let refused = objects(alpha, "drain", 3).remove(0);
     assert_eq!([&refused["drained"], &refused["finished"]], [false; 2]);
