@@ -3,17 +3,28 @@
 use std::time::Duration;
 
 use zhit_core::Exit;
-use zhit_core::protocol::message::Pong;
+use zhit_core::protocol::message::{Pong, ServerState};
 
 use super::hosts::{drained_by, problem};
 use super::inquiry::Answer;
 use super::prober::Prober;
-use super::ready::has_slot;
+use super::ready::{has_slot, workers_of};
 use super::{PingOptions, failed_starts, prometheus};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print, shell};
+
+/// The causes that `/healthz` may repeat from a worker's trouble. The rest of that text has paths, which HTTP clients must not see.
+const PUBLIC_CAUSES: [&str; 7] = [
+    "no space left on device",
+    "read-only file system",
+    "quota exceeded",
+    "too many open files",
+    "too many processes",
+    "not enough memory",
+    "cannot allocate memory",
+];
 
 /// The state of this host.
 pub(super) struct Health {
@@ -52,7 +63,12 @@ impl Health {
             )),
             Some(pong) => {
                 let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
-                Some(format!("no worker{of_pool} is ready; see zhit ping {}", pong.host))
+                let cause = public_cause(pong, pool).map(|cause| format!(": {cause}"));
+                let cause = cause.unwrap_or_default();
+                Some(format!(
+                    "no worker{of_pool} is ready{cause}; see zhit ping {}",
+                    pong.host
+                ))
             }
             // The whole reason has paths, which HTTP clients must not see.
             None => self.problem.as_ref().map(|(exit, _)| {
@@ -69,6 +85,21 @@ impl Health {
     pub(super) fn metrics(&self) -> String {
         prometheus::describe(self.pong.as_ref(), self.problem.is_none())
     }
+}
+
+/// Why a worker of this pool, or of any, cannot start requests, in words that anybody may read.
+fn public_cause(pong: &Pong, pool: Option<&str>) -> Option<&'static str> {
+    let mut cause = None;
+    for worker in workers_of(pong, pool) {
+        let trouble = worker.trouble.to_lowercase();
+        if let Some(shortage) = PUBLIC_CAUSES.into_iter().find(|words| trouble.contains(words)) {
+            return Some(shortage);
+        }
+        if worker.server == ServerState::NoProgram {
+            cause = Some("its program cannot start");
+        }
+    }
+    cause
 }
 
 /// `--format prometheus`: prints the metrics once.

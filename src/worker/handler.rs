@@ -8,6 +8,7 @@ mod control;
 mod coprocess;
 mod drain;
 mod exit_wait;
+mod failed_start;
 mod framing;
 mod guard;
 mod leader;

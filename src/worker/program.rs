@@ -1,9 +1,9 @@
 //! Whether a worker without a server can start its program (rule Q4).
 //!
 //! The file shows most causes, so slots look at it before they accept a Hit, and the control thread looks each interval. Other causes,
-//! such as a missing dynamic loader, show only in a failed start.
+//! such as a missing dynamic loader, show only in a failed start. If that start lacked a resource, such as disk space, the control thread
+//! probes for it every interval. A program's exit status never counts.
 
-use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,12 +29,16 @@ struct State {
     missing: Option<String>,
     /// Why the last start has failed although the file looked right, and when to try again.
     failed: Option<(String, Moment)>,
+    /// Why a start failed for lack of a resource. Only a probe clears this, so the state changes at most twice per interval even if some
+    /// starts succeed.
+    shortage: Option<String>,
 }
 
 impl State {
     fn cause(&self, now: Moment) -> Option<String> {
         let failed = self.failed.as_ref().filter(|(_, until)| now < *until);
-        self.missing.as_ref().or(failed.map(|(cause, _)| cause)).cloned()
+        let lasting = self.missing.as_ref().or(self.shortage.as_ref());
+        lasting.or(failed.map(|(cause, _)| cause)).cloned()
     }
 }
 
@@ -59,7 +63,8 @@ impl Program {
             } else {
                 info!("the program can be started again");
             }
-            *state = State { missing, failed: None };
+            state.missing = missing;
+            state.failed = None;
             self.waker.wake();
         }
         state.cause(now).is_none()
@@ -72,11 +77,29 @@ impl Program {
         }
     }
 
-    /// A start has failed with this error and this explanation. A lack of memory or processes is not the fault of the program.
-    pub(super) fn on_failure(&self, now: Moment, error: &io::Error, cause: &str) {
-        let is_other_format = error.raw_os_error() == Some(nix::libc::ENOEXEC);
-        if is_other_format || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
-            self.on_own_failure(now, cause);
+    /// A start failed because the host lacks a resource.
+    pub(super) fn on_shortage(&self, cause: &str) {
+        let mut state = self.lock();
+        if state.shortage.is_none() {
+            warn!("{cause}; other workers take the Hits until this one recovers");
+            state.shortage = Some(cause.to_owned());
+            self.waker.wake();
+        }
+    }
+
+    pub(super) fn needs_probe(&self) -> bool {
+        self.lock().shortage.is_some()
+    }
+
+    /// Records what a probe still lacks, if anything.
+    pub(super) fn on_probe(&self, shortage: Option<String>) {
+        let mut state = self.lock();
+        if shortage.is_none() {
+            info!("this worker can start requests again");
+        }
+        if shortage != state.shortage {
+            state.shortage = shortage;
+            self.waker.wake();
         }
     }
 
@@ -91,7 +114,7 @@ impl Program {
         self.lock().cause(now).is_some()
     }
 
-    /// The problem, for people. It stays until a start has succeeded.
+    /// The problem, for people. It stays until a start or a probe has succeeded.
     pub(super) fn trouble(&self) -> Option<String> {
         self.lock().cause(Moment::ZERO)
     }

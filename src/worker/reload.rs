@@ -72,7 +72,7 @@ impl Reloads {
         }
     }
 
-    /// Looks at the program again. Call this each interval.
+    /// Checks the program again, and any resource that it lacked. Call this every interval.
     pub(super) fn check_program(&mut self) {
         if let Some((options, _)) = &self.waiting
             && self.obstacle(options).is_none()
@@ -81,6 +81,7 @@ impl Reloads {
             self.apply(options, false);
         }
         self.worker.check_program(&self.worker.latest_options());
+        self.worker.probe_resources();
     }
 
     /// Why the old handler must stay: the new one cannot start, and the old one can.

@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use rustix::io::Errno;
 use tracing::warn;
 use zhit_core::protocol::SlotId;
 
@@ -44,7 +45,13 @@ impl Scratch {
 
     fn describe(&self, error: &io::Error) -> String {
         let path = self.path.display();
-        format!("scratch directory {path}: {error}; check the runtime directory's space and owner")
+        let advice = match Errno::from_io_error(error) {
+            Some(Errno::MFILE | Errno::NFILE) => "raise `ulimit -n` or run fewer slots",
+            Some(Errno::NOMEM) => "free some memory or run fewer slots",
+            Some(Errno::ROFS) => "make the runtime directory writable",
+            _ => "check the runtime directory's space and owner",
+        };
+        format!("scratch directory {path}: {error}; {advice}")
     }
 }
 

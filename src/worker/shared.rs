@@ -8,7 +8,7 @@ use std::time::Duration;
 use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
 
-use super::handler::{RequestContext, cannot_start_handler, memory_kills};
+use super::handler::{Process, RequestContext, cannot_start_handler, memory_kills};
 use super::journal::Journals;
 use super::program::Program;
 use super::scratch::Scratch;
@@ -149,6 +149,22 @@ impl Worker {
     /// Looks at the program of these options. Returns whether it can start.
     pub(super) fn check_program(&self, options: &WorkerOptions) -> bool {
         self.program.on_look(clock::now(), cannot_start_handler(options))
+    }
+
+    /// If a start has failed for lack of a resource, checks whether that resource is back.
+    pub(super) fn probe_resources(&self) {
+        if !self.program.needs_probe() {
+            return;
+        }
+        let options = self.latest_options();
+        let control = SlotId {
+            worker: self.presence.member().worker,
+            number: 0,
+        };
+        let scratch = Arc::new(Scratch::new(self.presence.scratch(), control, "probe", &""));
+        let context = self.request_context(control, &scratch, options.grace);
+        let shortage = Process::probe(&options.handler, &context, clock::now());
+        self.program.on_probe(shortage);
     }
 
     /// Whether the control thread has given this order, or a later one.

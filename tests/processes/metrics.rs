@@ -14,7 +14,7 @@ use crate::support::site::{Client, Reply, Site, listen, text};
 const SILENT_CLIENTS: usize = 200;
 
 /// Starts a server for the host. Returns its address, too.
-fn serve(host: &Host) -> (Process, String) {
+pub(crate) fn serve(host: &Host) -> (Process, String) {
     let address = addresses(&["metrics"]).remove(0);
     let mut server = host.zhit(&["ping", "--serve", &address, "--wait", NEVER]).start();
     server.wait_for_stderr("serving http://");
@@ -22,7 +22,7 @@ fn serve(host: &Host) -> (Process, String) {
 }
 
 /// Sends a request, and returns the status and the body of the reply.
-fn ask(address: &str, request: &str) -> (u16, String) {
+pub(crate) fn ask(address: &str, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("a connection");
     write!(stream, "{request} HTTP/1.1\r\nHost: {address}\r\n\r\n").expect("the server reads");
     let mut reply = String::new();

@@ -1,6 +1,7 @@
 //! An operator's day: programs that are missing, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
 
 mod rollouts;
+mod shortages;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

@@ -31,6 +31,7 @@ mod prometheus;
 mod python;
 mod remote;
 mod runs;
+mod shortages;
 mod stacks;
 mod tls;
 mod upgrade;
@@ -67,6 +68,7 @@ fn main() -> ExitCode {
         packaging::trials(),
         postgres::trials(),
         prometheus::trials(),
+        shortages::trials(),
         stacks::trials(),
         tls::trials(),
         upgrades,

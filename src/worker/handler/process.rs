@@ -21,6 +21,7 @@ use zhit_core::slot::{End, Reply};
 
 use super::control::Reported;
 use super::drain::Drain;
+use super::failed_start::{FailedStart, StartError};
 use super::guard::Guard;
 use super::leader::{Exit, Leader};
 use super::notes;
@@ -28,7 +29,7 @@ use super::pipes::{Inlet, Lines, Outlet};
 use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
-use crate::os::spawn::Outfit;
+use crate::os::spawn::{Outfit, own_program};
 use crate::os::{family, start_dir};
 use crate::sandbox::{Cell, Sandbox, explain};
 use crate::worker::WorkerOptions;
@@ -89,30 +90,54 @@ impl Process {
     /// Starts the program of `handler`, or returns the reason why that fails.
     pub(super) fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
         let mut command = command_of(handler)?;
-        let host = context.host;
-        let dir = context
-            .scratch
-            .make()
-            .map_err(|error| format!("cannot start a handler on {host}: {error}"))?;
-        let cell = context
-            .sandbox
-            .map(|sandbox| sandbox.enclose(&mut command, Some(dir)))
-            .transpose()?;
-        command.env("ZHIT_DIR", dir);
-        set_environment(&mut command, context);
-        match Self::spawn(&mut command, handler, cell, context, now) {
+        let started = Self::prepare_and_spawn(&mut command, handler, context, now);
+        match started.map_err(|error| error.classify(command.get_program(), context)) {
             Ok(process) => {
                 context.program.inspect(|program| program.forget_failure());
                 Ok(process)
             }
-            Err(error) => {
-                let cause = explain(context.sandbox, notes::start_error(command.get_program(), host, &error));
-                context
-                    .program
-                    .inspect(|program| program.on_failure(now, &error, &cause));
+            Err(FailedStart::Shortage(cause)) => {
+                context.program.inspect(|program| program.on_shortage(&cause));
+                Err(cause)
+            }
+            Err(FailedStart::Program(cause)) => {
+                context.program.inspect(|program| program.on_own_failure(now, &cause));
                 Err(cause)
             }
         }
+    }
+
+    /// Returns why the host lacks the resources to start `handler`, if it does.
+    ///
+    /// This takes every step of a real start. The user's program may have side effects, so zhit stands in for it and is killed at once.
+    pub fn probe(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Option<String> {
+        let program = program_of(handler)?;
+        let mut command = Command::new(own_program());
+        command.arg("--version");
+        match Self::prepare_and_spawn(&mut command, handler, context, now) {
+            Ok(mut process) => {
+                process.leader.exclude_from_peak();
+                None
+            }
+            Err(error) => match error.classify(program, context) {
+                FailedStart::Shortage(cause) => Some(cause),
+                FailedStart::Program(_) => None,
+            },
+        }
+    }
+
+    fn prepare_and_spawn(
+        command: &mut Command,
+        handler: &Handler,
+        context: &RequestContext<'_>,
+        now: Moment,
+    ) -> Result<Self, StartError> {
+        let dir = context.scratch.make().map_err(StartError::Preparation)?;
+        let cell = context.sandbox.map(|sandbox| sandbox.enclose(command, Some(dir)));
+        let cell = cell.transpose().map_err(StartError::Preparation)?;
+        command.env("ZHIT_DIR", dir);
+        set_environment(command, context);
+        Self::spawn(command, handler, cell, context, now).map_err(StartError::Spawn)
     }
 
     fn spawn(

@@ -40,7 +40,11 @@ pub(crate) struct ServerSocket {
 impl ServerSocket {
     /// Creates the socket. A file of an earlier server at this path is replaced.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        let _ = fs::remove_file(path);
+        match fs::remove_file(path) {
+            // Otherwise a read-only disk would be reported as an address in use.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
         let listener = UnixListener::bind(path)?;
         rustix::net::listen(&listener, SLOTS_MAX.cast_signed())?;
         let file = PlacedFile::new(path.to_owned(), &path.symlink_metadata()?);

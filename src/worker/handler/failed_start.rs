@@ -1,0 +1,55 @@
+//! Tells whether a failed start is due to the host or to the program.
+
+use std::ffi::OsStr;
+use std::io;
+
+use nix::errno::Errno;
+
+use super::notes;
+use super::running::RequestContext;
+use crate::sandbox::explain;
+
+/// The errors that mean a lack of descriptors, processes, memory or writable disk space.
+const SHORTAGES: [Errno; 7] = [
+    Errno::EMFILE,
+    Errno::ENFILE,
+    Errno::EAGAIN,
+    Errno::ENOMEM,
+    Errno::ENOSPC,
+    Errno::EDQUOT,
+    Errno::EROFS,
+];
+
+/// The step at which a start failed.
+pub(super) enum StartError {
+    /// Creating the scratch directory or the sandbox.
+    Preparation(String),
+    /// Creating the pipes and the process, or executing the program.
+    Spawn(io::Error),
+}
+
+/// The explanation of a failed start, by what is at fault.
+pub(super) enum FailedStart {
+    /// Any program would have failed, so a probe can tell when the problem is over.
+    Shortage(String),
+    /// Only another start of this program can tell.
+    Program(String),
+}
+
+impl StartError {
+    pub(super) fn classify(self, program: &OsStr, context: &RequestContext<'_>) -> FailedStart {
+        let host = context.host;
+        match self {
+            Self::Preparation(why) => FailedStart::Shortage(format!("cannot start a handler on {host}: {why}")),
+            Self::Spawn(error) => {
+                let cause = notes::start_error(program, host, &error);
+                let errno = error.raw_os_error().map(Errno::from_raw);
+                if errno.is_some_and(|errno| SHORTAGES.contains(&errno)) {
+                    FailedStart::Shortage(cause)
+                } else {
+                    FailedStart::Program(explain(context.sandbox, cause))
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! A host that is alive but cannot start requests. The wide run tries every resource.
+
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+
+use super::*;
+use crate::metrics;
+
+/// Fewer than a worker has open, but enough for its calls of poll(2).
+const FEW_DESCRIPTORS: u64 = 16;
+
+#[test]
+fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
+    let mut site = Site::started();
+    let worker = Pid::from_raw(site.0.hosts[0].worker().pid().cast_signed());
+    let [alpha, beta] = site.hosts();
+    let (server, address) = metrics::serve(alpha);
+    let healthz = || metrics::ask(&address, "GET /healthz");
+    assert_eq!(ask(alpha, &[]), "alpha");
+    alpha.wait_for_slots(2);
+
+    let few = Rlimit {
+        current: Some(FEW_DESCRIPTORS),
+        ..getrlimit(Resource::Nofile)
+    };
+    let ample = prlimit(worker, Resource::Nofile, few).unwrap();
+    alpha.client(&["--wait", LONG, "x"]).run().code(1).says("ulimit -n");
+    for _ in 0..5 {
+        assert_eq!([ask(alpha, &[]), ask(beta, &[])], ["beta"; 2]);
+    }
+    let broken = (
+        503,
+        "no worker is ready: too many open files; see zhit ping alpha\n".to_owned(),
+    );
+    eventually("the cause in /healthz", || (healthz() == broken).then_some(()));
+    assert!(alpha.zhit(&["ping"]).run().code(3).text().contains("ulimit -n"));
+    beta.zhit(&["drain"])
+        .run()
+        .code(3)
+        .says("only broken workers of pool default");
+
+    prlimit(worker, Resource::Nofile, ample).unwrap();
+    eventually("a recovery without requests", || (healthz().0 == 200).then_some(()));
+    alpha.zhit(&["ping"]).run().code(0);
+    assert_eq!(ask(alpha, &[]), "alpha");
+    server.end_by(Signal::TERM);
+    site.0.stop();
+}
+
+#[test]
+fn any_failed_start_breaks_a_worker_but_no_exit_status_does() {
+    let site = Site::started();
+    let [alpha, _] = site.hosts();
+    alpha.write_program(
+        "program",
+        "755",
+        "#!/bin/sh\necho 'No space left on device' >&2; exit 127",
+    );
+    for _ in 0..3 {
+        alpha.client(&["--wait", LONG, "x"]).run().code(1).says("No space");
+        alpha.wait_for_slots(2);
+    }
+    alpha.zhit(&["ping"]).run().code(0);
+    // A script that is its own interpreter fails with ELOOP.
+    let looping = format!("#!{}\n", alpha.room().join("program").display());
+    alpha.write_program("program", "755", looping);
+    alpha.client(&["--wait", LONG, "x"]).run().code(1).says("cannot start");
+    alpha.wait_for("the reason", |pong| pong.workers[0].trouble.contains("cannot start"));
+    site.0.stop();
+}
+
+#[test]
+fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
+    let site = Site::started();
+    let [alpha, beta] = site.hosts();
+    let file = alpha.runtime_dir().join("drained");
+    fs::create_dir(&file).unwrap();
+    let warning = "the drain will not survive a new broker";
+    // The second command finds the host drained already.
+    for _ in 0..2 {
+        let drain = beta.zhit(&["drain", "alpha", "--format", "json"]).run().code(0);
+        let object: Value = serde_json::from_str(&drain.says(warning).text()).unwrap();
+        assert_eq!([&object["drained"], &object["stored"]], [true, false]);
+    }
+    assert_eq!(ask(alpha, &[]), "beta");
+    assert!(alpha.zhit(&["ping"]).run().text().contains(warning));
+
+    fs::remove_dir(&file).unwrap();
+    alpha.wait_for("a stored drain", |pong| {
+        let drain = pong.state.as_ref().and_then(|state| state.drain.as_ref());
+        drain.is_some_and(|drain| drain.unstored.is_empty())
+    });
+    let term = alpha.broker_state().term;
+    signal(alpha.elected_broker().unwrap(), Signal::KILL);
+    let pong = eventually("a new broker", || alpha.pong_now().filter(|pong| pong.term != term));
+    assert!(pong.state.unwrap().drain.is_some());
+    site.0.stop();
+}

@@ -1,0 +1,280 @@
+//! One of two hosts runs out of a resource while both serve requests: every resource against every kind of handler.
+//!
+//! Alpha's processes run as an ordinary user, to whom limits apply, in a mount namespace with small file systems.
+
+use std::fs;
+use std::os::unix::fs::chown;
+use std::time::Instant;
+
+use harness::Test;
+use rustix::process::{Resource, Signal, getrlimit};
+use serde_json::Value;
+
+use crate::support::cluster::Cluster;
+use crate::support::host::{Host, Process, Start, eventually, signal, try_signal};
+use crate::support::site::{compile, server};
+use crate::{name_of, named, test};
+
+/// The user of alpha. It needs no name.
+const USER: u32 = 12345;
+
+/// A limit for waits that must succeed. A new broker can hold back a client that leaves for another host by its silence limit (rule O6).
+const LONG: &str = "1m";
+
+/// The number of requests from each host during a shortage.
+const ROUNDS: usize = 5;
+
+const NEEDS: [&str; 5] = ["root", "nsenter", "setpriv", "prlimit", "cc"];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Shortage {
+    /// A tmpfs without inodes refuses new directories, as a full ext4 does.
+    Disk,
+    ReadOnly,
+    Quota,
+    Descriptors,
+    Processes,
+    Memory,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Program,
+    /// Its disk is that of the sandbox, not the runtime directory.
+    Sandboxed,
+    Coprocess,
+    Server,
+}
+
+const SHORTAGES: [(Shortage, &str); 6] = [
+    (Shortage::Disk, "no space left on device"),
+    (Shortage::ReadOnly, "read-only file system"),
+    (Shortage::Quota, "quota exceeded"),
+    (Shortage::Descriptors, "too many open files"),
+    (Shortage::Processes, "too many processes"),
+    (Shortage::Memory, "not enough memory"),
+];
+
+pub(crate) fn trials() -> Vec<Test> {
+    let mut trials = vec![test(&NEEDS, a_host_with_a_full_disk_can_be_drained)];
+    for (shortage, cause) in SHORTAGES {
+        for kind in [Kind::Program, Kind::Sandboxed, Kind::Coprocess, Kind::Server] {
+            let name = format!("shortages::{}", name_of(&format!("{shortage:?} {kind:?}")));
+            let mut needs = NEEDS.to_vec();
+            if kind == Kind::Sandboxed {
+                needs.push("landlock");
+            }
+            trials.push(named(name, &needs, move || {
+                steps_back_and_recovers(shortage, kind, cause)
+            }));
+        }
+    }
+    trials
+}
+
+struct Site {
+    cluster: Cluster,
+    kind: Kind,
+    /// A process in alpha's mount namespace.
+    holder: Process,
+    worker: u32,
+}
+
+impl Site {
+    fn start(kind: Kind) -> Self {
+        let own = fs::read_link("/proc/self/ns/mnt").expect("a namespace");
+        let holder = Start::new("unshare", &["-m", "sh", "-c", "echo ready >&2; exec sleep 600"]);
+        let mut holder = holder.start();
+        holder.wait_for_stderr("ready");
+        assert_ne!(
+            fs::read_link(format!("/proc/{}/ns/mnt", holder.pid())).expect("a namespace"),
+            own
+        );
+        let mut site = Self {
+            cluster: Cluster::new(&["alpha", "beta"]),
+            kind,
+            holder,
+            worker: 0,
+        };
+        site.confine_alpha();
+        let handler: &[&str] = match kind {
+            Kind::Program => &["--", "cat"],
+            Kind::Sandboxed => &["--sandbox", "--", "cat"],
+            Kind::Coprocess => &["--framing", "lines", "--", "cat"],
+            Kind::Server => &["--server", "--", server()],
+        };
+        let arguments = [&["worker", "--slots", "2"], handler].concat();
+        let library = compile("cc", "tests/support/shortages.c", &["-shared", "-fPIC", "-ldl"]);
+        for host in site.cluster.hosts.iter_mut().rev() {
+            host.start_broker(&[]);
+            let worker = host.zhit(&arguments).env("LD_PRELOAD", &library);
+            let worker = worker.env("TMPDIR", host.room().join("tmp"));
+            fs::create_dir_all(host.room().join("tmp")).expect("a directory");
+            site.worker = host.add_worker(worker.start()).pid();
+        }
+        for host in &site.cluster.hosts {
+            host.zhit(&["ping", "--wait-ready", LONG, "--workers", "2"])
+                .run()
+                .code(0);
+        }
+        site
+    }
+
+    fn confine_alpha(&mut self) {
+        let room = self.alpha().room();
+        chown(room.parent().expect("a directory"), Some(USER), Some(USER)).expect("a new owner");
+        self.inside(&format!(
+            "for dir in $ZHIT_RUNTIME_DIR $ROOM/tmp; do
+                mkdir -p $dir && mount -t tmpfs -o size=16m,nr_inodes=100,mode=700,uid={USER},gid={USER} none $dir
+            done"
+        ));
+        let script = format!(
+            "#!/bin/sh\nexec nsenter -t {} -m setpriv --reuid={USER} --regid={USER} --clear-groups '{}' \"$@\"\n",
+            self.holder.pid(),
+            env!("CARGO_BIN_EXE_zhit")
+        );
+        let program = self.alpha().write_program("zhit", "755", script);
+        self.cluster.hosts[0].use_build(program.to_str().expect("a path"));
+    }
+
+    fn alpha(&self) -> &Host {
+        &self.cluster.hosts[0]
+    }
+
+    fn beta(&self) -> &Host {
+        &self.cluster.hosts[1]
+    }
+
+    /// Runs a script as root in alpha's mount namespace.
+    fn inside(&self, script: &str) {
+        let holder = self.holder.pid().to_string();
+        let arguments = ["-t", &holder, "-m", "sh", "-ec", script];
+        self.alpha().run_program("nsenter", &arguments).run().code(0);
+    }
+
+    /// The scripts that begin and end a shortage.
+    fn scripts(&self, shortage: Shortage) -> [String; 2] {
+        let dir = if self.kind == Kind::Sandboxed {
+            "$ROOM/tmp"
+        } else {
+            "$ZHIT_RUNTIME_DIR/default/alpha/scratch"
+        };
+        let limit = |name: &str, resource: Resource, low: u32| {
+            let prlimit = format!(
+                "setpriv --reuid={USER} --regid={USER} --clear-groups prlimit --pid {}",
+                self.worker
+            );
+            let ample = getrlimit(resource).maximum;
+            let ample = ample.map_or_else(|| "unlimited".to_owned(), |limit| limit.to_string());
+            [
+                format!("{prlimit} --{name}={low}:"),
+                format!("{prlimit} --{name}={ample}:"),
+            ]
+        };
+        let file = |name: &str| [format!("touch $ROOM/{name}"), format!("rm $ROOM/{name}")];
+        match shortage {
+            Shortage::Disk => {
+                let mount = format!("mount=$(findmnt -n -o TARGET -T {dir})");
+                let fill = format!("{mount}; n=0; while true 2>/dev/null >$mount/filler$n; do n=$((n + 1)); done");
+                [fill, format!("{mount}; rm $mount/filler*")]
+            }
+            Shortage::ReadOnly => [format!("mount --bind -o ro {dir} {dir}"), format!("umount -l {dir}")],
+            Shortage::Quota => file("no-quota"),
+            Shortage::Memory => file("no-memory"),
+            // poll(2) refuses more descriptors than the limit, so it must not be too low.
+            Shortage::Descriptors => limit("nofile", Resource::Nofile, 16),
+            Shortage::Processes => limit("nproc", Resource::Nproc, 1),
+        }
+    }
+
+    /// Sends a request from each host at the same time, and returns the errors.
+    fn round(&self) -> Vec<String> {
+        let clients = [self.alpha(), self.beta()].map(|host| host.client(&["--wait", LONG, "1"]).start());
+        let ended = clients.into_iter().map(Process::wait);
+        ended
+            .filter(|client| client.code != 0)
+            .map(|client| client.stderr)
+            .collect()
+    }
+
+    /// Alpha's worker, as `zhit ping` on beta describes it.
+    fn worker(&self) -> Value {
+        let text = self.beta().zhit(&["ping", "alpha", "--format", "json"]).run().text();
+        let probe: Value = serde_json::from_str(text.lines().next().expect("a line")).expect("JSON");
+        probe["workers"][0].clone()
+    }
+
+    fn wait_until_idle(&self) {
+        eventually("an idle worker", || (self.worker()["idle"] == 2).then_some(()));
+    }
+}
+
+fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
+    let site = Site::start(kind);
+    assert_eq!(site.round(), [""; 0]);
+    site.wait_until_idle();
+    let server = site.worker()["processes"][0]["pid"].as_u64();
+    let [begin, end] = site.scripts(shortage);
+    site.inside(&begin);
+    // A running server needs nothing but descriptors, so make the worker start another one.
+    if kind == Kind::Server && shortage != Shortage::Descriptors {
+        signal(server.expect("a server") as u32, Signal::KILL);
+        if shortage == Shortage::Disk {
+            // Its socket has made room.
+            eventually("a server that cannot start", || {
+                site.inside(&begin);
+                let worker = site.worker();
+                if let Some(pid) = worker["processes"][0]["pid"].as_u64() {
+                    try_signal(pid as u32, Signal::KILL);
+                }
+                worker["trouble"].as_str()?.contains("No space").then_some(())
+            });
+        }
+    }
+
+    let errors: Vec<String> = (0..ROUNDS).flat_map(|_| site.round()).collect();
+    assert_eq!(errors.len(), usize::from(kind != Kind::Server), "{errors:#?}");
+    assert!(
+        errors.iter().all(|error| error.to_lowercase().contains(cause)),
+        "{errors:#?}"
+    );
+    let trouble = eventually("the cause in zhit ping", || {
+        let worker = site.worker();
+        let trouble = worker["trouble"].as_str()?;
+        (worker["server"] == "failed" && trouble.to_lowercase().contains(cause)).then(|| trouble.to_owned())
+    });
+    site.alpha().zhit(&["ping"]).run().code(3);
+
+    // No request reaches alpha until it has recovered.
+    site.inside(&end);
+    let ended_at = Instant::now();
+    eventually("a recovery", || {
+        let worker = site.worker();
+        (worker["server"] == "working" && worker["trouble"].is_null()).then_some(())
+    });
+    let recovery = ended_at.elapsed();
+    site.beta()
+        .client(&["--on", "alpha", "--wait", LONG, "1"])
+        .run()
+        .code(0);
+    let (failed, sent) = (errors.len(), 2 * ROUNDS);
+    println!(
+        "{shortage:?}, {kind:?}: {failed} of {sent} requests failed; recovered after {recovery:.1?}; ping: {trouble}"
+    );
+    site.cluster.stop();
+}
+
+fn a_host_with_a_full_disk_can_be_drained() {
+    let site = Site::start(Kind::Program);
+    let [fill, free] = site.scripts(Shortage::Disk);
+    site.inside(&fill);
+    assert_eq!(site.round().len(), 1);
+    let drained = site.alpha().zhit(&["drain"]).run().code(0);
+    drained
+        .says("will not survive a new broker")
+        .says("No space left on device");
+    site.inside(&free);
+    site.inside("until [ -s $ZHIT_RUNTIME_DIR/default/alpha/drained ]; do sleep 0.01; done");
+    site.alpha().zhit(&["drain"]).run().code(0).quiet();
+    site.cluster.stop();
+}
