@@ -4,11 +4,11 @@
 
 use std::fs;
 use std::os::unix::fs::chown;
-use std::time::Instant;
 
 use harness::Test;
 use rustix::process::{Resource, Signal, getrlimit};
 use serde_json::Value;
+use zhit::os::clock;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{Host, Process, Start, eventually, signal, try_signal};
@@ -65,7 +65,7 @@ pub(crate) fn trials() -> Vec<Test> {
                 needs.push("landlock");
             }
             trials.push(named(name, &needs, move || {
-                steps_back_and_recovers(shortage, kind, cause)
+                steps_back_and_recovers(shortage, kind, cause);
             }));
         }
     }
@@ -171,7 +171,7 @@ impl Site {
                 format!("{prlimit} --{name}={ample}:"),
             ]
         };
-        let file = |name: &str| [format!("touch $ROOM/{name}"), format!("rm $ROOM/{name}")];
+        let simulated = |name: &str| [format!("touch $ROOM/{name}"), format!("rm $ROOM/{name}")];
         match shortage {
             Shortage::Disk => {
                 let mount = format!("mount=$(findmnt -n -o TARGET -T {dir})");
@@ -179,8 +179,8 @@ impl Site {
                 [fill, format!("{mount}; rm $mount/filler*")]
             }
             Shortage::ReadOnly => [format!("mount --bind -o ro {dir} {dir}"), format!("umount -l {dir}")],
-            Shortage::Quota => file("no-quota"),
-            Shortage::Memory => file("no-memory"),
+            Shortage::Quota => simulated("no-quota"),
+            Shortage::Memory => simulated("no-memory"),
             // poll(2) refuses more descriptors than the limit, so it must not be too low.
             Shortage::Descriptors => limit("nofile", Resource::Nofile, 16),
             Shortage::Processes => limit("nproc", Resource::Nproc, 1),
@@ -247,12 +247,12 @@ fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
 
     // No request reaches alpha until it has recovered.
     site.inside(&end);
-    let ended_at = Instant::now();
+    let ended_at = clock::now();
     eventually("a recovery", || {
         let worker = site.worker();
         (worker["server"] == "working" && worker["trouble"].is_null()).then_some(())
     });
-    let recovery = ended_at.elapsed();
+    let recovery = clock::now().since(ended_at);
     site.beta()
         .client(&["--on", "alpha", "--wait", LONG, "1"])
         .run()
