@@ -15,7 +15,7 @@ pub mod table;
 pub mod wrap;
 
 pub use exit::{Ended, Failure, print};
-pub use fold::fold;
+pub use fold::{Folder, fold};
 pub use json::Format;
 pub use progress::{Bar, Progress};
 pub use statistics::Statistics;

@@ -20,6 +20,15 @@ pub enum Mode {
     Stream,
     /// Cancel another issuer's broadcast (`--cancel`).
     Cancel,
+    /// Nothing: list the workers, and skip them all (`--dry-run`).
+    DryRun,
+}
+
+impl Mode {
+    /// Whether the workers get a request to run.
+    pub const fn sends_request(self) -> bool {
+        matches!(self, Self::Reply | Self::Stream)
+    }
 }
 
 /// How many workers to ask at a time (`--batch`).

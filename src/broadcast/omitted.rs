@@ -8,14 +8,13 @@ use zhit_core::broadcast::target::Glob;
 use zhit_core::protocol::limits::MEMBERS_LISTED_MAX;
 use zhit_core::text::one_line;
 
-use super::BroadcastOptions;
-use crate::term::fold;
+use crate::term::Folder;
 
 /// Most names that the numbers in one pattern stand for, if each is checked. A larger pattern must match only one worker.
 const NAMES_CHECKED_MAX: usize = 1000;
 
 /// The notes about a broadcast that has ended.
-pub(super) fn notes(all: &Coordinator) -> Vec<String> {
+pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
     let mut notes = Vec::new();
     let targets = &all.config().targets;
     let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
@@ -24,7 +23,10 @@ pub(super) fn notes(all: &Coordinator) -> Vec<String> {
     let empty = all.empty_hosts().filter(|_| all.books().expected > 0);
     let empty: Vec<String> = empty.cloned().collect();
     if !empty.is_empty() {
-        notes.push(format!("not asked: {}, where no worker{of_pool} runs", fold(&empty)));
+        notes.push(format!(
+            "not asked: {}, where no worker{of_pool} runs",
+            folder.fold(&empty)
+        ));
     }
     let late = all.late().map(|(host, member)| format!("{host}/{}", member.worker));
     let late: Vec<String> = late.collect();
@@ -33,14 +35,14 @@ pub(super) fn notes(all: &Coordinator) -> Vec<String> {
         let tagged = if targets.tagged.is_some() { " with this tag" } else { "" };
         let has_except = !targets.except.is_empty() || !targets.except_tagged.pools.is_empty();
         let except = if has_except { " outside --except" } else { "" };
-        let names = fold(&missing);
+        let names = folder.fold(&missing);
         notes.push(format!(
             "not asked: {}, which --to names, because there is no such worker{of_pool}{tagged}{except}",
             one_line(&names)
         ));
     }
     if !late.is_empty() {
-        notes.push(format!("joined too late to be asked: {}", fold(&late)));
+        notes.push(format!("joined too late to be asked: {}", folder.fold(&late)));
     }
     if let unlisted @ 1.. = all.unlisted() {
         notes.push(format!(
@@ -48,21 +50,6 @@ pub(super) fn notes(all: &Coordinator) -> Vec<String> {
         ));
     }
     notes
-}
-
-/// A note for each pattern of `--except` that matches no host, which is probably a typing error.
-pub(super) fn idle_exceptions(options: &BroadcastOptions) -> impl Iterator<Item = String> {
-    let is_idle = |glob: &&Glob| {
-        let mut hosts = options.others.keys().chain([&options.place.host]);
-        !hosts.any(|host| glob.matches_host(host))
-    };
-    let idle = options.config.targets.except.iter().filter(is_idle);
-    idle.map(|glob| {
-        format!(
-            "--except {} matches no host, so it left nobody out",
-            one_line(glob.text())
-        )
-    })
 }
 
 /// The names and patterns of `--to` that match no worker. Other notes name the `empty` hosts and the `late` workers.
@@ -80,10 +67,12 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
     }
     let has_match = |glob: &Glob| {
         let is_among = |names: &Vec<String>| names.iter().any(|name| glob.matches(name));
-        match glob.single_host() {
-            Some(host) => by_host.get(&host).is_some_and(is_among),
-            None => by_host.values().any(is_among),
-        }
+        // Most parts spell out their host, which saves the search.
+        let spelled = glob.text().split('/').next().unwrap_or_default();
+        by_host.get(spelled).is_some_and(is_among)
+            || by_host
+                .iter()
+                .any(|(host, names)| glob.matches_host(host) && is_among(names))
     };
     let is_explained = |glob: &Glob| {
         let is_of_hosts = !glob.text().contains('/');

@@ -44,6 +44,8 @@ pub struct BroadcastOptions {
     pub request: Option<Vec<u8>>,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,
+    /// This host and all hosts of the layout, whether or not the broadcast selects them.
+    pub known_hosts: Vec<String>,
     /// Whether this machine is outside the cluster.
     pub is_outside: bool,
     /// Succeed even if no worker matches.

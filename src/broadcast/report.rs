@@ -13,7 +13,7 @@ use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, one_line};
 
 use super::ReportFormat;
-use crate::term::{Output, Paint, Screen, fold, json};
+use crate::term::{Folder, Output, Paint, Screen, json};
 
 /// Text that is ready to be printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,25 +26,30 @@ pub(super) struct ReportText {
 
 /// Turns results into text, according to the options.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Report {
+pub(super) struct Report<'a> {
     pub(super) format: ReportFormat,
-    /// Whether to print identical replies once, at the end.
+    /// Whether to print identical replies and failures once, at the end.
     pub(super) folded: bool,
+    /// Whether to list the workers instead of their results.
+    pub(super) is_dry_run: bool,
+    pub(super) folder: &'a Folder,
     /// How stdout shows control characters and colours.
     pub(super) out: Screen,
     /// The same for stderr.
     pub(super) err: Screen,
 }
 
-impl Report {
+impl Report<'_> {
     /// Adds the text for a worker whose result is known.
     pub(super) fn settled(&self, now: Moment, member: &Member, text: &mut ReportText) {
         match self.format {
             ReportFormat::Jsonl => text.out.extend(json::line(&object(now, member)).into_bytes()),
-            ReportFormat::Text if !self.folded => {
+            ReportFormat::Text if !self.folded && !self.is_dry_run => {
                 add_lines(self.out, &format!("{}: ", member.name()), &member.reply, &mut text.out);
                 text.err += &warning(&member.name(), &member.warning);
-                text.err += &self.verdict(member);
+                if let Some(failure) = self.failure(member) {
+                    let _ = writeln!(text.err, "{} {failure}", member.name());
+                }
             }
             ReportFormat::Json | ReportFormat::Text => {}
         }
@@ -64,19 +69,25 @@ impl Report {
                 });
                 text.out.extend(json::line(&whole).into_bytes());
             }
+            ReportFormat::Text if self.is_dry_run => self.list(members, text),
             ReportFormat::Text if self.folded => {
                 self.groups(members, &mut text.out);
-                text.err.extend(members.iter().map(|member| self.verdict(member)));
+                text.err += &self.folded_failures(members.iter());
             }
             ReportFormat::Text | ReportFormat::Jsonl => {}
         }
         if self.folded || self.format != ReportFormat::Text {
-            text.err += &folded_warnings(members);
+            text.err += &folded_warnings(members, self.folder);
         }
         let waiting = members.iter().filter(|member| member.verdict.is_none());
         let waiting: Vec<String> = waiting.map(Member::name).collect();
         if !waiting.is_empty() {
-            let _ = writeln!(text.err, "outstanding: {}", fold(&waiting));
+            let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
+        }
+        if self.is_dry_run {
+            let found = count(books.skipped as u64, "matching worker");
+            let _ = writeln!(text.err, "dry run: found {found}, and ran nothing");
+            return;
         }
         let hundredths = took.as_millis() / 10;
         let (seconds, hundredths) = (hundredths / 100, hundredths % 100);
@@ -105,15 +116,47 @@ impl Report {
         (Output::Stdout, out)
     }
 
-    /// The line on stderr for a worker that did not succeed; otherwise nothing.
-    fn verdict(&self, member: &Member) -> String {
-        let (word, evidence) = describe(member.verdict.as_ref());
+    /// What follows the name of a worker that did not succeed.
+    fn failure(&self, member: &Member) -> Option<String> {
         if matches!(member.verdict, None | Some(Verdict::Ok)) {
-            return String::new();
+            return None;
         }
+        let (word, evidence) = describe(member.verdict.as_ref());
         let colon = if evidence.is_empty() { "" } else { ": " };
         let word = self.err.paint(Paint::Bad, word);
-        format!("{} {word}{colon}{}\n", member.name(), one_line(&evidence))
+        Some(format!("{word}{colon}{}", one_line(&evidence)))
+    }
+
+    /// A line for each distinct failure, in the order of their first workers.
+    fn folded_failures<'m>(&self, members: impl Iterator<Item = &'m Member>) -> String {
+        let mut order = Vec::new();
+        let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for member in members {
+            let Some(failure) = self.failure(member) else { continue };
+            if !groups.contains_key(&failure) {
+                order.push(failure.clone());
+            }
+            groups.entry(failure).or_default().push(member.name());
+        }
+        let mut lines = String::new();
+        for failure in order {
+            let _ = writeln!(lines, "{} {failure}", self.folder.fold(&groups[&failure]));
+        }
+        lines
+    }
+
+    /// Lists the workers that a dry run has found, and the hosts that it could not reach.
+    fn list(&self, members: &[Member], text: &mut ReportText) {
+        let is_found = |member: &&Member| member.verdict == Some(Verdict::Skipped);
+        let mut lines: Vec<String> = members.iter().filter(is_found).map(Member::name).collect();
+        if self.folded && !lines.is_empty() {
+            lines = vec![self.folder.fold(&lines)];
+        }
+        for line in lines {
+            text.out.extend(line.into_bytes());
+            text.out.push(b'\n');
+        }
+        text.err += &self.folded_failures(members.iter().filter(|member| !is_found(member)));
     }
 
     /// Prints each distinct reply once, after the names of its workers. Replies with another status are listed
@@ -132,7 +175,7 @@ impl Report {
         // The most frequent reply comes first. If two are equally frequent, the names decide.
         all.sort_by(|a, b| b.1.len().cmp(&a.1.len()).then_with(|| a.1.cmp(&b.1)));
         for ((status, reply), names) in all {
-            let head = format!("{} ({}){status}", fold(&names), names.len());
+            let head = format!("{} ({}){status}", self.folder.fold(&names), names.len());
             out.extend_from_slice(self.out.paint(Paint::Strong, &head).as_bytes());
             out.push(b'\n');
             add_lines(self.out, "  ", reply, out);
@@ -180,12 +223,15 @@ fn warning(names: &str, text: &str) -> String {
 }
 
 /// Each distinct warning once.
-fn folded_warnings(members: &[Member]) -> String {
+fn folded_warnings(members: &[Member], folder: &Folder) -> String {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for member in members.iter().filter(|member| !member.warning.is_empty()) {
         groups.entry(&member.warning).or_default().push(member.name());
     }
-    groups.iter().map(|(text, names)| warning(&fold(names), text)).collect()
+    groups
+        .iter()
+        .map(|(text, names)| warning(&folder.fold(names), text))
+        .collect()
 }
 
 /// The name of a result, and the reason for it.

@@ -19,14 +19,14 @@ use zhit_core::text::human::count;
 use super::backlog::Backlog;
 use super::report::{self, Report, ReportText};
 use super::unfinished::{Blockers, still_running, unread_output};
-use super::{BroadcastOptions, omitted};
+use super::{BroadcastOptions, doubts, omitted};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
 use crate::runtime::{RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Output, Screen, Stdin, error, fold, note, shell};
+use crate::term::{Bar, Folder, Output, Screen, Stdin, error, fold, note, shell};
 
 /// Most outstanding workers that the progress bar names. Its line is too short for more.
 const NAMES_FOLDED_MAX: usize = 256;
@@ -40,7 +40,8 @@ pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, st
     // Open the job log first. Otherwise the workers could run a request that the log cannot record.
     let joblog = options.joblog.as_ref().map(File::create).transpose();
     let joblog = joblog.map_err(log_failed)?;
-    let mut runner = Runner::new(options, context, home, stop)?;
+    let folder = Folder::new(&options.known_hosts);
+    let mut runner = Runner::new(options, &folder, context, home, stop)?;
     let began = clock::unix_seconds();
     let ended = runner.run().and_then(|()| runner.close());
     // Write the job log even if the broadcast has failed: it has the results that are known.
@@ -92,7 +93,7 @@ fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
             [] => why.to_owned(),
             others => format!(
                 "{why}; to ask only the cluster, use --to {}",
-                shell::quote(fold(others))
+                shell::quote(Folder::new(&options.known_hosts).fold(others))
             ),
         }
     })
@@ -109,7 +110,7 @@ struct Runner<'a> {
     /// Why stdout cannot be written any more. With a job log, the broadcast continues.
     stdout_failure: Option<Failure>,
     coordinator: Coordinator,
-    report: Report,
+    report: Report<'a>,
     bar: Bar,
     brokers: BrokerClient,
     /// When a broker sent something last, or when the command connected to another one.
@@ -124,6 +125,7 @@ struct Runner<'a> {
 impl<'a> Runner<'a> {
     fn new(
         options: &'a BroadcastOptions,
+        folder: &'a Folder,
         context: &Context,
         home: &'a RuntimePath,
         stop: &'a Stop,
@@ -131,8 +133,10 @@ impl<'a> Runner<'a> {
         let waker = Waker::new()?;
         stop.register(&waker);
         let mut config = options.config.clone();
-        if config.mode != Mode::Cancel {
+        if config.mode.sends_request() {
             config.body = request(options, stop, &waker)?;
+        }
+        if config.mode != Mode::Cancel {
             getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;
         }
         let (dealer, here) = (Dealer::new(context)?, &options.place.host);
@@ -149,6 +153,8 @@ impl<'a> Runner<'a> {
             report: Report {
                 format: options.format,
                 folded: options.fold,
+                is_dry_run: config.mode == Mode::DryRun,
+                folder,
                 out: Screen::stdout(),
                 err: Screen::stderr(),
             },
@@ -167,6 +173,7 @@ impl<'a> Runner<'a> {
     fn run(&mut self) -> Result<(), Failure> {
         // The first signal cancels a stream, and the second one ends it.
         let signals_max = u8::from(self.options.config.mode == Mode::Stream);
+        let mut has_checked_patterns = false;
         while self.coordinator.phase() != Phase::Closed && self.stop.stage() <= signals_max && !self.is_pointless() {
             if self.must_cancel() && !self.coordinator.is_cancelling() {
                 self.pending.err += "cancelling; press Ctrl-C again to exit without waiting\n";
@@ -178,6 +185,11 @@ impl<'a> Runner<'a> {
                 self.fail_if_no_broker()?;
             }
             self.coordinator.on_tick(clock::now(), &mut self.actions);
+            if !has_checked_patterns && self.coordinator.phase() != Phase::Rolling {
+                // The first requests are still among the actions.
+                self.warn_of_patterns();
+                has_checked_patterns = true;
+            }
             self.perform()?;
             self.print_pending();
             let is_behind = self.backlog.blocked().is_some();
@@ -199,6 +211,13 @@ impl<'a> Runner<'a> {
         self.perform()?;
         self.print_pending();
         Ok(())
+    }
+
+    fn warn_of_patterns(&mut self) {
+        for text in doubts::warnings(&self.coordinator, &self.options.known_hosts, self.report.folder) {
+            let print = || note(&format_args!("broadcast: {text}"));
+            self.bar.with_hidden(Output::Stderr, b"\n", print);
+        }
     }
 
     fn must_cancel(&self) -> bool {
@@ -315,7 +334,8 @@ impl<'a> Runner<'a> {
     /// Prints the pending text. Only a running stream leaves some of it for later.
     fn print_pending(&mut self) {
         let ReportText { out, mut err } = std::mem::take(&mut self.pending);
-        self.blockers.report(clock::now(), &self.coordinator, &mut err);
+        self.blockers
+            .report(clock::now(), &self.coordinator, self.report.folder, &mut err);
         self.queue(Output::Stdout, out);
         self.queue(Output::Stderr, err.into_bytes());
         let may_block = self.options.config.mode != Mode::Stream || self.coordinator.phase() == Phase::Closed;
@@ -369,21 +389,18 @@ impl<'a> Runner<'a> {
     /// Prints the summary, and returns the exit code.
     fn close(&mut self) -> Result<Exit, Failure> {
         self.bar.finish();
+        let folder = self.report.folder;
         if !self.is_pointless() {
-            let notes = omitted::notes(&self.coordinator).into_iter();
-            let notes = notes
-                .chain(self.unknown_hosts())
-                .chain(omitted::idle_exceptions(self.options));
+            let notes = omitted::notes(&self.coordinator, folder).into_iter();
+            let notes = notes.chain(self.unknown_hosts());
             notes.for_each(|text| note(&format_args!("broadcast: {text}")));
         } else if self.options.config.mode == Mode::Stream
-            && let Some(text) = still_running(&self.coordinator)
+            && let Some(text) = still_running(&self.coordinator, folder)
         {
             text.lines().for_each(|line| note(&line));
         }
-        self.pending.err.extend(unread_output(&self.coordinator));
-        if self.coordinator.timed_out() || self.stop.stage() > 0 {
-            self.pending.err.extend(still_running(&self.coordinator));
-        }
+        self.pending.err.extend(unread_output(&self.coordinator, folder));
+        self.pending.err.extend(still_running(&self.coordinator, folder));
         self.report.closed(clock::now(), &self.coordinator, &mut self.pending);
         self.print_pending();
         match self.stdout_failure.take() {

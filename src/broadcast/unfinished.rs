@@ -8,7 +8,7 @@ use zhit_core::broadcast::member::Member;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::BroadcastId;
 
-use crate::term::{fold, shell};
+use crate::term::{Folder, shell};
 
 /// How often to look for waiting workers. A shorter wait is not worth a note.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub(super) struct Blockers {
 
 impl Blockers {
     /// Adds the new lines for stderr.
-    pub(super) fn report(&mut self, now: Moment, all: &Coordinator, text: &mut String) {
+    pub(super) fn report(&mut self, now: Moment, all: &Coordinator, folder: &Folder, text: &mut String) {
         if now < self.looked_at.max(all.began_at()) + LOOK_EVERY && all.phase() != Phase::Closed {
             return;
         }
@@ -37,7 +37,7 @@ impl Blockers {
             self.named.insert(id);
             text.extend([
                 "waiting behind another broadcast on ",
-                &fold(&names),
+                &folder.fold(&names),
                 "; to cancel that one: ",
                 &cancel_line(id),
                 "\n",
@@ -46,27 +46,27 @@ impl Blockers {
     }
 }
 
-/// The lines for stderr after a timeout or a signal.
-pub(super) fn still_running(all: &Coordinator) -> Option<String> {
+/// The lines for stderr about workers that were asked but never finished: after a timeout or a signal, or because they hang.
+pub(super) fn still_running(all: &Coordinator, folder: &Folder) -> Option<String> {
     let running = all.members().iter().filter(|member| member.may_still_run());
     let names: Vec<String> = running.map(Member::name).collect();
     let line = cancel_line(all.config().id);
     (!names.is_empty()).then(|| {
         format!(
             "the command may still run on {}; to cancel it:\n  {line}\n",
-            fold(&names)
+            folder.fold(&names)
         )
     })
 }
 
 /// The line for stderr if commands finished, but their streamed output was not read in time.
-pub(super) fn unread_output(all: &Coordinator) -> Option<String> {
+pub(super) fn unread_output(all: &Coordinator, folder: &Folder) -> Option<String> {
     let cut_off = all.members().iter().filter(|member| member.has_unread_output);
     let names: Vec<String> = cut_off.map(Member::name).collect();
     (!names.is_empty()).then(|| {
         format!(
             "the command ended on {}, but its output may be incomplete\n",
-            fold(&names)
+            folder.fold(&names)
         )
     })
 }

@@ -24,7 +24,9 @@ use crate::term::Progress;
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 #[command(after_help = texts::after_help("broadcast"), after_long_help = texts::after_long_help("broadcast"))]
 pub(super) struct BroadcastArgs {
-    /// Text to send [default: all of stdin]
+    /// Text to send, without a final newline [default: all of stdin]
+    ///
+    /// The shell's read command needs that newline. If the workers' command uses it, start them with --add-newline.
     #[arg(value_name = "REQUEST")]
     request: Option<OsString>,
     /// Pool whose workers to ask [default: the layout's, or default]
@@ -37,6 +39,8 @@ pub(super) struct BroadcastArgs {
     ///
     /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times. Multiple names select their union,
     /// as do multiple tags. If you give names and tags, a worker must match both a name and a tag.
+    ///
+    /// A range ignores leading zeros, so 'node[01-03]' selects node1 as well as node01. zhit warns if that happens.
     #[arg(long, value_name = "WORKERS")]
     to: Vec<String>,
     /// Leave out these workers; takes the same patterns and tags as --to
@@ -44,6 +48,12 @@ pub(super) struct BroadcastArgs {
     /// A worker is left out if it matches any name or tag. A host that is left out as a whole is not asked, so it may be down.
     #[arg(long, value_name = "WORKERS")]
     except: Vec<String>,
+    /// List the workers that would be asked, and run nothing
+    ///
+    /// Add it to the command that you plan to run. zhit reads no request and writes no --joblog. The exit code is 3 if a host is
+    /// unreachable or too few workers match. With --fold, the list is a single pattern for --to. In JSON, each worker is "skipped".
+    #[arg(long, conflicts_with = "cancel")]
+    dry_run: bool,
     /// Ask nobody, and exit with 3, if fewer than N workers match
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with = "allow_none")]
     expect: Option<u32>,
@@ -70,7 +80,9 @@ pub(super) struct BroadcastArgs {
     /// Deadline for the whole broadcast [default: none]
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     timeout: Option<Duration>,
-    /// Print each distinct reply once, with the names of its workers
+    /// Print each distinct reply or failure once, with the names of its workers
+    ///
+    /// You can pass each list of names to --to, for example to retry on the workers that failed.
     #[arg(long)]
     fold: bool,
     /// How to print the replies [default: text]
@@ -97,6 +109,9 @@ fn id(text: &str) -> Result<BroadcastId, String> {
 }
 
 fn mode(args: &BroadcastArgs) -> Result<Mode, String> {
+    if args.dry_run {
+        return Ok(Mode::DryRun);
+    }
     if !args.stream {
         return Ok(args.cancel.map_or(Mode::Reply, |_| Mode::Cancel));
     }
@@ -121,7 +136,7 @@ pub(super) fn options(
         ));
     }
     let mode = mode(&args)?;
-    if args.request.is_none() && mode != Mode::Cancel && stdin_is_terminal {
+    if args.request.is_none() && mode.sends_request() && stdin_is_terminal {
         let text =
             "there is no REQUEST, and stdin is a terminal: add a REQUEST, or redirect stdin from a file or a pipe";
         return Err(text.to_owned());
@@ -144,6 +159,7 @@ pub(super) fn options(
         ..targets((!all).then_some(pool), &args.to, &place.host, layout)?
     };
     let others = layout.hosts.keys().filter(|host| **host != place.host);
+    let known_hosts = std::iter::once(&place.host).chain(others.clone()).cloned().collect();
     // A guest's machine has no workers of the cluster.
     let hosts = Some(&place.host)
         .filter(|_| !is_guest(&place, layout))
@@ -151,6 +167,7 @@ pub(super) fn options(
         .chain(others);
     Ok(BroadcastOptions {
         others: other_hosts(&place, layout),
+        known_hosts,
         is_outside: is_outside(&place, layout),
         timing,
         config: coordinator::Config {
@@ -174,7 +191,7 @@ pub(super) fn options(
         fold: args.fold,
         format: args.json.choose(ReportFormat::Json, args.format),
         progress: args.progress,
-        joblog: args.joblog,
+        joblog: if args.dry_run { None } else { args.joblog },
     })
 }
 

@@ -123,7 +123,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
     }?;
     let reads_stdin = match &command {
         Command::Client(options, _) => matches!(options.input, Input::Stdin | Input::Lines),
-        Command::Broadcast(options) => options.request.is_none(),
+        Command::Broadcast(options) => options.request.is_none() && options.config.mode.sends_request(),
         _ => false,
     };
     if stdin_is_layout && reads_stdin {

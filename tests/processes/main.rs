@@ -25,6 +25,7 @@ mod binary;
 mod broadcast;
 mod broadcast_warnings;
 mod bytes;
+mod choosing_workers;
 mod clients;
 mod codes;
 mod coprocesses;

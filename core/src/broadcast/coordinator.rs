@@ -104,6 +104,8 @@ pub struct Coordinator {
     unconfirmed: BTreeMap<usize, Vec<ids::Member>>,
     /// Workers that joined too late to be asked.
     late: BTreeSet<(usize, ids::Member)>,
+    /// Names of the listed workers that a pattern of `--except` matches.
+    excepted: BTreeSet<String>,
     books: Books,
     /// Index of the next worker to ask.
     next: usize,

@@ -31,7 +31,7 @@ pub enum Verdict {
     Left(String),
     /// Its host cannot be reached, for this reason.
     Unreachable(String),
-    /// It was not asked, because of `--stop-after`, `--expect`, or a cancellation.
+    /// It was not asked, because of `--stop-after`, `--expect`, `--dry-run`, or a cancellation.
     Skipped,
 }
 

@@ -62,7 +62,7 @@ impl Targets {
 }
 
 /// A pattern for names of workers, such as `alpha/w1`. `*` stands for any text, `?` for one character, and `[1-8,12]`
-/// for a number, as `--fold` prints it. A pattern without a slash matches all workers of a host.
+/// for a number, as `--fold` prints it, with any number of leading zeros. A pattern without a slash matches all workers of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Glob {
     text: String,
@@ -78,8 +78,45 @@ enum Part {
     /// `?`
     AnyChar,
     /// `[1-8,12]`
-    Number(Vec<RangeInclusive<u64>>),
+    Number(Vec<Range>),
     Char(char),
+}
+
+/// `1-8`, `12` or `01-03`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Range {
+    numbers: RangeInclusive<u64>,
+    /// The length of a bound with leading zeros; 0 if neither bound has any.
+    width: usize,
+}
+
+/// Whether a padded range also matches a number with more or fewer leading zeros.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Widths {
+    Any,
+    AsWritten,
+}
+
+impl Range {
+    fn parse(text: &str) -> Option<Self> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        let is_padded = |bound: &&str| bound.len() > 1 && bound.starts_with('0');
+        let width = [first, last].into_iter().find(is_padded).map_or(0, str::len);
+        let numbers = first.parse().ok()?..=last.parse().ok()?;
+        (!numbers.is_empty()).then_some(Self { numbers, width })
+    }
+
+    /// A number with the padding of this range.
+    fn spell(&self, number: u64) -> String {
+        let digits = number.to_string();
+        "0".repeat(self.width.saturating_sub(digits.len())) + &digits
+    }
+
+    fn matches(&self, digits: &str, widths: Widths) -> bool {
+        let Ok(number) = digits.parse() else { return false };
+        let ignores_width = widths == Widths::Any || self.width == 0;
+        self.numbers.contains(&number) && (ignores_width || self.spell(number) == digits)
+    }
 }
 
 impl Glob {
@@ -112,7 +149,16 @@ impl Glob {
     /// Whether the pattern matches this name. The time grows with the product of both lengths, not exponentially.
     pub fn matches(&self, name: &str) -> bool {
         let (host, worker) = name.split_once('/').unwrap_or((name, ""));
-        self.matches_host(host) && matches(&self.worker, worker)
+        self.matches_host(host) && matches(&self.worker, worker, Widths::Any)
+    }
+
+    /// Whether the pattern matches this host or worker only because padding is ignored, as `web[001-002]` matches `web1`.
+    pub fn matches_other_width(&self, name: &str) -> bool {
+        let matches_with = |widths| match name.split_once('/') {
+            Some((host, worker)) => matches(&self.host, host, widths) && matches(&self.worker, worker, widths),
+            None => matches(&self.host, name, widths),
+        };
+        matches_with(Widths::Any) && !matches_with(Widths::AsWritten)
     }
 
     /// The pattern as the user has written it.
@@ -120,39 +166,36 @@ impl Glob {
         &self.text
     }
 
-    /// The pattern once for each number in it: `a[1-2]/*` has the parts `a1/*` and `a2/*`. If there are more than `max`, the only part is
-    /// the whole pattern.
+    /// The pattern once for each number in it: `a[01-02]/*` has the parts `a01/*` and `a02/*`, which together match the same names. If
+    /// there are more than `max`, the only part is the whole pattern.
     pub fn split(&self, max: usize) -> Vec<Self> {
-        let texts = || {
-            let mut texts = vec![String::new()];
-            for part in parts(&self.text)? {
-                let ends: Vec<String> = match part {
-                    Part::AnyText => vec!["*".to_owned()],
-                    Part::AnyChar => vec!["?".to_owned()],
-                    Part::Char(c) => vec![c.to_string()],
-                    Part::Number(ranges) => ranges
-                        .into_iter()
-                        .flatten()
-                        .take(max + 1)
-                        .map(|n| n.to_string())
-                        .collect(),
-                };
-                if texts.len() * ends.len() > max {
-                    return None;
-                }
-                texts = texts
-                    .iter()
-                    .flat_map(|text| ends.iter().map(move |end| format!("{text}{end}")))
-                    .collect();
-            }
-            texts.iter().map(|text| Self::new(text).ok()).collect()
+        let (Some(hosts), Some(workers)) = (expand(&self.host, max), expand(&self.worker, max)) else {
+            return vec![self.clone()];
         };
-        texts().unwrap_or_else(|| vec![self.clone()])
+        if hosts.len() * workers.len() > max {
+            return vec![self.clone()];
+        }
+        let mut globs = Vec::new();
+        for host in &hosts {
+            for worker in &workers {
+                let text = if self.text.contains('/') {
+                    format!("{}/{}", spell(host), spell(worker))
+                } else {
+                    spell(host)
+                };
+                globs.push(Self {
+                    text,
+                    host: host.clone(),
+                    worker: worker.clone(),
+                });
+            }
+        }
+        globs
     }
 
     /// Whether the pattern may match workers of this host.
     pub fn matches_host(&self, host: &str) -> bool {
-        matches(&self.host, host)
+        matches(&self.host, host, Widths::Any)
     }
 
     /// The host, if the pattern names exactly one.
@@ -167,11 +210,6 @@ impl Glob {
 
 /// Parses the host or the worker of a pattern; `None`: it is invalid.
 fn parts(text: &str) -> Option<Vec<Part>> {
-    let range = |range: &str| {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-        (first <= last).then_some(first..=last)
-    };
     let mut chars = text.chars();
     let mut parts = Vec::new();
     while let Some(c) = chars.next() {
@@ -181,7 +219,7 @@ fn parts(text: &str) -> Option<Vec<Part>> {
             '[' => {
                 let (set, rest) = chars.as_str().split_once(']')?;
                 chars = rest.chars();
-                Part::Number(set.split(',').map(range).collect::<Option<_>>()?)
+                Part::Number(set.split(',').map(Range::parse).collect::<Option<_>>()?)
             }
             other => Part::Char(other),
         });
@@ -189,7 +227,53 @@ fn parts(text: &str) -> Option<Vec<Part>> {
     Some(parts)
 }
 
-fn matches(parts: &[Part], name: &str) -> bool {
+/// A copy of `parts` for each combination of their numbers; `None`: there are more than `max`.
+fn expand(parts: &[Part], max: usize) -> Option<Vec<Vec<Part>>> {
+    let mut copies = vec![Vec::new()];
+    for part in parts {
+        let Part::Number(ranges) = part else {
+            for copy in &mut copies {
+                copy.push(part.clone());
+            }
+            continue;
+        };
+        let mut longer = Vec::new();
+        for copy in &copies {
+            for range in ranges {
+                for number in range.numbers.clone() {
+                    if longer.len() == max {
+                        return None;
+                    }
+                    let single = Range {
+                        numbers: number..=number,
+                        width: range.width,
+                    };
+                    let mut copy = copy.clone();
+                    copy.push(Part::Number(vec![single]));
+                    longer.push(copy);
+                }
+            }
+        }
+        copies = longer;
+    }
+    Some(copies)
+}
+
+/// The text of [expanded](expand) parts, without brackets.
+fn spell(parts: &[Part]) -> String {
+    let mut text = String::new();
+    for part in parts {
+        match part {
+            Part::AnyText => text.push('*'),
+            Part::AnyChar => text.push('?'),
+            Part::Char(c) => text.push(*c),
+            Part::Number(ranges) => text.extend(ranges.iter().map(|range| range.spell(*range.numbers.start()))),
+        }
+    }
+    text
+}
+
+fn matches(parts: &[Part], name: &str, widths: Widths) -> bool {
     let name: Vec<char> = name.chars().collect();
     // reach[i]: the elements so far match the first i characters.
     let mut reach = vec![false; name.len() + 1];
@@ -203,8 +287,7 @@ fn matches(parts: &[Part], name: &str) -> bool {
                 Part::Char(c) if name.get(at) == Some(c) => next[at + 1] = true,
                 Part::Number(ranges) => {
                     let digits: String = name[at..].iter().take_while(|c| c.is_ascii_digit()).collect();
-                    let fits = |number: u64| ranges.iter().any(|range| range.contains(&number));
-                    next[at + digits.len()] |= digits.parse().is_ok_and(fits);
+                    next[at + digits.len()] |= ranges.iter().any(|range| range.matches(&digits, widths));
                 }
                 Part::AnyChar | Part::Char(_) => {}
             }

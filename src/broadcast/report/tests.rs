@@ -29,22 +29,24 @@ fn answer_all(coordinator: &mut Coordinator, members: u32, answers: &[Option<(St
     }
 }
 
-fn report(format: ReportFormat, folded: bool, out: Screen) -> Report {
+fn report(format: ReportFormat, folded: bool, out: Screen) -> Report<'static> {
     Report {
         format,
         folded,
+        is_dry_run: false,
+        folder: Box::leak(Box::default()),
         out,
         err: Screen::PLAIN,
     }
 }
 
-fn settled(report: Report, member: &Member) -> ReportText {
+fn settled(report: Report<'_>, member: &Member) -> ReportText {
     let mut text = ReportText::default();
     report.settled(at(12), member, &mut text);
     text
 }
 
-fn closed(report: Report, coordinator: &Coordinator) -> (String, String) {
+fn closed(report: Report<'_>, coordinator: &Coordinator) -> (String, String) {
     let mut text = ReportText::default();
     report.closed(at(1845), coordinator, &mut text);
     (String::from_utf8(text.out).unwrap(), text.err)
@@ -93,6 +95,18 @@ fn identical_replies_are_printed_once_and_the_most_frequent_first() {
         "alpha/w[2-4] (3)\n  1\nalpha/w[1,6] (2)\n  2\nalpha/w5 (1) [exit 1]\n  1\n"
     );
     assert!(err.starts_with("alpha/w5 failed: exit 1: no disk\n"), "{err}");
+}
+
+#[test]
+fn identical_failures_are_printed_once() {
+    let failed = |code| Some((Status::Exit(code), ""));
+    let coordinator = coordinator(&[failed(3), failed(1), failed(3), None, None]);
+    let (_, err) = closed(report(ReportFormat::Text, true, Screen::PLAIN), &coordinator);
+    assert_eq!(
+        err,
+        "alpha/w[1,3] failed: exit 3: no disk\nalpha/w2 failed: exit 1: no disk\nalpha/w[4-5] dead: its process died 0.1s ago\n\
+         expected 5 = 0 ok + 3 failed + 2 dead in 1.84s\n"
+    );
 }
 
 #[test]

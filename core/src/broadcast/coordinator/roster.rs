@@ -68,6 +68,11 @@ impl Coordinator {
         hosts.filter_map(|(name, host)| (!matches!(host.list, Some(Ok(_)))).then_some(name))
     }
 
+    /// The names of the listed workers that a pattern of `--except` matches.
+    pub fn excepted(&self) -> impl Iterator<Item = &String> {
+        self.excepted.iter()
+    }
+
     /// Whether the pool exists only on the issuer's host.
     pub const fn is_pool_private(&self) -> bool {
         self.is_pool_private
@@ -86,6 +91,11 @@ impl Coordinator {
         let (targets, name) = (&self.config.targets, &self.config.hosts[host]);
         let listed = roster.members.len();
         let mut members = roster.members;
+        if self.phase == Phase::Rolling && !targets.except.is_empty() {
+            let workers = members.iter().map(|listed| format!("{name}/{}", listed.member.worker));
+            let is_excepted = |worker: &String| targets.except.iter().any(|glob| glob.matches(worker));
+            self.excepted.extend(workers.filter(is_excepted));
+        }
         members.retain(|listed| targets.matches(name, listed.member.worker, &listed.pool));
         if self.phase != Phase::Rolling && !is_off(Rule::B1) {
             let all = members.iter().map(|listed| (host, listed.member));
@@ -222,7 +232,7 @@ impl Coordinator {
             return;
         }
         let most = self.config.stop_after.map_or(usize::MAX, |most| most as usize);
-        if self.books.unsuccessful() >= most || self.too_few.is_some() {
+        if self.books.unsuccessful() >= most || self.too_few.is_some() || self.config.mode == Mode::DryRun {
             self.skip_unasked(now, out);
         }
         let expected = self.books.expected;

@@ -88,3 +88,34 @@ fn only_a_host_that_is_excluded_as_a_whole_is_not_asked() {
     let asked = [(2, "web"), (3, "web"), (3, "cad")].map(|(number, pool)| targets.matches("d", WorkerId(number), pool));
     assert_eq!(asked, [false, true, false]);
 }
+
+#[test]
+fn the_parts_of_a_range_keep_its_padding_and_match_the_same_names() {
+    let parts = Glob::new("node[09-10,7]/w[1]").unwrap().split(10);
+    let texts: Vec<&str> = parts.iter().map(Glob::text).collect();
+    assert_eq!(texts, ["node09/w1", "node10/w1", "node7/w1"]);
+    assert!(parts[0].matches("node9/w1") && parts[2].matches("node007/w1"));
+    let large = Glob::new("node[1-4]/w[1-3]").unwrap();
+    assert_eq!(large.split(11), std::slice::from_ref(&large));
+    assert_eq!(large.split(12).len(), 12);
+}
+
+#[test]
+fn only_a_padded_range_notices_another_width() {
+    for (glob, name, expected) in [
+        ("web[001-002]", "web1", true),
+        ("web[01-02]", "web001/w1", true),
+        ("web/w[01-02]", "web/w1", true),
+        ("web[001-002]", "web002", false),
+        ("web[001-002]", "web3", false),
+        ("web[01-100]", "web100", false),
+        ("web[01,1]", "web1", false),
+        ("web[0-2]", "web01", false),
+    ] {
+        assert_eq!(
+            Glob::new(glob).unwrap().matches_other_width(name),
+            expected,
+            "{glob} {name}"
+        );
+    }
+}

@@ -6,13 +6,14 @@ use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Fate, Ran};
 
 use super::super::{Coordinator, Report, ReportFormat, ReportText, Screen, Status};
+use crate::broadcast::unfinished::still_running;
 
 const MANUAL: &str = include_str!("../../../../man/source/output/broadcast.txt");
 
 /// A broadcast to alpha, beta and gamma, and what a terminal shows of it: stdout and stderr together.
 struct Terminal {
     coordinator: Coordinator,
-    report: Report,
+    report: Report<'static>,
     out: Vec<Action>,
     pending: ReportText,
     text: String,
@@ -22,12 +23,7 @@ impl Terminal {
     fn new(command: &str, folded: bool) -> Self {
         Self {
             coordinator: Coordinator::new(at(0), config(&["alpha", "beta", "gamma"])),
-            report: Report {
-                format: ReportFormat::Text,
-                folded,
-                out: Screen::PLAIN,
-                err: Screen::PLAIN,
-            },
+            report: super::report(ReportFormat::Text, folded, Screen::PLAIN),
             out: Vec::new(),
             pending: ReportText::default(),
             text: format!("$ zhit broadcast {command}\n"),
@@ -57,6 +53,9 @@ impl Terminal {
 
     fn assert_in_manual(mut self, millis: u64) {
         assert_eq!(self.coordinator.phase(), Phase::Closed);
+        self.pending
+            .err
+            .extend(still_running(&self.coordinator, self.report.folder));
         self.report.closed(at(millis), &self.coordinator, &mut self.pending);
         self.print();
         let mut parts = MANUAL.split("\n\n").map(str::trim_end);

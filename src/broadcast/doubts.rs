@@ -1,0 +1,62 @@
+//! The warnings about patterns that probably select other workers than the user intends. They appear before any worker is asked. Pure.
+
+use zhit_core::broadcast::coordinator::Coordinator;
+use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::target::Glob;
+use zhit_core::text::one_line;
+
+use crate::term::Folder;
+
+/// The warnings, once the list of workers is fixed. `hosts`: all hosts of the cluster.
+pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &Folder) -> Vec<String> {
+    let targets = &all.config().targets;
+    let mut warnings = Vec::new();
+    let members: Vec<String> = all.members().iter().map(Member::name).collect();
+    for glob in &targets.globs {
+        warnings.extend(other_widths("--to", glob, &members, folder));
+    }
+    // An excluded host is not asked for its workers.
+    let excluded_hosts = hosts.iter().filter(|host| targets.excludes(host));
+    let excepted: Vec<String> = excluded_hosts.chain(all.excepted()).cloned().collect();
+    for glob in &targets.except {
+        warnings.extend(other_widths("--except", glob, &excepted, folder));
+        warnings.extend(idle_exception(glob, all, hosts));
+    }
+    warnings
+}
+
+/// The warning if a padded range matches some of these names although they have another width.
+fn other_widths(flag: &str, glob: &Glob, names: &[String], folder: &Folder) -> Option<String> {
+    let unexpected = names.iter().filter(|name| glob.matches_other_width(name));
+    let unexpected: Vec<String> = unexpected.cloned().collect();
+    if unexpected.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "{flag} {} matches {}, because ranges ignore leading zeros; to match names exactly, list them without brackets",
+        one_line(glob.text()),
+        folder.fold(&unexpected)
+    ))
+}
+
+/// The warning for a pattern of `--except` that matches nothing, which is probably a typo.
+fn idle_exception(glob: &Glob, all: &Coordinator, hosts: &[String]) -> Option<String> {
+    let matching: Vec<&String> = hosts.iter().filter(|host| glob.matches_host(host)).collect();
+    let is_listed =
+        |host: &&String| all.config().hosts.contains(host) && !all.silent_hosts().any(|silent| silent == *host);
+    let are_workers_known = all.unlisted() == 0 && matching.iter().all(is_listed);
+    let what = if matching.is_empty() {
+        "host".to_owned()
+    } else if are_workers_known && !all.excepted().any(|name| glob.matches(name)) {
+        match &all.config().targets.pool {
+            Some(pool) => format!("worker of pool {pool}"),
+            None => "worker".to_owned(),
+        }
+    } else {
+        return None;
+    };
+    Some(format!(
+        "--except {} matches no {what}, so it leaves nobody out",
+        one_line(glob.text())
+    ))
+}
