@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-S -h -V --cluster --host --key --layout --pool --all --to --except --expect --stream --cancel --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-S -h -V --cluster --host --key --layout --pool --all --to --except --dry-run --expect --stream --cancel --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -330,7 +330,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --json --progress --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --json --progress --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1086,7 +1086,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --start-wait --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --listen --pool --reload --watch --connect --framing --kept --replay-with --start-wait --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1354,7 +1354,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__worker)
-            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

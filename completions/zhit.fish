@@ -29,7 +29,7 @@ end
 complete -c zhit -n "__fish_zhit_needs_command" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_needs_command" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_needs_command" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_needs_command" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_needs_command" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_needs_command" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "broker" -d 'Route requests between the clients and workers of this host'
@@ -52,7 +52,7 @@ complete -c zhit -n "__fish_zhit_needs_command" -f -a "help" -d 'Print this mess
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
@@ -66,16 +66,16 @@ complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -d 'Pool that this worker joins [default: default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use an already running server: the path of its Unix socket, or HOST:PORT' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l builtin -d 'Serve with a builtin instead of a program [default: the pool\'s handler in the layout, or hello]' -r -f -a "hello\t'replies World'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l connect -d 'Use a running server: its Unix socket, or HOST:PORT' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l builtin -d 'Serve with a builtin instead of a program' -r -f -a "hello\t'replies World'
 echo\t'replies with the request'
 whoami\t'replies with the names of its slot and thread'
 sleep\t'sleeps for the time in the request, such as 100ms'
 sink\t'replies with the length and the hash of the request'
 source\t'replies with the number of bytes in the request, such as 10MiB'"
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l framing -d 'Start CMD once for each Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l framing -d 'Start CMD once for each Hit, with this framing' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
 u32\t'the length as 4 bytes (big endian), then the bytes'
 zhit\t'for sockets: the frames of docs/sockets.md'
@@ -86,9 +86,9 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reply-end -d 'What 
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time, each on its own thread [default: the layout\'s, or 1]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, which share the slots [default slots: N]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
@@ -110,10 +110,11 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l keeper-socket -d 'F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server, and open a connection to it for each Hit'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server for all Hits'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reuse -d 'Keep the program, and its state, for later Hits'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l add-newline -d 'End each request with a newline if it lacks one, for scripts that use read'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l preload -d 'Load the code once, and fork each process from it'
@@ -128,7 +129,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Replay a Hit recorded by zhit worker --record and compare the replies' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -d 'Pool that serves the requests [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -d 'Run the Hit on this host [default: any host with a free slot]' -r
@@ -170,11 +171,12 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the H
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request, without its newline'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l add-newline -d 'End each request with a newline if it lacks one, for scripts that use read'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l sandbox -d 'Run the program without your files, variables and network'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, including connections to this host'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
@@ -185,7 +187,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -d 'Ask only these workers, such as \'alpha/*\', \'alpha/w[1-8,12],beta\' or @TAG' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l except -d 'Leave out these workers; takes the same patterns and tags as --to' -r
@@ -205,17 +207,18 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Tim
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print each line as it is written, with no limit on output; Ctrl-C then cancels the broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l fold -d 'Print each distinct reply once, with the names of its workers'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l fold -d 'Print each distinct reply or failure once, with the names of its workers'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l interval -d 'Time between pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
@@ -235,7 +238,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -s V -l version -d 'Prin
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l interval -d 'Time between pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
@@ -255,7 +258,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for callers, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, and also watch this file or directory' -r -F
@@ -272,7 +275,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
@@ -286,7 +289,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reset -d 'Hidden req
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent Hits, or programs [default: one per process]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast [default: answer with statistics]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
@@ -315,6 +318,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let oth
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reuse -d 'Keep the program, and its state, for later Hits'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l add-newline -d 'End each request with a newline if it lacks one, for scripts that use read'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l preload -d 'Load the code once, and fork each process from it'
@@ -329,7 +333,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Pri
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that callers can use [default: they can choose one]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l framing -d 'Protocol of the socket [default: zhit]' -r -f -a "zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
@@ -338,7 +342,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l timeout -d 'Deadlin
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; with --mode 660 its members may connect' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
@@ -354,7 +358,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand top" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -d 'Show only this pool [default: all pools]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l interval -d 'Time between updates [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l count -d 'Without a terminal: number of updates [default: no limit]' -r
@@ -364,14 +368,14 @@ complete -c zhit -n "__fish_zhit_using_subcommand top" -s V -l version -d 'Print
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l wait -d 'How long to wait for the broker [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l except -d 'With --all: skip this host, for example because it is down (repeatable)' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l pool -d 'Reload only the workers and listeners of this pool [default: all, and the broker]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l wait -d 'How long to wait for each host [default: 1m]' -r
@@ -385,7 +389,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand reload" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand drain" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l wait -d 'How long to wait for the running Hits [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
@@ -396,7 +400,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand drain" -s V -l version -d 'Pri
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand resume" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l json -d 'Short for --format json'
@@ -405,7 +409,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand resume" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l json -d 'Short for --format json'
@@ -414,7 +418,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Pri
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l out -d 'File for the secret key [default: ~/.config/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s y -d 'Print the public half of the key that you already have'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
@@ -422,7 +426,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s V -l version -d 'Pr
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand completions" -l layout -d 'File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand completions" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "broker" -d 'Route requests between the clients and workers of this host'

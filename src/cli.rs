@@ -152,9 +152,10 @@ struct PlaceArgs {
     #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "FILE", env = "ZHIT_KEY", hide_env = true, value_parser = values::file())]
     key: Option<PathBuf>,
     #[arg(
-        help = "File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]"
+        help = "File that describes the cluster",
+        long_help = "File that describes the cluster [default: $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or /etc/zhit/layout.yaml]"
     )]
-    #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "FILE", env = "ZHIT_LAYOUT", hide_env = true, value_parser = values::file())]
+    #[arg(long, global = true, value_name = "FILE", env = "ZHIT_LAYOUT", hide_env = true, value_parser = values::file())]
     layout: Option<PathBuf>,
 }
 

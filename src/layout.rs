@@ -3,7 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `files` | finds and reads the file |
-//! | `read` | turns its YAML into a [`Layout`] |
+//! | `read`, `extensions` | turn its YAML into a [`Layout`], and skip the `x-` keys |
 //! | `entries`, `pools`, `handler`, `listen`, `marks` | read hosts, pools and guests |
 //! | `settings` | declares the settings of a pool, each with its flag and its key |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
@@ -21,6 +21,7 @@ mod commands;
 mod digest;
 mod entries;
 mod error;
+mod extensions;
 mod files;
 mod handler;
 mod kind;
@@ -80,12 +81,15 @@ pub const HOSTS_MAX: usize = 4000;
 /// Most Hits that the layout can allow a guest at the same time.
 const HITS_MAX: u32 = 1_000_000;
 
+/// The pool of a worker without `--pool`.
+pub const DEFAULT_POOL: &str = "default";
+
 /// Most pools of a cluster.
 pub const POOLS_MAX: usize = 1000;
 
 /// The layout of one cluster: one YAML document.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "keys, with at least cluster: NAME")]
+#[serde(deny_unknown_fields)]
 pub struct Layout {
     /// Name of the cluster.
     #[serde(deserialize_with = "value::<Name, _>")]

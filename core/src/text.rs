@@ -12,6 +12,10 @@ use std::fmt;
 pub use self::choice::Choice;
 pub use self::escape::{Escaper, one_line};
 
+/// The hint for a program that exited without any output, after a request without a final newline.
+pub const NEWLINE_HINT: &str = "the program printed nothing; if it uses read, which needs a final newline that this request lacks, \
+                                start it with zhit's --add-newline";
+
 /// Most characters of a wrong value in a message.
 const QUOTED_CHARS_MAX: usize = 60;
 

@@ -10,7 +10,7 @@ use zhit_core::broadcast::member::{Books, Member, Verdict};
 use zhit_core::protocol::message::{Channel, FailedServer, WorkState};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::count;
-use zhit_core::text::{Escaper, one_line};
+use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
 use super::ReportFormat;
 use crate::term::{Folder, Output, Paint, Screen, json};
@@ -79,6 +79,9 @@ impl Report<'_> {
         if self.folded || self.format != ReportFormat::Text {
             text.err += &folded_warnings(members, self.folder);
         }
+        if self.err.is_terminal() {
+            text.err += &self.newline_hint(members);
+        }
         let waiting = members.iter().filter(|member| member.verdict.is_none());
         let waiting: Vec<String> = waiting.map(Member::name).collect();
         if !waiting.is_empty() {
@@ -124,7 +127,21 @@ impl Report<'_> {
         let (word, evidence) = describe(member.verdict.as_ref());
         let colon = if evidence.is_empty() { "" } else { ": " };
         let word = self.err.paint(Paint::Bad, word);
-        Some(format!("{word}{colon}{}", one_line(&evidence)))
+        let mut line = format!("{word}{colon}{}", one_line(&evidence));
+        if member.may_have_missed_request {
+            line.extend(["; ", NEWLINE_HINT]);
+        }
+        Some(line)
+    }
+
+    /// One line for all workers that succeeded, but may not have seen the request.
+    fn newline_hint(&self, members: &[Member]) -> String {
+        let is_silent = |member: &&Member| member.may_have_missed_request && member.verdict == Some(Verdict::Ok);
+        let names: Vec<String> = members.iter().filter(is_silent).map(Member::name).collect();
+        if names.is_empty() {
+            return String::new();
+        }
+        warning(&self.folder.fold(&names), NEWLINE_HINT)
     }
 
     /// A line for each distinct failure, in the order of their first workers.

@@ -41,10 +41,12 @@ const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("client"), after_long_help = texts::after_long_help("client"))]
 pub(super) struct ClientArgs {
-    /// Literal requests, not file names [default: all of stdin, as one request]
+    /// Literal requests, not file names; each is sent without a final newline [default: all of stdin, as one request]
+    ///
+    /// The shell's read command needs that newline. If the pool's script uses it, start its workers with --add-newline.
     #[arg(value_name = "REQUEST")]
     requests: Vec<OsString>,
-    /// Send each line of stdin as a request
+    /// Send each line of stdin as a request, without its newline
     #[arg(long, conflicts_with = "requests")]
     lines: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
@@ -159,6 +161,8 @@ impl ClientArgs {
             Err("a client has a sandbox only with --local --handler; for a pool, give --sandbox to its workers")
         } else if lacks_handler && (program.init.is_some() || program.interrupts || program.exit_wait.is_some()) {
             Err("--init, --interrupt and --exit-wait need --local --handler; for a pool, give them to its workers")
+        } else if lacks_handler && self.settings.values.worker.adds_newline {
+            Err("--add-newline needs --local --handler; for a pool, give it to its workers")
         } else if lacks_handler && has_limit {
             Err("a client limits the memory only with --local --handler; for a pool, give --kill-memory to its workers")
         } else if has_limit && !memory::can_measure() {
@@ -246,6 +250,7 @@ pub(super) fn options(
     };
     let mut settings = args.settings.values;
     settings.upkeep.kill_memory = args.kill_memory;
+    settings.worker.check_newline(&handler)?;
     handler.set_lifecycle(&settings)?;
     let options = ClientOptions {
         timing,

@@ -41,6 +41,10 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
         return Err(format!("--{} works only with --server -- CMD", setting.flag.long));
     }
     let mut settings = merge(flags, keys);
+    // The pool's key is harmless if the command line names another kind of handler.
+    if flags.worker.adds_newline {
+        settings.worker.check_newline(handler)?;
+    }
     handler.set_upkeep(settings.upkeep)?;
     handler.set_lifecycle(&settings)?;
     if settings.upkeep.kill_memory.is_some() && !memory::can_measure() {

@@ -92,6 +92,9 @@ impl HasSettings for ServeArgs {
 
 /// Changes the help of the shared flags whose defaults differ here.
 fn with_own_defaults(flag: Arg) -> Arg {
+    if flag.get_id() == "on_broadcast" {
+        return flag.hide_short_help(true);
+    }
     let help = match flag.get_id().as_str() {
         "wait" => "How long to wait for a slot [default: the layout's, or 10s]",
         "timeout" => "Deadline for each request [default: the layout's, or 30s]",

@@ -9,7 +9,9 @@ use zhit_core::text::choice::nearest;
 use super::flags::{HasSettings, SettingArgs, TimingArgs, of_started_server};
 use super::values::choice;
 use super::{resolve, texts};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, Name, Place, Role, ServerAddress, Upkeep, names};
+use crate::layout::{
+    AnyFraming, Builtin, DEFAULT_POOL, Handler, Kind as _, Layout, Name, Place, Role, ServerAddress, Upkeep, names,
+};
 use crate::worker::WorkerOptions;
 
 #[derive(Debug, Args)]
@@ -17,23 +19,25 @@ use crate::worker::WorkerOptions;
 #[command(group = ArgGroup::new("ends").args(["framing", "request_end", "reply_end"]).multiple(true))]
 pub(super) struct WorkerArgs {
     /// Pool that this worker joins [default: default]
-    #[arg(long, value_name = "NAME", default_value = "default", hide_default_value = true, value_parser = Name::read)]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_POOL, hide_default_value = true, value_parser = Name::read)]
     pub(super) pool: String,
-    /// Start CMD once, as a server, and open a connection to it for each Hit
+    /// Start CMD once, as a server for all Hits
     ///
-    /// CMD inherits a listening socket as file descriptor 3, and must serve each connection on a thread. zhit restarts
-    /// it after a crash.
+    /// zhit opens a connection to it for each Hit. CMD inherits a listening socket as file descriptor 3, and must serve each connection
+    /// on a thread. zhit restarts it after a crash.
     #[arg(long, requires = "cmd")]
     server: bool,
-    /// Use an already running server: the path of its Unix socket, or HOST:PORT
+    /// Use a running server: its Unix socket, or HOST:PORT
     #[arg(long, value_name = "ADDRESS", value_parser = ServerAddress::read, conflicts_with_all = ["cmd", "builtin"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     connect: Option<ServerAddress>,
-    /// Serve with a builtin instead of a program [default: the pool's handler in the layout, or hello]
+    /// Serve with a builtin instead of a program
+    ///
+    /// If you name neither, the worker takes the pool's handler from the layout. Without any pools there, it uses hello.
     #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines", "warm"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     builtin: Option<Builtin>,
-    /// Start CMD once for each Hit; HOW separates its requests and replies
+    /// Start CMD once for each Hit, with this framing
     ///
-    /// With --server and --connect: the socket protocol, zhit or raw [default: zhit].
+    /// HOW separates its requests and replies. With --server and --connect: the socket protocol, zhit or raw [default: zhit].
     #[arg(long, value_name = "HOW", value_parser = choice::<AnyFraming>(), conflicts_with = "builtin")]
     framing: Option<AnyFraming>,
     #[command(flatten)]
@@ -104,9 +108,14 @@ pub(super) fn program(words: Vec<OsString>) -> Result<Option<Handler>, String> {
 /// The handler of this pool in the layout.
 pub(super) fn handler_of(pool: &str, layout: &Layout) -> Result<Handler, String> {
     let handler = layout.pools.get(pool).map(|pool| pool.handler.clone());
+    let advice = if pool == DEFAULT_POOL {
+        "choose one with --pool NAME, or name a program: -- CMD"
+    } else {
+        "to serve another pool, name a program: -- CMD"
+    };
     handler.ok_or_else(|| {
         format!(
-            "the layout of {} has no pool {pool}; there are: {}; to serve another pool, name a program: -- CMD",
+            "the layout of {} has no pool {pool}; there are: {}; {advice}",
             layout.cluster,
             names(&layout.pools)
         )

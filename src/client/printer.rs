@@ -56,6 +56,8 @@ enum Style {
 pub(super) struct Printer {
     style: Style,
     stderr: Escaper,
+    /// Whether to print the next hint about a request that succeeded. Only a terminal gets one, and only once.
+    shows_hint: bool,
     gathered: BytesMut,
     /// The last byte of the current reply.
     last: Option<u8>,
@@ -69,7 +71,7 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    pub(super) fn new(format: Format, exact: bool, escape_stderr: bool) -> Self {
+    pub(super) fn new(format: Format, exact: bool, stderr_is_terminal: bool) -> Self {
         let style = match format {
             Format::Json => Style::Json,
             Format::Text if exact => Style::Exact,
@@ -77,7 +79,8 @@ impl Printer {
         };
         Self {
             style,
-            stderr: Escaper::new(escape_stderr),
+            stderr: Escaper::new(stderr_is_terminal),
+            shows_hint: stderr_is_terminal,
             ..Self::default()
         }
     }
@@ -131,6 +134,7 @@ impl Printer {
             // A failed request without output needs no line.
             Style::Lines if self.bytes == 0 && !status.is_ok() => {}
             Style::Lines => self.gathered.extend_from_slice(b"\n"),
+            Style::Json if status.is_ok() => self.json(now, seq, status, "", session),
             Style::Json => self.json(now, seq, status, &note, session),
         }
         if !status.is_ok() {
@@ -139,17 +143,25 @@ impl Printer {
             } else if self.exit == Exit::Success {
                 self.exit = Exit::HandlerFailed;
             }
-            self.flush(sink);
-            let mut text = self.stderr.finish();
             let why = if note.is_empty() { status.to_string() } else { note };
-            text.extend_from_slice(format!("zhit: client: request {seq}: {}\n", one_line(&why)).as_bytes());
-            sink.write(Output::Stderr, text.into());
+            self.say(seq, &why, sink);
+        } else if self.shows_hint && !note.is_empty() {
+            self.shows_hint = false;
+            self.say(seq, &note, sink);
         }
         (self.last, self.bytes) = (None, 0);
         self.body.clear();
         if self.gathered.len() > GATHER_BYTES_MAX {
             self.flush(sink);
         }
+    }
+
+    /// Prints a line about a request on stderr, after all earlier output.
+    fn say(&mut self, seq: u64, what: &str, sink: &mut Sink) {
+        self.flush(sink);
+        let mut text = self.stderr.finish();
+        text.extend_from_slice(format!("zhit: client: request {seq}: {}\n", one_line(what)).as_bytes());
+        sink.write(Output::Stderr, text.into());
     }
 
     fn json(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session) {

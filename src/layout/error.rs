@@ -258,7 +258,16 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
     if key == "<<" {
         return "merge keys (<<) work only in hosts, pools and guests: write out the keys here".to_owned();
     }
-    if key.starts_with("x-") || key.starts_with('.') || key == "extends" {
+    if key.starts_with("x-") {
+        return format!(
+            "unknown key {}: keys that begin with x- work only at the top level; move it there",
+            quoted(key)
+        );
+    }
+    if known.contains(&"limits") && matches!(key, "timeout" | "frame_max") {
+        return format!("unknown key \"{key}\": it belongs under \"limits\"; write limits: {{{key}: VALUE}}");
+    }
+    if key.starts_with('.') || key == "extends" {
         return format!(
             "unknown key {}: to share keys, mark the first pool that has them with &NAME, and write \"<<: *NAME\" in the others",
             quoted(key)

@@ -87,6 +87,7 @@ impl PoolKeys {
         handler.upkeep().slots(settings.worker.slots)?;
         settings.records.check(Source::Layout)?;
         settings.worker.check_broadcasts(&handler, Source::Layout)?;
+        settings.worker.check_newline(&handler)?;
         if settings.has_sandbox {
             handler.check_sandbox()?;
         } else if !names_sandbox {

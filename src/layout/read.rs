@@ -6,6 +6,7 @@ use serde::Deserialize as _;
 
 use super::check::{Misplaced, check};
 use super::error::Source;
+use super::extensions::Document;
 use super::{LAYOUT_BYTES_MAX, Layout, kind, position};
 
 /// Most memory for the values of a layout, if each alias is replaced by what it stands for. A file without aliases needs less.
@@ -68,8 +69,8 @@ pub fn parse_checked(
     }
     for (number, document) in serde_yaml::Deserializer::from_str(text).enumerate() {
         // An empty document, such as after a `---` at the end of the file, is not a layout.
-        let layout = Option::<Layout>::deserialize(document).map_err(|error| source.yaml_error(&error))?;
-        let Some(mut layout) = layout else { continue };
+        let layout = Option::<Document>::deserialize(document).map_err(|error| source.yaml_error(&error))?;
+        let Some(Document(mut layout)) = layout else { continue };
         let misplaced = |(keys, cause): Misplaced| source.error(position::of_value(text, number, &keys), &cause);
         check(&layout).map_err(misplaced)?;
         doubts.extend(check_more(&layout).map_err(misplaced)?.into_iter().map(misplaced));

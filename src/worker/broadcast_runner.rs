@@ -97,6 +97,7 @@ impl BroadcastRunner {
             broadcast: Some(id),
             timeout: (ask.timeout_ms > 0).then(|| Duration::from_millis(ask.timeout_ms.into())),
             kill_memory: worker.latest_options().kill_memory,
+            adds_newline: worker.latest_options().settings.worker.adds_newline,
             group_record: Some(file.broadcast_group()),
             ..worker.request_context(slot, &scratch, worker.options.grace)
         };
@@ -147,6 +148,7 @@ impl BroadcastRunner {
         let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
         // If a server has not answered in time, this says that it hangs.
         let state = running.handler.state();
+        let may_have_missed_request = running.handler.may_have_missed_request();
         let mut failed_servers = running.handler.failed_servers();
         // A reply that is too long is a failure of the whole worker.
         failed_servers.retain(|_| running.reply.len() <= running.reply_max);
@@ -167,6 +169,7 @@ impl BroadcastRunner {
             note,
             failed_servers: Some(failed_servers),
             asleep: running.asleep,
+            may_have_missed_request,
             body,
             ..Answer::default()
         })

@@ -18,6 +18,7 @@ mod process;
 mod running;
 mod scanner;
 mod sent;
+mod single;
 mod start;
 #[cfg(test)]
 mod tests;

@@ -6,12 +6,12 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tracing::warn;
+use tracing::{info, warn};
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{Allowed, Handler, Place, Recording, Settings};
+use crate::layout::{Allowed, DEFAULT_POOL, Handler, Place, Recording, Settings};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 
@@ -117,6 +117,19 @@ impl WorkerOptions {
     /// How many files the worker needs.
     pub fn files(&self) -> usize {
         WORKER_FILES + self.slots as usize * files_of_slot(&self.handler)
+    }
+
+    /// Logs if the builtin `hello` serves. In a named pool, this is probably a mistake, and other workers may serve that pool properly.
+    pub(super) fn log_default_handler(&self) {
+        if self.lacks_handler && self.pool != DEFAULT_POOL {
+            warn!(
+                "found no program for pool {}, so this worker answers its requests with World; name the pool's layout with --layout, \
+                 or add -- CMD, or confirm it with --builtin hello",
+                self.pool
+            );
+        } else if self.handler == Handler::default() {
+            info!("no program given: each reply is World, from the builtin hello; to use a program, add -- CMD");
+        }
     }
 
     /// Logs if another limit comes before `--kill-memory`, or if it comes before `--max-memory`.

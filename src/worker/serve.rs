@@ -17,7 +17,7 @@ use super::program::Program;
 use super::server::Servers;
 use super::shared::{HostDrain, Order, Worker};
 use super::slot::SlotThread;
-use crate::layout::{Handler, Place};
+use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
@@ -172,9 +172,7 @@ impl Entry {
             .map(|allowed| Sandbox::new(allowed, &options.handler, &options.place, dir.path()));
         let sandbox = sandbox.transpose()?.map(Arc::new);
         let presence = Arc::new(Presence::enter(&dir, &info)?);
-        if options.handler == Handler::default() {
-            info!("no program given: each reply is World, from the builtin hello; to use a program, add -- CMD");
-        }
+        options.log_default_handler();
         options.warn_of_memory_limit();
         let id = presence.member().worker;
         let journals = Journals::start(options)?;

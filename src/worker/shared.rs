@@ -141,6 +141,7 @@ impl Worker {
             grace,
             timeout: None,
             kill_memory: None,
+            adds_newline: false,
             group_record: None,
             label: "",
         }

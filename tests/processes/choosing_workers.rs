@@ -48,8 +48,10 @@ fn padded_ranges_select_and_fold_hosts() {
 fn a_dry_run_lists_the_workers_and_runs_nothing() {
     let cluster = cluster(&["node1", "node2"]);
     let host = &cluster.hosts[0];
-    let dry_run = |flags: &[&str]| broadcast(host, &[&["--dry-run", "touch ran"], flags].concat());
-    dry_run(&["--joblog", "ran", "--stream", "--batch", "1"])
+    let file = host.room().join("ran").display().to_string();
+    let touch = format!("touch {file}");
+    let dry_run = |flags: &[&str]| broadcast(host, &[&["--dry-run", &touch], flags].concat());
+    dry_run(&["--joblog", &file, "--stream", "--batch", "1"])
         .code(0)
         .says("dry run: found 2 matching workers, and ran nothing")
         .wrote("node1/w1\nnode2/w1\n");
@@ -63,15 +65,15 @@ fn a_dry_run_lists_the_workers_and_runs_nothing() {
     let json = dry_run(&["--json"]).code(0).text();
     assert_eq!(json.matches(r#""verdict":"skipped""#).count(), 2, "{json}");
     host.zhit(&["broadcast", "--dry-run"]).hold_stdin().run().code(0);
-    broadcast(host, &["test ! -e ran"]).code(0);
+    broadcast(host, &[&format!("test ! -e {file}")]).code(0);
     cluster.stop();
 }
 
 #[test]
 fn an_idle_exception_is_reported_before_the_command_has_run() {
     let host = Host::serving(1, &["--on-broadcast", "sh"]);
-    let script = "until test -e go; do sleep 0.05; done";
-    let mut running = host.zhit(&["broadcast", "--except", "alfa*,alpha/w9", script]).start();
+    let script = format!("until test -e {}/go; do sleep 0.05; done", host.room().display());
+    let mut running = host.zhit(&["broadcast", "--except", "alfa*,alpha/w9", &script]).start();
     running.wait_for_stderr("--except alfa* matches no host");
     running.wait_for_stderr("--except alpha/w9 matches no worker of pool default");
     host.make_file("go");

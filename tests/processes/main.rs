@@ -37,6 +37,7 @@ mod families;
 #[cfg(debug_assertions)]
 mod fault_points;
 mod faults;
+mod first_steps;
 mod handlers;
 mod handovers;
 mod hits;

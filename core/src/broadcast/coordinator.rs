@@ -254,6 +254,7 @@ impl Coordinator {
             self.members[place].has_unread_output = false;
             self.members[place].reply = answer.body;
             self.members[place].failed_servers = answer.failed_servers;
+            self.members[place].may_have_missed_request = answer.may_have_missed_request;
             self.members[place].asleep = answer.asleep;
             let verdict = match (status, answer.state) {
                 (Status::Ok, _) => {

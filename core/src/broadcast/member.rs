@@ -56,6 +56,8 @@ pub struct Member {
     pub reply: Bytes,
     /// What it reports although it has succeeded, such as the stderr of its command; empty: nothing.
     pub warning: String,
+    /// Whether its command printed nothing, perhaps because the request lacked a final newline.
+    pub may_have_missed_request: bool,
     /// Its server processes that have not succeeded; `None`: it has not listed them.
     pub failed_servers: Option<Vec<FailedServer>>,
     /// How many of its servers slept; `None`: they never do.

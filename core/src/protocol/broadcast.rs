@@ -207,6 +207,9 @@ pub struct Answer {
     /// Whether this is the outcome of [`Ask::cancels`], and not that of the request.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub is_about_cancel: bool,
+    /// Whether the command exited without any output, and the request lacked the final newline that `read` needs.
+    #[cbor(n(11), skip_if = "fields::is_default")]
+    pub may_have_missed_request: bool,
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,

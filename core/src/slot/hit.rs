@@ -31,7 +31,7 @@ use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
 use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
 use crate::state::Step;
 
-/// The end of a reply: the request's status, and a note for people, which is empty if the request succeeded.
+/// The end of a reply: the request's status, and a note for people. After a success, the note is empty or a hint for a terminal.
 pub type Reply = (Status, String);
 
 /// The end of a request, of a handler, or of both.

@@ -26,7 +26,7 @@ pub(in crate::cli) struct ListenerArgs {
     /// Permissions of the socket, as for chmod [default: 600]
     #[arg(long, value_name = "MODE", value_parser = Mode::read)]
     mode: Option<u32>,
-    /// Group of the socket; with --mode 660 its members may connect
+    /// Group of the socket; --mode 660 lets its members in
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// End a Hit after this long without a request [default: never]

@@ -17,6 +17,8 @@ pub struct WorkerSettings {
     pub slots: Option<u32>,
     /// Time for running Hits to finish after SIGTERM, and for a handler between SIGTERM and SIGKILL.
     pub grace: Option<Duration>,
+    /// Whether programs that start for each request or broadcast get a final newline.
+    pub adds_newline: bool,
     /// The shell command that answers broadcasts.
     pub on_broadcast: Option<OsString>,
     /// Whether the server answers broadcasts.
@@ -37,7 +39,8 @@ pub(super) fn declarations() -> Vec<Setting> {
         GROUP
             .setting("slots", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.worker.slots))
             .listing(Listing::Short)
-            .help("Number of Hits to serve at the same time, each on its own thread [default: the layout's, or 1]"),
+            .help("Number of Hits to serve at the same time [default: the layout's, or 1]")
+            .details("Each slot is a thread of the worker."),
         GROUP
             .setting("grace", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.worker.grace))
             .help("Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]")
@@ -47,8 +50,20 @@ pub(super) fn declarations() -> Vec<Setting> {
                  client disconnected.",
             ),
         GROUP
+            .setting("add_newline", Change::Reload, switch(|all| &mut all.worker.adds_newline))
+            .roles(&[Role::Worker, Role::Serve, Role::Local])
+            .help("End each request with a newline if it lacks one, for scripts that use read")
+            .details(
+                "Without this flag, the program receives exactly the bytes of the request, and a loop such as 'while read -r line' skips \
+                 a last line that has no newline. The flag applies to a program that starts for each request, and to --on-broadcast.",
+            ),
+        GROUP
             .setting("on_broadcast", Change::Restart, value::<ShellText>("TEXT", |all| &mut all.worker.on_broadcast))
-            .help("Shell command that answers zhit broadcast [default: answer with statistics]"),
+            .listing(Listing::Short)
+            .help("Shell command that answers zhit broadcast")
+            .details(
+                "The command reads the request from stdin; see --add-newline. Without this flag, the worker answers with statistics.",
+            ),
         GROUP
             .setting("broadcast_to_server", Change::Restart, switch(|all| &mut all.worker.broadcast_to_server))
             .conflicts_with("on_broadcast")
@@ -68,6 +83,19 @@ pub(super) fn declarations() -> Vec<Setting> {
 }
 
 impl WorkerSettings {
+    /// # Errors
+    /// If requests should get a newline, but no program would receive it.
+    pub fn check_newline(&self, handler: &Handler) -> Result<(), &'static str> {
+        let starts_per_request = matches!(handler, Handler::Command(_) | Handler::Shell(_));
+        if !self.adds_newline || starts_per_request || self.on_broadcast.is_some() {
+            return Ok(());
+        }
+        Err(
+            "cannot use --add-newline (add_newline in the layout): it works only with a program that starts for each request, or with \
+             --on-broadcast; remove it",
+        )
+    }
+
     /// # Errors
     /// If it is unclear what answers broadcasts, or this handler should answer them but cannot.
     pub fn check_broadcasts(&self, handler: &Handler, source: Source) -> Result<(), &'static str> {

@@ -99,6 +99,15 @@ pub fn cannot_start(program: &OsStr, host: &str) -> Option<String> {
     Some(start_error(program, host, &error.into()))
 }
 
+/// Whether this is a program followed by arguments, such as `sort -n`, rather than the name of a file.
+fn is_whole_command(text: &OsStr) -> bool {
+    let Some((first_word, _)) = text.to_str().and_then(|text| text.split_once(' ')) else {
+        return false;
+    };
+    let is_program = !first_word.contains('/') || Path::new(first_word).is_file();
+    is_program && !Path::new(text).exists()
+}
+
 /// Why a program could not be started, and what to do.
 pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
     let quoted = shorten(&program.to_string_lossy());
@@ -108,8 +117,16 @@ pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
             "its lines end with CR and LF, as on Windows; save it with the line ends of Unix (sed -i 's/\\r$//' FILE)"
                 .to_owned()
         }
+        io::ErrorKind::NotFound if is_whole_command(program) => {
+            "no such program, because the whole text counts as its name; remove the quotes around the command, or in a layout's list, \
+             separate its words with commas"
+                .to_owned()
+        }
         io::ErrorKind::NotFound if has_path => {
             "no such file, or the interpreter that its first line names is missing; check the path".to_owned()
+        }
+        io::ErrorKind::NotFound if Path::new(program).is_file() => {
+            format!("no such command on PATH; to run the file in the working directory, write ./{quoted}")
         }
         io::ErrorKind::NotFound => "no such command on PATH; give its path or install it there".to_owned(),
         io::ErrorKind::PermissionDenied if Path::new(program).is_dir() => {

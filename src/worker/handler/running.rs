@@ -51,6 +51,8 @@ pub struct RequestContext<'a> {
     pub timeout: Option<Duration>,
     /// A new process is killed if it allocates more bytes.
     pub kill_memory: Option<u64>,
+    /// Whether a process for a single request gets a final newline if the request lacks one.
+    pub adds_newline: bool,
     /// Where a new process writes its process group (rule O2), so that the broker finds it if the worker dies.
     pub group_record: Option<Words>,
 }
@@ -116,6 +118,11 @@ pub trait RunningHandler: Send {
     /// After a broadcast: the server processes that have not succeeded.
     fn failed_servers(&self) -> Vec<FailedServer> {
         Vec::new()
+    }
+
+    /// After the end: whether a program exited without any output, and its request lacked the final newline that `read` needs.
+    fn may_have_missed_request(&self) -> bool {
+        false
     }
 
     /// When the next turn is due without an event.

@@ -5,6 +5,7 @@ use zhit_core::protocol::Moment;
 use super::builtin::BuiltinRun;
 use super::process::Process;
 use super::running::{RequestContext, RunningHandler};
+use super::single::SingleRequest;
 use crate::layout::Handler;
 
 /// Starts the handler of one request.
@@ -15,7 +16,7 @@ pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Bo
         return Box::new(BuiltinRun::start(*builtin, context, now));
     }
     match Process::start(handler, context, now) {
-        Ok(process) => Box::new(process),
+        Ok(process) => Box::new(SingleRequest::new(process, context.adds_newline)),
         Err(note) => not_started(note),
     }
 }

@@ -101,6 +101,7 @@ const fn context<'a>(scratch: &'a Arc<Scratch>, limits: &Limits) -> RequestConte
         grace: limits.grace,
         timeout: limits.timeout,
         kill_memory: None,
+        adds_newline: false,
         group_record: None,
         program: None,
         label: "",

@@ -192,6 +192,8 @@ impl Journal {
         }
         let stderr = self.stderr.split();
         let note = match (&end.reply, &end.next) {
+            // The note of a success is only a hint for the client's terminal.
+            _ if is_ok => "",
             (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
             _ => "",
         };

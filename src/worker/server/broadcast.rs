@@ -87,6 +87,7 @@ impl Question {
             grace: self.patience(),
             timeout: self.timeout,
             kill_memory: None,
+            adds_newline: false,
             group_record: None,
             program: None,
             label: "",

@@ -257,6 +257,7 @@ impl Runner {
             seq,
             timeout,
             kill_memory: options.kill_memory,
+            adds_newline: options.settings.worker.adds_newline,
             group_record: Some(self.file.group()),
             program: Some(&worker.program),
             ..worker.request_context(slot, self.scratch.get_or_insert_with(new_scratch), options.grace)

@@ -111,6 +111,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
         sandbox: None,
         grace,
         timeout: None,
+        adds_newline: false,
         group_record: None,
         label: "",
     };

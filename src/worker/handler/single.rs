@@ -1,0 +1,99 @@
+//! A program that serves a single request. This adds the newline of `--add-newline`, and notices when a script may have needed one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::text::NEWLINE_HINT;
+
+use super::process::Process;
+use super::running::{RunningHandler, TurnResult};
+
+/// The process of one request.
+pub(super) struct SingleRequest {
+    process: Process,
+    adds_newline: bool,
+    /// The last byte of the request so far.
+    last_byte: Option<u8>,
+    /// Bytes of the request that the process has not taken yet. An added newline does not count, because the client never sent it.
+    untaken_bytes: u64,
+    has_output: bool,
+    may_have_missed_request: bool,
+}
+
+impl SingleRequest {
+    pub(super) const fn new(process: Process, adds_newline: bool) -> Self {
+        Self {
+            process,
+            adds_newline,
+            last_byte: None,
+            untaken_bytes: 0,
+            has_output: false,
+            may_have_missed_request: false,
+        }
+    }
+
+    /// Adds the hint about `read` to the note, if the program exited without any output and its input lacked a final newline.
+    fn explain_silence(&mut self, status: Status, note: &mut String) {
+        let lacks_newline = !self.adds_newline && self.last_byte.is_some_and(|byte| byte != b'\n');
+        let has_exited = matches!(status, Status::Ok | Status::Exit(_));
+        if !lacks_newline || !has_exited || self.has_output || self.process.take_control_activity() {
+            return;
+        }
+        self.may_have_missed_request = true;
+        if !note.is_empty() {
+            note.push_str("; ");
+        }
+        note.push_str(NEWLINE_HINT);
+    }
+}
+
+impl RunningHandler for SingleRequest {
+    fn wants_input(&self) -> bool {
+        self.process.wants_input()
+    }
+
+    fn feed(&mut self, mut bytes: Bytes, end: bool) {
+        self.untaken_bytes += bytes.len() as u64;
+        self.last_byte = bytes.last().copied().or(self.last_byte);
+        if end && self.adds_newline && self.last_byte != Some(b'\n') {
+            bytes = [&bytes[..], b"\n"].concat().into();
+        }
+        self.process.feed(bytes, end);
+    }
+
+    fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult) {
+        let taken_before = done.taken;
+        let pieces_before = done.output.len();
+        self.process.turn(now, room, done);
+        let taken = (done.taken - taken_before).min(self.untaken_bytes);
+        self.untaken_bytes -= taken;
+        done.taken = taken_before + taken;
+        self.has_output |= done.output.len() > pieces_before;
+        if let Some(end) = &mut done.end
+            && let Some((status, note)) = &mut end.reply
+        {
+            self.explain_silence(*status, note);
+        }
+    }
+
+    fn stop(&mut self, now: Moment, why: Status, grace: Duration) {
+        self.process.stop(now, why, grace);
+    }
+
+    fn remains(&mut self) -> Option<String> {
+        self.process.remains()
+    }
+
+    fn may_have_missed_request(&self) -> bool {
+        self.may_have_missed_request
+    }
+
+    fn next_deadline(&self) -> Option<Moment> {
+        self.process.next_deadline()
+    }
+
+    fn process(&self) -> Option<&dyn RunningHandler> {
+        Some(&self.process)
+    }
+}

@@ -1,0 +1,143 @@
+//! The mistakes of a first script: `read` without a newline, a worker without its program, and misplaced quotes.
+
+use zhit_core::text::NEWLINE_HINT;
+
+use crate::support::host::Host;
+
+const LOOP: &str = r#"while read -r name; do echo "hello $name"; done"#;
+
+/// What a zhit command prints on a terminal.
+fn on_terminal(host: &Host, words: &str) -> String {
+    let command = format!("{} {words}", env!("CARGO_BIN_EXE_zhit"));
+    let script = host.run_program("script", &["-qec", &command, "/dev/null"]);
+    script.stdin("").run().code(0).text()
+}
+
+#[test]
+fn add_newline_lets_read_see_requests_and_broadcasts() {
+    let host = Host::serving(1, &["--add-newline", "--on-broadcast", LOOP, "--", "sh", "-c", LOOP]);
+    let lines = host.client(&["--lines"]).stdin("ann\nbob").run();
+    lines.code(0).wrote("hello ann\nhello bob\n");
+    let broadcast = host.zhit(&["broadcast", "all"]).run();
+    broadcast.code(0).wrote("alpha/w1: hello all\n");
+    host.stop();
+}
+
+#[test]
+fn a_newline_is_added_only_on_request_and_only_if_it_is_missing() {
+    let host = Host::new();
+    // This is more than a client may send without further credit.
+    let large = "x".repeat(9 << 20);
+    for request in ["", "a", "a\n", "a\nb", &large] {
+        let local = |flags: &[&str]| {
+            let words = [&["client", "--local", "--handler", "cat"], flags].concat();
+            host.zhit(&words).stdin(request).run().code(0).text()
+        };
+        assert!(local(&[]) == request, "{request:.9}");
+        let expected = format!("{}\n", request.trim_end());
+        assert!(local(&["--add-newline"]) == expected, "{request:.9}");
+    }
+    let without_program = host.zhit(&["worker", "--add-newline", "--builtin", "echo"]).run();
+    without_program.code(2).says("cannot use --add-newline");
+    let remote = host.client(&["--add-newline", "x"]).run();
+    remote.code(2).says("give it to its workers");
+}
+
+#[test]
+fn only_a_silent_failure_mentions_the_missing_newline() {
+    let host = Host::serving(1, &["--on-broadcast", "sh", "--", "sh"]);
+    for command in ["client", "broadcast"] {
+        for (script, has_hint) in [
+            ("exit 1", true),
+            ("exit 1\n", false),
+            ("echo why; exit 1", false),
+            ("echo why >&2; exit 1", false),
+            ("echo fail 1 why >&3", false),
+            ("kill $$", false),
+        ] {
+            let stderr = host.zhit(&[command, script]).run().code(1).stderr;
+            assert_eq!(stderr.contains(NEWLINE_HINT), has_hint, "{command} {script}: {stderr}");
+        }
+    }
+    host.stop();
+}
+
+#[test]
+fn a_silent_success_is_mentioned_once_and_only_on_a_terminal() {
+    let mut host = Host::new();
+    let log = host.room().join("log").display().to_string();
+    host.start_broker(&[]);
+    host.start_worker(&["--access-log", &log, "--on-broadcast", LOOP, "--", "sh", "-c", LOOP]);
+    host.wait_for_slots(1);
+    for words in ["client ann bob", "broadcast all"] {
+        let shown = on_terminal(&host, words);
+        assert_eq!(shown.matches("--add-newline").count(), 1, "{shown}");
+    }
+    let broadcast = host.zhit(&["broadcast", "all"]).run().code(0);
+    assert!(
+        broadcast.stderr.starts_with("expected 1 = 1 ok"),
+        "{}",
+        broadcast.stderr
+    );
+    let json = host.client(&["--json", "ann"]).run().code(0).quiet().text();
+    assert!(!json.contains("note"), "{json}");
+    let log = host.wait_for_file("log");
+    assert!(!log.contains("note"), "{log}");
+    host.stop();
+}
+
+#[test]
+fn a_worker_that_finds_no_program_for_its_pool_warns() {
+    for (flags, warns) in [
+        (&["--pool", "upper"][..], true),
+        (&["--pool", "upper", "--builtin", "hello"], false),
+        (&[], false),
+    ] {
+        let mut host = Host::new();
+        host.start_broker(&[]);
+        host.start_worker(flags).wait_for_stderr("World");
+        assert_eq!(host.worker().has_said("found no program for pool upper"), warns);
+        host.wait_for_slots(1);
+        host.stop();
+    }
+}
+
+#[test]
+fn a_program_that_is_not_found_gets_the_likely_cause() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    host.write_program("job.sh", "755", "#!/bin/sh\n");
+    for (program, hint) in [
+        ("sort -n", "remove the quotes"),
+        ("./job.sh now", "remove the quotes"),
+        ("job.sh", "write ./job.sh"),
+        ("./my files/job.sh", "check the path"),
+    ] {
+        let room = host.room().display().to_string();
+        let words = ["-C", &room, env!("CARGO_BIN_EXE_zhit"), "worker", "--", program];
+        let mut worker = host.run_program("env", &words).start();
+        worker.wait_for_stderr(hint);
+    }
+}
+
+#[test]
+fn a_layout_may_keep_anchors_under_extension_keys() {
+    let mut host = Host::new();
+    let layout = format!(
+        "x-script: &script\n  add_newline: true\ncluster: default\nx-more: [1, {{a: b}}]\npools:\n  greet: {{<<: *script, handler: '{LOOP}'}}\n"
+    );
+    let file = host.room().join("layout.yaml").display().to_string();
+    std::fs::write(&file, layout).unwrap();
+    let without_pool = host.zhit(&["worker", "--layout", &file]).run();
+    without_pool
+        .code(2)
+        .says("there are: greet; choose one with --pool NAME");
+    host.start_broker(&[]);
+    host.start_worker(&["--layout", &file, "--pool", "greet"]);
+    host.wait_for_slots(1);
+    host.client(&["--pool", "greet", "ann"])
+        .run()
+        .code(0)
+        .wrote("hello ann\n");
+    host.stop();
+}
