@@ -2,9 +2,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Folds names without regard to any other hosts. Use a [`Folder`] if people may pass the result to `--to`.
+/// Combines only names that differ in a final number without leading zeros, and sorts the result: `n1/w[1-8],n2/w[1-8]`. Scripts may read
+/// these lists in the output of `zhit ping` and `zhit reload`. Use a [`Folder`] if people may pass the result to `--to`.
 pub fn fold(names: &[String]) -> String {
-    Folder::default().fold(names)
+    let mut patterns = Vec::new();
+    let mut groups: BTreeMap<&str, Vec<Number<'_>>> = BTreeMap::new();
+    let distinct: BTreeSet<&String> = names.iter().collect();
+    for name in distinct {
+        match numbers_in(name).into_iter().next() {
+            Some(last) if last.after.is_empty() && last.digits == last.value.to_string() => {
+                groups.entry(last.before).or_default().push(last);
+            }
+            _ => patterns.push(name.clone()),
+        }
+    }
+    for (before, mut numbers) in groups {
+        numbers.sort_by_key(|number| number.value);
+        match &numbers[..] {
+            [single] => patterns.push(single.name.to_owned()),
+            several => patterns.push(format!("{before}[{}]", ranges(several))),
+        }
+    }
+    patterns.sort();
+    patterns.join(",")
 }
 
 /// Folds the names of one cluster, so that each list selects exactly its workers.
@@ -175,6 +195,17 @@ mod tests {
             ("n9 n10 n011", "n[9-10,011]"),
             ("web1.dc2 web2.dc2 db1.dc1 db1.dc2", "db1.dc[1-2],web[1-2].dc2"),
             ("a/w[1-2000] a/w[1-3000]", "a/w[1-2000],a/w[1-3000]"),
+        ] {
+            assert_eq!(Folder::default().fold(&names(list)), expected);
+        }
+    }
+
+    #[test]
+    fn the_lists_of_ping_and_reload_fold_only_a_plain_final_number() {
+        for (list, expected) in [
+            ("n1/w10 n1/w9 n2/w9 n2/w10 n3/w1", "n1/w[9-10],n2/w[9-10],n3/w1"),
+            ("n01 n02 n1 n2 n2", "n01,n02,n[1-2]"),
+            ("web1.dc web2.dc", "web1.dc,web2.dc"),
         ] {
             assert_eq!(fold(&names(list)), expected);
         }
