@@ -10,7 +10,7 @@ use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::session::Session;
-use zhit_core::text::{Escaper, one_line};
+use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
 use super::output::Sink;
 use crate::term::{Format, Output, json};
@@ -108,6 +108,11 @@ impl Printer {
         }
         if let Some(status) = piece.end {
             self.on_end(now, piece.seq, status, session, sink);
+            let may_have_missed_request = status.is_ok() && piece.channel == Channel::Note;
+            if may_have_missed_request && self.shows_hint {
+                self.shows_hint = false;
+                self.say(piece.seq, NEWLINE_HINT, sink);
+            }
         }
     }
 
@@ -134,7 +139,6 @@ impl Printer {
             // A failed request without output needs no line.
             Style::Lines if self.bytes == 0 && !status.is_ok() => {}
             Style::Lines => self.gathered.extend_from_slice(b"\n"),
-            Style::Json if status.is_ok() => self.json(now, seq, status, "", session),
             Style::Json => self.json(now, seq, status, &note, session),
         }
         if !status.is_ok() {
@@ -145,9 +149,6 @@ impl Printer {
             }
             let why = if note.is_empty() { status.to_string() } else { note };
             self.say(seq, &why, sink);
-        } else if self.shows_hint && !note.is_empty() {
-            self.shows_hint = false;
-            self.say(seq, &note, sink);
         }
         (self.last, self.bytes) = (None, 0);
         self.body.clear();

@@ -223,6 +223,17 @@ fn broadcasts() -> Vec<Sample> {
         sample("ANSWER.ok", answer(Status::Ok, "", blob("done"))),
         sample("ANSWER.failed", answer(Status::Exit(3), "no such file", blob(""))),
         sample(
+            "ANSWER.silent",
+            Message::Answer(Answer {
+                id,
+                member,
+                path: path(),
+                status: Some(Status::Ok),
+                may_have_missed_request: true,
+                ..Answer::default()
+            }),
+        ),
+        sample(
             "ANSWER.failed-servers",
             Message::Answer(Answer {
                 id,

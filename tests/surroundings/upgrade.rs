@@ -35,6 +35,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(an_old_broker_follows_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
         upgrade(a_stream_has_no_limit_if_its_issuer_and_worker_are_new),
+        upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host),
         upgrade(hits_of_an_old_host_are_listed_and_end_by_their_id),
@@ -238,6 +239,15 @@ fn a_stream_has_no_limit_if_its_issuer_and_worker_are_new(old: &str) {
         stream("2").code(0).wrote("alpha/w1: 1\nalpha/w1: 2\n");
         host.stop();
     }
+}
+
+fn a_silent_success_adds_no_note_for_an_old_client(old: &str) {
+    let mut host = Host::serving(1, &["--", "sh", "-c", "cat >/dev/null"]);
+    host.install(old);
+    let json = host.client(&["--json", "no newline"]).run().code(0).quiet().text();
+    assert!(json.contains(r#""status":"ok""#) && !json.contains("note"), "{json}");
+    host.install(NEW);
+    host.stop();
 }
 
 fn both_releases_agree_that_a_layout_is_the_same(old: &str) {

@@ -267,7 +267,8 @@ wire_enum! {
         Body = 0,
         /// Standard error of the handler (replies only).
         Stderr = 1,
-        /// An explanation from the worker for people, in UTF-8 (replies only).
+        /// An explanation from the worker for people, in UTF-8 (replies only). A successful reply has none. If it ends with an empty
+        /// segment of this kind, its program printed nothing, and the request lacked a final newline.
         Note = 2,
     }
 }

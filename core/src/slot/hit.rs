@@ -31,7 +31,8 @@ use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
 use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
 use crate::state::Step;
 
-/// The end of a reply: the request's status, and a note for people. After a success, the note is empty or a hint for a terminal.
+/// The end of a reply: the request's status, and a note for people. After a success, the note is empty or the
+/// [hint about newlines](crate::text::NEWLINE_HINT).
 pub type Reply = (Status, String);
 
 /// The end of a request, of a handler, or of both.
@@ -492,8 +493,13 @@ impl Hit {
     /// The request has a reply: writes its end, unless the client has left.
     fn end_reply(&mut self, now: Moment, request: &Request, (status, note): Reply, out: &mut Vec<Action>) {
         if request.left_input.is_none() {
-            self.replies.write(Channel::Note, status::note(&note).into(), None);
-            self.replies.write(Channel::Body, Bytes::new(), Some(status));
+            if status.is_ok() && !note.is_empty() {
+                // Only mark the reply, as `Channel::Note` describes. A client of 0.9.0 would add the text to its JSON.
+                self.replies.write(Channel::Note, Bytes::new(), Some(status));
+            } else {
+                self.replies.write(Channel::Note, status::note(&note).into(), None);
+                self.replies.write(Channel::Body, Bytes::new(), Some(status));
+            }
         }
         (self.idle_since, self.answered) = (now, self.started);
         if is_off(Rule::O2) {
