@@ -6,9 +6,11 @@
 //! | `run` | the loop, which does the I/O |
 //! | `machine` | the decisions |
 //! | `sockets` | sockets for this host and for other hosts |
+//! | `connections` | the connections that this broker makes to other hosts |
 //! | `worker_exits`, `final_messages`, `cleanup`, `groups` | what follows when a worker dies, in this order |
 
 mod cleanup;
+mod connections;
 mod final_messages;
 mod groups;
 mod options;

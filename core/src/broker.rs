@@ -645,6 +645,11 @@ impl Machine {
         self.mesh.set_hosts(&mut self.shared, layout, others);
     }
 
+    /// The connection that this broker made to another host has broken.
+    pub fn on_connection_broken(&mut self, now: Moment, host: &str) {
+        self.mesh.on_connection_broken(now, host);
+    }
+
     /// Whether this other host has not answered for so long that it counts as unreachable.
     pub fn is_unreachable(&self, host: &str) -> bool {
         self.mesh.is_unreachable(&self.shared, host)

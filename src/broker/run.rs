@@ -296,6 +296,7 @@ impl Loop {
         self.check_workers(self.machine.config().interval / 2);
         self.machine.on_tick(clock::now(), &mut self.actions);
         self.perform()?;
+        self.sockets.others.work(clock::now())?;
         self.wait(stop, longest)
     }
 
@@ -390,7 +391,7 @@ impl Loop {
             && *host != greeting.host
         {
             // Another host has got the address of this one. The name server may know the new address.
-            self.sockets.reconnect(host)?;
+            self.sockets.others.reconnect(host);
         }
         match from {
             From::Local(peer) => self.machine.on_message(now, peer, message, &mut self.actions),
@@ -417,7 +418,7 @@ impl Loop {
         }
         let sockets = &mut self.sockets;
         self.machine
-            .check_refusals(|host| sockets.refusal(host), &mut self.actions);
+            .check_refusals(|host| sockets.others.refusal(host), &mut self.actions);
         for worker in self.machine.workers().collect::<Vec<_>>() {
             if !self.worker_files.contains_key(&worker) {
                 match WorkerFile::open(&self.dir, worker) {
@@ -498,7 +499,12 @@ impl Loop {
             Message::Want(_) => config.interval * 2,
             _ => config.interval / 4,
         };
-        Ok(self.sockets.send_to_host(host, message.encode(), clock::now() + wait)?)
+        let others = &mut self.sockets.others;
+        match message {
+            Message::Greet(_) => others.greet(clock::now(), host, message.encode(), wait)?,
+            _ => others.send(host, message.encode(), clock::now() + wait)?,
+        }
+        Ok(())
     }
 
     fn perform(&mut self) -> Result<(), Failure> {
@@ -507,6 +513,7 @@ impl Loop {
                 match action {
                     Action::Send(to, message) => self.send(to, message)?,
                     Action::SendToHost(host, message) => self.send_to_host(&host, &message)?,
+                    Action::HangUp(host) => self.sockets.others.hang_up(&host),
                     Action::Log(host, notice) => log_notice(&host, &notice),
                     Action::Watch(worker, process) => self.watch(worker, process),
                     Action::Record(lease) => self.file.lease(&lease),
@@ -566,7 +573,9 @@ impl Loop {
         let cleared = poll.fd(&self.cleanup, Interest::READ);
         let keys = self.sockets.poll(clock::now(), &mut poll);
         let ready = poll.wait(Some(timeout))?;
-        self.sockets.on_polled(clock::now(), &ready, keys, longest);
+        for host in self.sockets.on_polled(clock::now(), &ready, keys, longest) {
+            self.machine.on_connection_broken(clock::now(), &host);
+        }
         if ready.readable(stopped) {
             stop.drain();
         }

@@ -1,7 +1,6 @@
 //! The broker's sockets: a ROUTER for this host, another ROUTER for connections from other hosts, and a DEALER to each
 //! of them.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,12 +11,11 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::ids::{Peer, Side};
-use zhit_core::protocol::limits::{HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
+use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 
+use super::connections::Connections;
 use crate::layout::Layout;
-use crate::net::{
-    Address, Context, Dealer, Incoming, Interest, Key, NetError, Poll, Ready, Received, Remote, Router, Sent,
-};
+use crate::net::{Address, Context, Incoming, Interest, Key, NetError, Poll, Ready, Received, Remote, Router, Sent};
 use crate::runtime::RuntimeDir;
 
 /// Pause before another attempt to listen at an address. The socket of an earlier broker closes within milliseconds.
@@ -26,15 +24,12 @@ const BIND_RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Pause between two lookups of this host's own name. Its address may change.
 const NAME_CHECK_PAUSE: Duration = Duration::from_secs(10);
 
-/// Most pauses between two checks for news from other hosts. Four pauses are an interval.
-const NEWS_PAUSES_MAX: u32 = 4;
-
 /// The broker logs a failure to listen after this number of attempts, and only once.
 const TRIES_BEFORE_WARNING: u32 = 5;
 
 /// Most unread messages for one connection to another host. Further ones are dropped, so a peer that never reads cannot
 /// fill the memory. A Hit notices the gap and repeats the data; other questions are repeated by their senders.
-const UNREAD_MESSAGES_MAX: i32 = 1000;
+pub(super) const UNREAD_MESSAGES_MAX: i32 = 1000;
 
 /// The sender of a message.
 pub(super) enum From {
@@ -181,23 +176,6 @@ impl Listener {
     }
 }
 
-/// The connection to another host.
-struct OtherHost {
-    remote: Remote,
-    dealer: Dealer,
-    /// Until then, an answer may arrive.
-    reply_until: Moment,
-    /// Whether the last poll has found messages here.
-    is_ready: bool,
-}
-
-fn connect(context: &Context, remote: &Remote, silence_max: Duration) -> Result<Dealer, NetError> {
-    let mut dealer = Dealer::new(context)?;
-    dealer.drop_unread(UNREAD_MESSAGES_MAX)?;
-    dealer.connect_to(remote, silence_max)?;
-    Ok(dealer)
-}
-
 /// The keys of one poll: of the socket for other hosts, and of the connection to each other host. If no answer is
 /// expected from a host, its connection is not polled.
 pub(super) type PollKeys = (Option<Key>, Vec<Option<Key>>);
@@ -209,10 +187,7 @@ pub(super) struct Sockets {
     local: Router,
     public: Option<Listener>,
     public_ready: bool,
-    others: BTreeMap<String, OtherHost>,
-    /// When to read the connections next that are not polled. Their news can wait, and polling each socket takes time.
-    check_news_at: Moment,
-    last_read_host: String,
+    pub(super) others: Connections,
 }
 
 impl Sockets {
@@ -227,9 +202,7 @@ impl Sockets {
             local,
             public: None,
             public_ready: false,
-            others: BTreeMap::new(),
-            check_news_at: Moment::ZERO,
-            last_read_host: String::new(),
+            others: Connections::new(context, silence_max),
         })
     }
 
@@ -258,7 +231,7 @@ impl Sockets {
     /// stay.
     pub(super) fn set_layout(&mut self, me: &str, layout: &Layout) -> Result<(), NetError> {
         self.context.admit_only(layout.principals().into_keys().collect());
-        let hosts = layout.remotes();
+        let mut hosts = layout.remotes();
         let silence_max = self.silence_max * period_factor(hosts.len().saturating_sub(1));
         let here = hosts.get(me);
         if here != self.public.as_ref().map(|public| &public.remote) {
@@ -270,42 +243,8 @@ impl Sockets {
                 self.public = Some(Listener::new(router, remote, silence_max));
             }
         }
-        let stays = |host: &String, other: &mut OtherHost| host != me && hosts.get(host) == Some(&other.remote);
-        self.others.retain(stays);
-        for (host, remote) in &hosts {
-            // A broker that started without a key cannot connect to a host that requires one.
-            let has_key = remote.keys.is_empty() || self.context.public_key().is_some();
-            if host == me || !has_key || self.others.contains_key(host) {
-                continue;
-            }
-            let other = OtherHost {
-                remote: remote.clone(),
-                dealer: connect(&self.context, remote, silence_max)?,
-                reply_until: Moment::ZERO,
-                is_ready: false,
-            };
-            self.others.insert(host.clone(), other);
-        }
-        Ok(())
-    }
-
-    /// Connects to another host again, at the address that its name has now.
-    pub(super) fn reconnect(&mut self, host: &str) -> Result<(), NetError> {
-        let silence_max = self.silence_max * period_factor(self.others.len());
-        if let Some(other) = self.others.get_mut(host) {
-            other.dealer = connect(&self.context, &other.remote, silence_max)?;
-        }
-        Ok(())
-    }
-
-    /// Sends a message to the broker of another host. Its answer may arrive until `until`.
-    pub(super) fn send_to_host(&mut self, host: &str, frames: Encoded, until: Moment) -> Result<(), NetError> {
-        if let Some(other) = self.others.get_mut(host) {
-            other.reply_until = other.reply_until.max(until);
-            // Without a connection, the message is lost. The broker repeats GREET, and other senders repeat their
-            // questions.
-            let (Sent::Done | Sent::NoRoute) = other.dealer.send(frames)?;
-        }
+        hosts.remove(me);
+        self.others.set_remotes(hosts);
         Ok(())
     }
 
@@ -341,24 +280,7 @@ impl Sockets {
                 }
             }
         }
-        let ready = self.others.iter_mut().filter(|(_, other)| other.is_ready);
-        let mut ready: Vec<(&String, &mut OtherHost)> = ready.collect();
-        // Begin behind the host that was read last, so that under load all hosts get the same share.
-        let first = ready.partition_point(|(host, _)| **host <= self.last_read_host);
-        ready.rotate_left(first);
-        for (host, other) in ready {
-            if all.len() >= MESSAGES_PER_TURN_MAX * 2 {
-                break;
-            }
-            for _ in 0..HOST_MESSAGES_PER_TURN_MAX {
-                match other.dealer.recv()? {
-                    Some(Received::Encoded(frames)) => all.push((From::Host(host.clone()), frames)),
-                    Some(_) => {}
-                    None => break,
-                }
-            }
-            self.last_read_host.clone_from(host);
-        }
+        self.others.receive(&mut all)?;
         Ok(all)
     }
 
@@ -367,30 +289,20 @@ impl Sockets {
         poll.socket(&self.local, Interest::READ);
         let public = self.public.as_ref();
         let public = public.map(|public| poll.socket(&public.router, Interest::READ));
-        let others = self.others.values().map(|other| {
-            let expects_reply = now < other.reply_until;
-            expects_reply.then(|| poll.socket(&other.dealer, Interest::READ))
-        });
-        (public, others.collect())
+        (public, self.others.poll(now, poll))
     }
 
-    /// Stores what the poll has found. `pause`: how long news of a few other hosts may wait.
-    pub(super) fn on_polled(&mut self, now: Moment, ready: &Ready, (public, others): PollKeys, pause: Duration) {
+    /// Stores what the poll has found. `pause`: how long news of a few other hosts may wait. Returns the hosts whose
+    /// connections were found broken.
+    pub(super) fn on_polled(
+        &mut self,
+        now: Moment,
+        ready: &Ready,
+        (public, others): PollKeys,
+        pause: Duration,
+    ) -> Vec<String> {
         self.public_ready = public.is_some_and(|key| ready.readable(key));
-        let all = now >= self.check_news_at;
-        if all {
-            // Each check takes a system call for each host.
-            self.check_news_at = now + pause * period_factor(self.others.len()).min(NEWS_PAUSES_MAX);
-        }
-        for (other, key) in self.others.values_mut().zip(others) {
-            other.is_ready = key.map_or(all, |key| ready.readable(key));
-        }
-    }
-
-    /// Why a host refuses this one; `None`: it does not, or the reason is not known yet.
-    pub(super) fn refusal(&mut self, host: &str) -> Option<String> {
-        let refusal = self.others.get_mut(host)?.dealer.refusal()?;
-        Some(refusal.explain(host, self.context.public_key()))
+        self.others.on_polled(now, ready, others, pause)
     }
 
     /// Why other hosts cannot reach this one; `None`: they can, or the layout has no address for it.
@@ -398,8 +310,11 @@ impl Sockets {
         self.public.as_ref()?.trouble.as_deref()
     }
 
-    /// When to check next where to listen; `None`: that is not necessary.
+    /// When to go on with queued attempts, or to check next where to listen; `None`: neither is necessary.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
+        if self.others.has_work() {
+            return Some(Moment::ZERO);
+        }
         self.public.as_ref()?.check_at
     }
 }

@@ -75,6 +75,16 @@ impl Context {
         self
     }
 
+    /// A context with the same key and its own I/O thread, for outgoing connections whose work must not delay other sockets.
+    ///
+    /// # Errors
+    /// [`NetError::Zmq`] if no file descriptors or memory are left.
+    pub fn with_own_thread(&self) -> Result<Self, NetError> {
+        let mut context = Self::new()?;
+        context.keyring.clone_from(&self.keyring);
+        Ok(context)
+    }
+
     /// The key that identifies this process to other hosts.
     pub fn public_key(&self) -> Option<PublicKey> {
         self.keyring.as_ref().map(|keyring| keyring.pair.public())

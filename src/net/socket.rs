@@ -158,6 +158,14 @@ impl Dealer {
         Ok(self.zmq.set_sndhwm(messages)?)
     }
 
+    /// Waits between half a second and a second before each new attempt to connect, instead of starting with short pauses. Call it
+    /// before [`connect_to`](Self::connect_to).
+    pub fn reconnect_slowly(&mut self) -> Result<(), NetError> {
+        self.zmq.set_reconnect_ivl(RECONNECT_MS_MAX)?;
+        // Without a maximum, libzmq adds jitter instead of doubling the pause.
+        Ok(self.zmq.set_reconnect_ivl_max(0)?)
+    }
+
     /// The context of this socket.
     pub const fn context(&self) -> &Context {
         &self.context

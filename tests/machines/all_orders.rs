@@ -313,7 +313,7 @@ impl World {
                     .iter_mut()
                     .for_each(|broker| broker.watched.retain(|watched| *watched != member));
             }
-            Action::SendToHost(..) | Action::Log(..) => {}
+            Action::SendToHost(..) | Action::HangUp(_) | Action::Log(..) => {}
         }
     }
 

@@ -5,17 +5,19 @@
 //! If NEWS is overdue, the broker sends GREET. If that is not answered either, the host counts as unreachable. The broker
 //! tells the host so, if that has made a connection itself.
 
+mod backoff;
 mod callers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use backoff::Backoff;
 use callers::Callers;
 
 use super::{Action, Config, Shared};
 use crate::protocol::head::MessageError;
 use crate::protocol::ids::{Incarnation, Peer, ReturnPath, Side, Term};
-use crate::protocol::limits::{MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
+use crate::protocol::limits::{DIALLED_HOSTS_MAX, MESH_NEWS_PER_INTERVAL, POOLS_LISTED_MAX};
 use crate::protocol::mesh::{Greeting, LayoutDigest, News, PoolNews, Relay};
 use crate::protocol::message::{Disconnect, Message, ServerState};
 use crate::protocol::time::{Moment, earliest, milliseconds};
@@ -75,6 +77,8 @@ struct Link {
     last_message_at: Moment,
     /// When to send the next GREET.
     greet_at: Moment,
+    /// Until then, a host that is down is greeted often and is not parked.
+    turn_ends_at: Moment,
     is_up: bool,
     /// Since when GREET is unanswered.
     unanswered_since: Option<Moment>,
@@ -82,6 +86,8 @@ struct Link {
     has_other_layout: bool,
     /// Why the host refuses this broker.
     refusal: Option<String>,
+    /// The refusal in its last turn, which was already logged.
+    earlier_refusal: Option<String>,
     /// The name of another host that answers at the address of this one.
     answers_as: Option<String>,
     /// The connection that the host has made to this one.
@@ -101,7 +107,9 @@ struct Link {
 pub(super) struct Mesh {
     /// The GREET of this broker; `None` until [`set_hosts`](Self::set_hosts) was called.
     own_greeting: Option<Greeting>,
+    /// The hosts that are not parked.
     links: BTreeMap<String, Link>,
+    backoff: Backoff,
     callers: Callers,
     news_at: Option<Moment>,
     /// The last NEWS of this broker, and when it was sent.
@@ -133,6 +141,7 @@ impl Link {
     fn mark_up(&mut self, now: Moment) -> Option<Notice> {
         self.record_message(now);
         self.answers_as = None;
+        self.earlier_refusal = None;
         let was_up = std::mem::replace(&mut self.is_up, true);
         (!was_up).then(|| Notice::Joined(self.term()))
     }
@@ -180,7 +189,7 @@ impl Link {
         if self.is_up {
             self.unanswered_since.get_or_insert(now);
         }
-        let is_new = !self.is_up && silent < config.silence_max();
+        let is_new = !self.is_up && (silent < config.silence_max() || now < self.turn_ends_at);
         self.greet_at = now + interval / if is_new { GREETINGS_PER_INTERVAL } else { 1 };
         true
     }
@@ -213,14 +222,29 @@ impl Mesh {
         })
     }
 
+    fn link(&self, host: &str) -> Option<&Link> {
+        self.links.get(host).or_else(|| self.backoff.parked().get(host))
+    }
+
+    /// The links of all hosts, including parked ones, in no particular order.
+    fn all_links(&self) -> impl Iterator<Item = (&String, &Link)> {
+        self.links.iter().chain(self.backoff.parked())
+    }
+
+    fn host_count(&self) -> usize {
+        self.links.len() + self.backoff.parked().len()
+    }
+
     pub(super) fn hosts(&self) -> impl Iterator<Item = &String> {
-        self.links.keys()
+        let hosts: BTreeSet<&String> = self.all_links().map(|(host, _)| host).collect();
+        hosts.into_iter()
     }
 
     /// The hosts that were drained at their last NEWS.
     pub(super) fn drained_hosts(&self) -> impl Iterator<Item = &String> {
-        let drained = self.links.iter().filter(|(_, link)| link.is_drained);
-        drained.map(|(host, _)| host)
+        let drained = self.all_links().filter(|(_, link)| link.is_drained);
+        let hosts: BTreeSet<&String> = drained.map(|(host, _)| host).collect();
+        hosts.into_iter()
     }
 
     /// Hash of this broker's layout.
@@ -230,13 +254,13 @@ impl Mesh {
     }
 
     pub(super) fn is_unreachable(&self, shared: &Shared, host: &str) -> bool {
-        let link = self.links.get(host);
+        let link = self.link(host);
         link.is_none_or(|link| link.is_unreachable(shared.now, &shared.config))
     }
 
     /// How often this broker sends NEWS if nothing changes.
     fn news_period(&self, config: &Config) -> Duration {
-        config.interval * period_factor(self.links.len())
+        config.interval * period_factor(self.host_count())
     }
 
     /// Sets the other hosts of the layout. Hosts that were there before keep their state.
@@ -246,10 +270,18 @@ impl Mesh {
         layout: LayoutDigest,
         others: impl IntoIterator<Item = String>,
     ) {
-        let (now, config, mut before) = (shared.now, &shared.config, std::mem::take(&mut self.links));
+        let (now, config) = (shared.now, &shared.config);
         // Other hosts read only this of a GREET. They get it at once if it is new, but not each time a host joins.
         let has_news = |own: &Greeting| (&own.host, own.layout) != (&config.host, layout);
         let has_news = self.own_greeting.as_ref().is_none_or(has_news);
+        let mut others: BTreeSet<String> = others.into_iter().collect();
+        shared.other_hosts.retain(|host| others.contains(host));
+        self.backoff.retain(|host| others.contains(host));
+        if has_news {
+            self.backoff.restart_all(shared, &mut self.links);
+        }
+        others.retain(|host| !self.backoff.parked().contains_key(host));
+        let mut before = std::mem::take(&mut self.links);
         let others = others.into_iter().map(|host| {
             let mut link = before.remove(&host).unwrap_or_else(|| Link::new(now));
             if has_news {
@@ -258,7 +290,6 @@ impl Mesh {
             (host, link)
         });
         self.links = others.collect();
-        shared.other_hosts.retain(|host| self.links.contains_key(host));
         self.news_at = self.news_at.filter(|_| !has_news).or(Some(now));
         self.own_greeting = Some(Greeting {
             host: config.host.clone(),
@@ -282,8 +313,9 @@ impl Mesh {
                 )
             });
             let refusal = refusal_of(host).or(other);
-            if let Some(why) = refusal.clone().filter(|_| refusal != link.refusal) {
-                out.push(Action::Log(host.clone(), Notice::Refuses(why)));
+            let is_logged = refusal == link.refusal || refusal == link.earlier_refusal;
+            if !is_logged && let Some(why) = &refusal {
+                out.push(Action::Log(host.clone(), Notice::Refuses(why.clone())));
             }
             link.refusal = refusal;
         }
@@ -297,6 +329,7 @@ impl Mesh {
         let until = shared.now + self.news_period(&shared.config) * (NEWS_PER_GREETING * 2);
         let caller = self.callers.record_message(shared.now, from);
         let is_new = caller.news_until.replace(until).is_none();
+        self.backoff.unpark(shared, &greeting.host, &mut self.links);
         if let Some(link) = self.links.get_mut(&greeting.host) {
             (link.caller, link.has_told) = (Some(from), link.is_unreachable(shared.now, &shared.config));
             own_greeting.cannot_connect = link.has_told;
@@ -307,10 +340,21 @@ impl Mesh {
         }
         self.compare_layout(shared, greeting);
         if let Some(link) = self.links.get_mut(&greeting.host)
-            && !link.is_up
+            && (!link.is_up || greeting.term > link.term())
         {
             // The other broker runs, so it will answer GREET now.
             link.greet_at = shared.now;
+            link.turn_ends_at = backoff::end_of_turn(shared, &greeting.host);
+        }
+    }
+
+    /// The connection to a host has broken. In a large cluster, its NEWS may not be due for many minutes, and the socket would
+    /// keep reconnecting until then. So GREET finds out now whether the host is down.
+    pub(super) fn on_connection_broken(&mut self, now: Moment, host: &str) {
+        if self.host_count() > DIALLED_HOSTS_MAX
+            && let Some(link) = self.links.get_mut(host)
+        {
+            link.greet_at = link.greet_at.min(now);
         }
     }
 
@@ -356,23 +400,25 @@ impl Mesh {
     pub(super) fn forward(&mut self, shared: &mut Shared, from: Peer, relay: Relay) {
         let (now, config, host) = (shared.now, &shared.config, relay.host.clone());
         let here = &config.host;
-        let note = match self.links.get_mut(&host) {
+        if let Some(link) = self.links.get_mut(&host)
+            && !link.is_unreachable(now, config)
+        {
+            if link.is_up
+                && link.unanswered_since.is_none()
+                && now.since(link.last_message_at) > config.interval * 3 / 2
+            {
+                // The host's NEWS is overdue, and this message needs an answer. So find out now whether the host is
+                // reachable.
+                link.greet_at = now;
+            }
+            let path = from.to_path();
+            let relay = Message::Relay(Relay { path, ..relay });
+            return shared.actions.push(Action::SendToHost(host, relay));
+        }
+        let note = match self.link(&host) {
             None => format!(
                 "the layout on {here} has no address for {host}; add it under hosts, and run zhit reload --layout-only on {here}"
             ),
-            Some(link) if !link.is_unreachable(now, config) => {
-                if link.is_up
-                    && link.unanswered_since.is_none()
-                    && now.since(link.last_message_at) > config.interval * 3 / 2
-                {
-                    // The host's NEWS is overdue, and this message needs an answer. So find out now whether the host is
-                    // reachable.
-                    link.greet_at = now;
-                }
-                let path = from.to_path();
-                let relay = Message::Relay(Relay { path, ..relay });
-                return shared.actions.push(Action::SendToHost(host, relay));
-            }
             Some(Link { refusal: Some(why), .. }) => why.clone(),
             Some(link) => {
                 let silent = span(now.since(link.last_message_at));
@@ -464,6 +510,9 @@ impl Mesh {
                 };
                 shared.send(caller, Message::Greet(greeting));
             }
+        }
+        self.backoff.rotate(shared, &mut self.links);
+        for (host, link) in &mut self.links {
             if link.schedule_greeting(shared.now, &shared.config) {
                 let greet = Message::Greet(own_greeting.clone());
                 shared.actions.push(Action::SendToHost(host.clone(), greet));

@@ -55,6 +55,8 @@ pub enum Action {
     Send(Peer, Message),
     /// Send this message to another host's broker, on the connection that this broker made.
     SendToHost(String, Message),
+    /// Stop trying to connect to this host, until the next GREET for it.
+    HangUp(String),
     /// Log this event of another host.
     Log(String, Notice),
     /// Watch the process with this number and start time. When it ends, the worker has died.

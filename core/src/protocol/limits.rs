@@ -244,6 +244,10 @@ pub const ANSWER_KEPT_FOR: Duration = Duration::from_secs(30);
 /// cluster gets NEWS less often.
 pub const MESH_NEWS_PER_INTERVAL: u32 = 3;
 
+/// Most unreachable hosts that a broker keeps trying at the same time, which takes about 1 % of a core. If more are down, they
+/// take turns.
+pub const DIALLED_HOSTS_MAX: usize = 64;
+
 /// Places for broadcasts in a worker's state file. One of them is always free.
 pub const BROADCASTS_IN_STATE_FILE: usize = 64;
 

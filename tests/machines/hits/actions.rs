@@ -49,7 +49,7 @@ impl World {
                 }
                 broker::Action::Record(lease) => self.broker.leases.push(lease),
                 // These concern other hosts, and this simulation has only one.
-                broker::Action::SendToHost(..) | broker::Action::Log(..) => {}
+                broker::Action::SendToHost(..) | broker::Action::HangUp(_) | broker::Action::Log(..) => {}
                 broker::Action::StoreDrain(..) | broker::Action::Reload(_) => {
                     unreachable!("this simulation has no operator")
                 }

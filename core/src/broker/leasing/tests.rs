@@ -166,6 +166,7 @@ impl Bench {
                 | Action::Unwatch(_)
                 | Action::Record(_)
                 | Action::SendToHost(..)
+                | Action::HangUp(_)
                 | Action::StoreDrain(..)
                 | Action::Reload(_)
                 | Action::Log(..) => {}

@@ -1,3 +1,4 @@
+mod backoff;
 mod clients;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,258 @@
+//! The connections that this broker makes to the brokers of other hosts.
+//!
+//! The machine decides which hosts to try: a GREET opens a connection, and [`hang_up`](Connections::hang_up) closes it. Hits on
+//! this host must not wait for that, so these sockets have their own I/O thread, and a turn of the loop opens or closes only a few.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use tracing::warn;
+use zhit_core::broker::period_factor;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::head::Encoded;
+use zhit_core::protocol::limits::{DIALLED_HOSTS_MAX, HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
+
+use super::sockets::{From, UNREAD_MESSAGES_MAX};
+use crate::net::{Context, Dealer, Interest, Key, NetError, Poll, Ready, Received, Remote, Sent};
+
+/// Most pauses between two checks for news from other hosts. Four pauses are an interval.
+const NEWS_PAUSES_MAX: u32 = 4;
+
+/// Most attempts to reach unconnected hosts in one turn of the loop, and most sockets that it closes. They take about a millisecond.
+const ATTEMPTS_PER_TURN_MAX: usize = 32;
+
+/// The connection to another host.
+struct Connection {
+    dealer: Dealer,
+    /// Until then, an answer may arrive.
+    reply_until: Moment,
+    /// Whether the last poll has found messages here.
+    is_ready: bool,
+    /// Set from the first message that was sent until the connection is found broken.
+    is_established: bool,
+}
+
+impl Connection {
+    fn send(&mut self, frames: Encoded, reply_until: Moment) -> Result<(), NetError> {
+        // Without a connection, the message is lost. The broker repeats GREET, and other senders repeat their questions.
+        if self.dealer.send(frames)? == Sent::Done {
+            self.is_established = true;
+            self.reply_until = self.reply_until.max(reply_until);
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Connections {
+    /// The context of the broker's other sockets, which has its key.
+    main_context: Context,
+    /// The context of these sockets. A host that is alone needs none.
+    context: Option<Context>,
+    silence_max: Duration,
+    remotes: BTreeMap<String, Remote>,
+    open: BTreeMap<String, Connection>,
+    /// The hosts in `greetings`, in order of arrival.
+    attempts: VecDeque<String>,
+    /// The latest GREET for each unconnected host, and how long its answer may take.
+    greetings: BTreeMap<String, (Encoded, Duration)>,
+    closing: Vec<Connection>,
+    /// Set once a failure to open a socket was logged, until the next success.
+    has_warned: bool,
+    /// When to read the connections next that are not polled. Their news can wait, and polling each socket takes time.
+    check_news_at: Moment,
+    last_read_host: String,
+}
+
+impl Connections {
+    /// After a silence of `silence_max`, a connection counts as broken. With many hosts, this takes longer.
+    pub(super) fn new(context: &Context, silence_max: Duration) -> Self {
+        Self {
+            main_context: context.clone(),
+            context: None,
+            silence_max,
+            remotes: BTreeMap::new(),
+            open: BTreeMap::new(),
+            attempts: VecDeque::new(),
+            greetings: BTreeMap::new(),
+            closing: Vec::new(),
+            has_warned: false,
+            check_news_at: Moment::ZERO,
+            last_read_host: String::new(),
+        }
+    }
+
+    /// Sets the other hosts. Connections to hosts with the same address and keys stay.
+    pub(super) fn set_remotes(&mut self, mut remotes: BTreeMap<String, Remote>) {
+        // A broker that started without a key cannot connect to a host that requires one.
+        let has_key = self.main_context.public_key().is_some();
+        remotes.retain(|_, remote| has_key || remote.keys.is_empty());
+        let before = std::mem::replace(&mut self.remotes, remotes);
+        let is_changed = |host: &&String| before.get(*host) != self.remotes.get(*host);
+        let changed: Vec<String> = self.open.keys().filter(is_changed).cloned().collect();
+        for host in &changed {
+            self.hang_up(host);
+        }
+        // The next GREET opens any further connections.
+        let new = self.remotes.keys().filter(|host| !before.contains_key(*host)).cloned();
+        let first: Vec<String> = changed.into_iter().chain(new).take(DIALLED_HOSTS_MAX).collect();
+        for host in first {
+            self.open(&host);
+        }
+    }
+
+    /// Opens a socket for a host that has none. If that fails, the next GREET tries again.
+    fn open(&mut self, host: &str) {
+        if self.open.contains_key(host) {
+            return;
+        }
+        let Some(remote) = self.remotes.get(host).cloned() else {
+            return;
+        };
+        match self.connect(&remote) {
+            Ok(dealer) => {
+                let connection = Connection {
+                    dealer,
+                    reply_until: Moment::ZERO,
+                    is_ready: false,
+                    is_established: false,
+                };
+                self.open.insert(host.to_owned(), connection);
+                self.has_warned = false;
+            }
+            Err(error) if !self.has_warned => {
+                warn!("cannot connect to host {host}: {error}; the broker tries again");
+                self.has_warned = true;
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn connect(&mut self, remote: &Remote) -> Result<Dealer, NetError> {
+        let context = match &self.context {
+            Some(context) => context,
+            None => self.context.insert(self.main_context.with_own_thread()?),
+        };
+        let mut dealer = Dealer::new(context)?;
+        dealer.drop_unread(UNREAD_MESSAGES_MAX)?;
+        if self.remotes.len() > DIALLED_HOSTS_MAX {
+            dealer.reconnect_slowly()?;
+        }
+        dealer.connect_to(remote, self.silence_max * period_factor(self.remotes.len()))?;
+        Ok(dealer)
+    }
+
+    /// Stops trying to reach a host, until the next GREET.
+    pub(super) fn hang_up(&mut self, host: &str) {
+        self.greetings.remove(host);
+        self.closing.extend(self.open.remove(host));
+    }
+
+    /// Connects to another host again, at the address that its name has now.
+    pub(super) fn reconnect(&mut self, host: &str) {
+        if self.open.remove(host).is_some() {
+            self.open(host);
+        }
+    }
+
+    /// Sends a message if the host is connected. Its answer may arrive until `reply_until`.
+    pub(super) fn send(&mut self, host: &str, frames: Encoded, reply_until: Moment) -> Result<(), NetError> {
+        match self.open.get_mut(host) {
+            Some(connection) => connection.send(frames, reply_until),
+            None => Ok(()),
+        }
+    }
+
+    /// Sends GREET, whose answer may take as long as `wait`. For an unconnected host, this only queues an attempt.
+    pub(super) fn greet(&mut self, now: Moment, host: &str, frames: Encoded, wait: Duration) -> Result<(), NetError> {
+        if self.open.get(host).is_some_and(|connection| connection.is_established) {
+            return self.send(host, frames, now + wait);
+        }
+        if self.greetings.insert(host.to_owned(), (frames, wait)).is_none() {
+            self.attempts.push_back(host.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Makes the next few attempts, and closes a few sockets.
+    pub(super) fn work(&mut self, now: Moment) -> Result<(), NetError> {
+        let left = self.closing.len().saturating_sub(ATTEMPTS_PER_TURN_MAX);
+        self.closing.truncate(left);
+        for _ in 0..ATTEMPTS_PER_TURN_MAX {
+            let Some(host) = self.attempts.pop_front() else { break };
+            if let Some((frames, wait)) = self.greetings.remove(&host) {
+                self.open(&host);
+                self.send(&host, frames, now + wait)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether [`work`](Self::work) has more to do.
+    pub(super) fn has_work(&self) -> bool {
+        !self.attempts.is_empty() || !self.closing.is_empty()
+    }
+
+    /// Appends messages that the last poll has found. The next poll finds the remaining ones.
+    pub(super) fn receive(&mut self, all: &mut Vec<(From, Encoded)>) -> Result<(), NetError> {
+        let ready = self.open.iter_mut().filter(|(_, connection)| connection.is_ready);
+        let mut ready: Vec<(&String, &mut Connection)> = ready.collect();
+        // Begin behind the host that was read last, so that under load all hosts get the same share.
+        let first = ready.partition_point(|(host, _)| **host <= self.last_read_host);
+        ready.rotate_left(first);
+        for (host, connection) in ready {
+            if all.len() >= MESSAGES_PER_TURN_MAX * 2 {
+                break;
+            }
+            for _ in 0..HOST_MESSAGES_PER_TURN_MAX {
+                match connection.dealer.recv()? {
+                    Some(Received::Encoded(frames)) => all.push((From::Host(host.clone()), frames)),
+                    Some(_) => {}
+                    None => break,
+                }
+            }
+            self.last_read_host.clone_from(host);
+        }
+        Ok(())
+    }
+
+    /// Adds the connections on which an answer is expected to a poll.
+    pub(super) fn poll<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) -> Vec<Option<Key>> {
+        let keys = self.open.values().map(|connection| {
+            let expects_reply = now < connection.reply_until;
+            expects_reply.then(|| poll.socket(&connection.dealer, Interest::READ))
+        });
+        keys.collect()
+    }
+
+    /// Stores what the poll has found. `pause`: how long news of a few other hosts may wait. Returns the hosts whose connections
+    /// were found broken.
+    pub(super) fn on_polled(
+        &mut self,
+        now: Moment,
+        ready: &Ready,
+        keys: Vec<Option<Key>>,
+        pause: Duration,
+    ) -> Vec<String> {
+        let checks_all = now >= self.check_news_at;
+        if checks_all {
+            // Each check takes system calls for each host.
+            self.check_news_at = now + pause * period_factor(self.remotes.len()).min(NEWS_PAUSES_MAX);
+        }
+        let mut broken = Vec::new();
+        for ((host, connection), key) in self.open.iter_mut().zip(keys) {
+            let is_checked = checks_all && connection.is_established;
+            connection.is_ready = key.map_or(is_checked, |key| ready.readable(key));
+            if is_checked && !connection.dealer.has_route() {
+                connection.is_established = false;
+                broken.push(host.clone());
+            }
+        }
+        broken
+    }
+
+    /// Why a host refuses this one; `None`: it does not, or the reason is not known yet.
+    pub(super) fn refusal(&mut self, host: &str) -> Option<String> {
+        let refusal = self.open.get_mut(host)?.dealer.refusal()?;
+        Some(refusal.explain(host, self.main_context.public_key()))
+    }
+}
