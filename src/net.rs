@@ -4,6 +4,7 @@
 //! because the `zmq` crate panics on some errors of the system.
 
 pub mod broker_client;
+mod cluster_check;
 mod context;
 pub mod dial;
 mod gate;

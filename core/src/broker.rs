@@ -13,11 +13,13 @@
 //! | `stepping_back` | keeps Hits away from workers that have only a failing version left |
 //! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |
+//! | `clusters` | notices senders of another cluster |
 //! | `operations` | reloads, drains and resumes the host |
 //! | `guests` | checks the permissions of guests |
 
 mod backlogs;
 mod broadcasts;
+mod clusters;
 mod end_orders;
 mod ended_hits;
 mod guests;
@@ -523,6 +525,9 @@ impl Machine {
         out: &mut Vec<Action>,
     ) {
         self.handle(now, out, |machine| {
+            if key.is_none_or(|key| machine.access.contains_key(&key)) {
+                machine.mesh.compare_cluster(&mut machine.shared, from, &message);
+            }
             let Some(key) = key else {
                 return machine.dispatch_public(from, String::new(), message);
             };
@@ -722,6 +727,11 @@ impl Machine {
     /// Number of slots that are not used, because there was no room for them.
     pub fn refused_slots(&self) -> usize {
         self.members.refused()
+    }
+
+    /// Sets the name of this broker's cluster. Call this before [`set_other_hosts`](Self::set_other_hosts).
+    pub fn set_cluster(&mut self, cluster: &str) {
+        self.mesh.set_cluster(cluster);
     }
 
     /// Sets the name of this host.

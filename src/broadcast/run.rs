@@ -247,6 +247,9 @@ impl<'a> Runner<'a> {
                 (None, _) => {}
             }
         }
+        while let Some(warning) = self.brokers.take_cluster_warning() {
+            self.queue(Output::Stderr, format!("zhit: broadcast: {warning}\n").into_bytes());
+        }
         Ok(())
     }
 

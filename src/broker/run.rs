@@ -48,6 +48,11 @@ fn log_notice(host: &str, notice: &Notice) {
             span(*silent)
         ),
         Notice::OtherLayout => warn!("host {host} has a different layout: compare its file with the file on this host"),
+        Notice::OtherCluster { own, other } => warn!(
+            "{host} belongs to cluster {}, but is connected to this broker of cluster {own}; if these are different clusters, give each \
+            its own ports, otherwise use the same name in both layouts",
+            one_line(other)
+        ),
         Notice::CannotConnect => warn!(
             "host {host} cannot connect to this host, and this host can connect there: open this host's port in the firewall, or \
             correct its address in the layout"
@@ -107,6 +112,7 @@ impl Loop {
     pub(super) fn new(config: Config, context: &Context, dir: RuntimeDir, file: BrokerFile) -> Result<Self, Failure> {
         let (interval, silence_max) = (config.interval, config.interval * config.liveness);
         let mut machine = Machine::new(clock::now(), config);
+        machine.set_cluster(dir.place().cluster());
         machine.limit_slots(descriptors_max() / 2);
         Ok(Self {
             sockets: Sockets::new(context, &dir, silence_max)?,

@@ -156,6 +156,7 @@ impl<'a, 'b> Host<'a, 'b> {
             by: operator(self.options),
             pool: self.options.pool.clone(),
             is_layout_only: false,
+            cluster: String::new(),
         })
     }
 

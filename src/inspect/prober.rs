@@ -16,6 +16,7 @@ use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
 use crate::runtime::{RuntimePath, expects_broker};
+use crate::term::note;
 
 /// After this time, unanswered questions are sent again. A broker that dies loses questions and answers.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -46,6 +47,8 @@ pub(super) struct Prober<'a> {
     target_host: String,
     /// Whether the command shows all hosts, so that it must know of hosts that its layout lacks.
     pub(super) shows_all_hosts: bool,
+    /// Unset for shell completions, which must print nothing else.
+    warns_of_cluster: bool,
 }
 
 impl<'a> Prober<'a> {
@@ -74,6 +77,7 @@ impl<'a> Prober<'a> {
             own_host,
             is_outside: options.is_outside,
             shows_all_hosts: options.target.is_none() && matches!(options.task, Task::Ping | Task::Hits | Task::Top),
+            warns_of_cluster: !matches!(options.task, Task::Names(_)),
         })
     }
 
@@ -164,6 +168,11 @@ impl<'a> Prober<'a> {
                     _ => {}
                 }
                 inquiry.record(host, message, |nonce| Some(now.since(*sent_at.get(&nonce)?)));
+            }
+            while self.warns_of_cluster
+                && let Some(warning) = self.brokers.take_cluster_warning()
+            {
+                note(&warning);
             }
             let questions = inquiry.questions(self.nonce + 1);
             let is_promising = sent_at.is_empty() && self.brokers.is_promising();

@@ -46,6 +46,9 @@ impl Brokers for SharedBrokers<'_> {
         let broker = &mut self.clients[at];
         // The first attempt fails if the host's runtime directory does not exist yet.
         broker.connect_to_host(host)?;
+        if let Some(warning) = broker.take_cluster_warning() {
+            warn!("{warning}");
+        }
         Ok(broker)
     }
 

@@ -9,6 +9,7 @@ use zhit_core::protocol::mesh::Relay;
 use zhit_core::protocol::message::{Disconnect, Ping, Pong, RefusalReason};
 use zhit_core::protocol::{Message, Moment};
 
+use crate::net::cluster_check::ClusterCheck;
 use crate::net::link::Link;
 use crate::net::{
     Dealer, Interest, Key, NetError, Others, Poll, Ready, Refusal, Remote, Sent, dial, endpoint_address, endpoint_path,
@@ -50,6 +51,7 @@ pub struct BrokerClient {
     hosts_of_broker: Option<(String, Vec<String>)>,
     /// For each broker that has answered PING, the other hosts that it knows as drained.
     drained: BTreeMap<String, Vec<String>>,
+    cluster: ClusterCheck,
 }
 
 /// The other hosts, sorted by name, beginning behind this one. So not all hosts turn to the same one.
@@ -86,6 +88,7 @@ impl BrokerClient {
             check_name_at: None,
             hosts_of_broker: None,
             drained: BTreeMap::new(),
+            cluster: ClusterCheck::new(runtime_dir.cluster()),
         };
         client.connect_to_host(None)?;
         Ok(client)
@@ -249,7 +252,8 @@ impl BrokerClient {
     /// # Errors
     /// [`NetError::Zmq`]. Without a connection, the result is [`Sent::NoRoute`], not an error.
     pub fn say(&mut self, message: &Message) -> Result<Sent, NetError> {
-        let sent = self.link.send(message)?;
+        let named = self.cluster.with_name(message, self.other_host.is_some());
+        let sent = self.link.send(named.as_ref().unwrap_or(message))?;
         match sent {
             Sent::Done => (self.was_reached, self.unreachable_since) = (true, None),
             Sent::NoRoute => _ = self.unreachable_since.get_or_insert_with(clock::now),
@@ -337,9 +341,20 @@ impl BrokerClient {
         self.drained.values().flatten().collect()
     }
 
+    /// Returns a warning if a broker of another cluster has answered, once for each cluster.
+    pub fn take_cluster_warning(&mut self) -> Option<String> {
+        self.cluster.take_warning()
+    }
+
     /// Returns the next message of the connected broker; `None`: there is none.
     pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
-        let message = self.link.recv()?;
+        let mut message = self.link.recv()?;
+        while message
+            .as_ref()
+            .is_some_and(|message| self.cluster.take_greeting(message))
+        {
+            message = self.link.recv()?;
+        }
         if let Some(Message::Placement(placement)) = &message
             && placement.refusal == Some(RefusalReason::Leaving)
         {

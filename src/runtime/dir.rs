@@ -102,7 +102,7 @@ impl RuntimePath {
     }
 
     /// The cluster's name.
-    pub(super) fn cluster(&self) -> &str {
+    pub fn cluster(&self) -> &str {
         name_of(self.0.parent())
     }
 

@@ -525,3 +525,70 @@ fn a_broker_survives_idle_connections_to_its_port() {
         (0..CONNECTIONS).map(connect).collect()
     });
 }
+
+/// A layout was copied and renamed, but its addresses still lead to the original cluster.
+#[test]
+fn commands_that_reach_another_cluster_warn_with_both_names_and_still_work() {
+    let cluster = serving(&["alpha", "beta"], 1, "cat");
+    let copy = cluster.layout.with_file_name("copy.yaml");
+    let original = fs::read_to_string(&cluster.layout).expect("a layout");
+    fs::write(&copy, original.replace("cluster: default", "cluster: staging")).expect("a layout");
+    let guest = Host::of_cluster("laptop", &copy, None);
+    let commands: [&[&str]; 6] = [
+        &["client", "--on", "alpha", "hello"],
+        &["broadcast", "--patience", NEVER, "--to", "alpha/*", "x"],
+        &["ping", "alpha"],
+        &["reload", "alpha"],
+        &["drain", "alpha", "--force"],
+        &["resume", "alpha"],
+    ];
+    for command in commands {
+        let ended = guest.zhit(command).run().code(0);
+        let ended = ended.says(" of cluster default, but your layout is for cluster staging; ");
+        let warnings = ended.stderr_without_slow_notes().matches("your layout is for").count();
+        assert_eq!(warnings, 1, "{command:?}");
+    }
+    let logged = "belongs to cluster staging, but is connected to this broker of cluster default";
+    eventually("the broker's warning", || {
+        broker_log(&cluster.hosts[0]).contains(logged).then_some(())
+    });
+    assert_eq!(broker_log(&cluster.hosts[0]).matches(logged).count(), 1);
+    cluster.hosts[1]
+        .client(&["--on", "alpha", "hello"])
+        .run()
+        .code(0)
+        .quiet();
+    cluster.stop();
+}
+
+/// The timing is tested in `core/src/broker/mesh/tests/backoff.rs`.
+#[test]
+fn a_broker_keeps_few_sockets_for_hosts_that_are_down_and_finds_one_that_returns() {
+    const DOWN: usize = 300;
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
+    let mut text = fs::read_to_string(&cluster.layout).expect("a layout");
+    let network = addresses(&["unused"]).remove(0);
+    let (unused, _) = network.rsplit_once(':').expect("an address with a port");
+    text.extend((0..DOWN).map(|number| format!("  down{number}: {unused}:{}\n", 20_000 + number)));
+    fs::write(&cluster.layout, text).expect("a layout");
+    serve(&mut cluster.hosts[0], 1, "cat");
+    let alpha = &cluster.hosts[0];
+    eventually("beta to count as unreachable", || {
+        let ended = alpha.zhit(&["ping", "beta"]).run();
+        ended
+            .stderr_without_slow_notes()
+            .contains("has never answered")
+            .then_some(())
+    });
+    let descriptors = format!("/proc/{}/fd", alpha.elected_broker().expect("a broker"));
+    eventually("the broker to close most sockets", || {
+        (fs::read_dir(&descriptors).expect("a running broker").count() < DOWN * 2 / 3).then_some(())
+    });
+    serve(&mut cluster.hosts[1], 1, "cat");
+    eventually("alpha to reach beta", || {
+        broker_log(&cluster.hosts[0])
+            .contains("host beta is reachable")
+            .then_some(())
+    });
+    cluster.stop();
+}

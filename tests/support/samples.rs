@@ -261,6 +261,7 @@ fn opening() -> Vec<Sample> {
         trace: TraceId([7; 16]),
         needs_program: true,
         is_pinned: true,
+        cluster: "shop".into(),
         ..one_shot.clone()
     };
     vec![
@@ -628,6 +629,7 @@ fn orders() -> Vec<Sample> {
         by: "root on beta".into(),
         pool: Some("cad".into()),
         is_layout_only: true,
+        cluster: "shop".into(),
     };
     let managed = Managed {
         nonce: 7,

@@ -304,12 +304,14 @@ fn greeting() -> Greeting {
         interval_ms: 1000,
         liveness: 3,
         cannot_connect: true,
+        cluster: "shop".to_owned(),
     }
 }
 
 fn relay(path: ReturnPath, message: &Message) -> Message {
     Message::Relay(Relay {
         path,
+        cluster: "shop".to_owned(),
         ..Relay::to("beta", message)
     })
 }
@@ -320,6 +322,7 @@ fn relayed(note: &str, within: Option<Encoded>) -> Relay {
         path: path(),
         term: TERM,
         note: note.to_owned(),
+        cluster: String::new(),
         within,
     }
 }

@@ -138,6 +138,7 @@ mod tests {
                 interval_ms: 1000,
                 liveness: 3,
                 cannot_connect: false,
+                cluster: String::new(),
             };
             may_send(&access, &access[&key], &Message::Greet(greeting))
         };

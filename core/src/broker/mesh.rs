@@ -14,6 +14,7 @@ use std::time::Duration;
 use backoff::Backoff;
 use callers::Callers;
 
+use super::clusters::Clusters;
 use super::{Action, Config, Shared};
 use crate::protocol::head::MessageError;
 use crate::protocol::ids::{Incarnation, Peer, ReturnPath, Side, Term};
@@ -46,6 +47,13 @@ pub enum Notice {
     Expired(Duration),
     /// The host has a different layout.
     OtherLayout,
+    /// The sender, which is described instead of named, belongs to another cluster.
+    OtherCluster {
+        /// The cluster of this broker.
+        own: String,
+        /// The cluster in the sender's layout.
+        other: String,
+    },
     /// The host refuses this broker, for this reason.
     Refuses(String),
     /// This broker can connect to the host, but the host cannot connect to this one.
@@ -110,6 +118,7 @@ pub(super) struct Mesh {
     /// The hosts that are not parked.
     links: BTreeMap<String, Link>,
     backoff: Backoff,
+    clusters: Clusters,
     callers: Callers,
     news_at: Option<Moment>,
     /// The last NEWS of this broker, and when it was sent.
@@ -299,6 +308,7 @@ impl Mesh {
             interval_ms: milliseconds(self.news_period(config)),
             liveness: config.liveness,
             cannot_connect: false,
+            cluster: self.clusters.own.clone(),
         });
     }
 
@@ -358,6 +368,40 @@ impl Mesh {
         }
     }
 
+    pub(super) fn set_cluster(&mut self, cluster: &str) {
+        cluster.clone_into(&mut self.clusters.own);
+    }
+
+    /// Logs a message from another cluster, and tells a command which cluster it has reached. A broker learns that from the answer to
+    /// its GREET.
+    pub(super) fn compare_cluster(&mut self, shared: &mut Shared, from: Peer, message: &Message) {
+        let cluster = match message {
+            Message::Greet(greeting) => return self.compare_cluster_of_host(shared, greeting),
+            Message::Open(open) => &open.cluster,
+            Message::Manage(manage) => &manage.cluster,
+            Message::Relay(relay) => &relay.cluster,
+            _ => return,
+        };
+        if !self.clusters.is_other(cluster) {
+            return;
+        }
+        self.clusters.log(shared, "a command from another machine", cluster);
+        let sender = match message {
+            Message::Relay(relay) if !relay.path.0.is_empty() => self.sender_behind(shared.now, from, &relay.path),
+            _ => Some(from),
+        };
+        if let (Some(sender), Some(own_greeting)) = (sender, &self.own_greeting) {
+            shared.send(sender, Message::Greet(own_greeting.clone()));
+        }
+    }
+
+    fn compare_cluster_of_host(&mut self, shared: &mut Shared, greeting: &Greeting) {
+        if self.clusters.is_other(&greeting.cluster) {
+            self.clusters
+                .log(shared, &format!("host {}", greeting.host), &greeting.cluster);
+        }
+    }
+
     /// A listener of another machine wants to know the pools of this host, from now on.
     pub(super) fn on_watch(&mut self, shared: &mut Shared, from: Peer) {
         self.callers.record_message(shared.now, from).watches = true;
@@ -391,6 +435,7 @@ impl Mesh {
             path: ReturnPath(to.routing_id().to_vec()),
             term: config.term,
             note: String::new(),
+            cluster: String::new(),
             within: Some(message.encode()),
         };
         Some((self.callers.peer(number)?, Message::Relay(relayed)))
@@ -435,6 +480,9 @@ impl Mesh {
     /// Handles a message from another host's broker, on the connection that this broker made. After NEWS, returns the
     /// pools that the host serves.
     pub(super) fn on_host_message(&mut self, shared: &mut Shared, host: &str, message: Message) -> Vec<PoolNews> {
+        if let Message::Greet(greeting) = &message {
+            self.compare_cluster_of_host(shared, greeting);
+        }
         let now = shared.now;
         let Some(link) = self.links.get_mut(host) else {
             return Vec::new();
@@ -612,6 +660,7 @@ pub(super) fn undeliverable(host: String, path: ReturnPath, note: String) -> Mes
         path,
         term: Term(0),
         note,
+        cluster: String::new(),
         within: None,
     })
 }

@@ -49,6 +49,7 @@ impl PendingOpen {
             pool: open.pool.clone(),
             label: open.label.clone(),
             origin: open.origin.clone(),
+            cluster: String::new(),
             wanted_host: String::new(),
             packet: Packet::of_ack(open.packet.ack),
             owner: open.owner.clone(),

@@ -39,6 +39,7 @@ fn reveals(is_private: bool, from: Peer, message: Message) -> bool {
             path: ReturnPath(vec![1]),
             term: Term(1),
             note: String::new(),
+            cluster: String::new(),
             within: Some(question.encode()),
         }),
     };
@@ -92,6 +93,7 @@ fn a_private_pool_is_not_in_the_news() {
         interval_ms: 1000,
         liveness: 3,
         cannot_connect: false,
+        cluster: String::new(),
     });
     let revealed = [true, false].map(|is_private| reveals(is_private, peer("beta").public(), greeting.clone()));
     assert_eq!(revealed, [false, true]);

@@ -135,6 +135,13 @@ pub struct Open {
     /// client is not an operator.
     #[cbor(n(28), skip_if = "fields::is_default")]
     pub is_pinned: bool,
+    /// The cluster in the client's layout, if the broker is on another host; empty up to release 0.9.0.
+    #[cbor(
+        n(29),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<NAME_BYTES_MAX, _>"
+    )]
+    pub cluster: String,
 }
 
 /// Identifies a process, even if its number is used again.

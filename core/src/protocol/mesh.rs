@@ -7,13 +7,14 @@ use super::codec::Payload;
 use super::fields;
 use super::head::{Command, Encoded, Head, MessageError};
 use super::ids::{Incarnation, ReturnPath, Term};
-use super::limits::{FRAME_BYTES_MAX, POOLS_LISTED_MAX};
+use super::limits::{FRAME_BYTES_MAX, NAME_BYTES_MAX, POOLS_LISTED_MAX};
 use super::message::{Message, ServerState};
 
 /// Hash of a layout, to compare it with others.
 pub type LayoutDigest = [u8; 16];
 
-/// GREET: introduces a broker. The other broker answers with its own.
+/// GREET: introduces a broker. The other broker answers with its own. A broker also sends it to a command that names
+/// another cluster, before it answers that command.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Greeting {
     /// Name of the host.
@@ -37,6 +38,13 @@ pub struct Greeting {
     /// Whether the sender cannot connect to the receiver, which has made this connection.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub cannot_connect: bool,
+    /// Name of the broker's cluster; empty up to release 0.9.0.
+    #[cbor(
+        n(7),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<NAME_BYTES_MAX, _>"
+    )]
+    pub cluster: String,
 }
 
 /// NEWS: a broker's heartbeat for the brokers that have sent it GREET.
@@ -123,6 +131,13 @@ pub struct Relay {
     /// Why the message was not delivered; empty if it was.
     #[cbor(n(3), with = "fields::note")]
     pub note: String,
+    /// In a question: the cluster in the sender's layout; empty up to release 0.9.0.
+    #[cbor(
+        n(4),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<NAME_BYTES_MAX, _>"
+    )]
+    pub cluster: String,
     /// The message; `None` if `note` tells why it was not delivered.
     #[cbor(skip)]
     pub within: Option<Encoded>,

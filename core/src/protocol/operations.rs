@@ -30,6 +30,13 @@ pub struct Manage {
     /// Replace only the servers whose settings have changed. zhit 0.8.0 would replace all, so it never gets such an order.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub is_layout_only: bool,
+    /// The cluster in the command's layout, if the broker is on another host; empty up to release 0.9.0.
+    #[cbor(
+        n(7),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<NAME_BYTES_MAX, _>"
+    )]
+    pub cluster: String,
 }
 
 wire_enum! {

@@ -58,6 +58,7 @@ pub(crate) fn greeting(host: usize, hosts: usize) -> Greeting {
         interval_ms: news_interval(hosts).as_millis() as u32,
         liveness: 3,
         cannot_connect: false,
+        cluster: String::new(),
     }
 }
 

@@ -1,5 +1,6 @@
 mod backoff;
 mod clients;
+mod clusters;
 
 use std::collections::BTreeSet;
 
@@ -246,6 +247,7 @@ fn a_new_broker_is_noticed_and_late_messages_of_the_old_one_are_ignored() {
             path: peer("asker").to_path(),
             term: Term(10),
             note: String::new(),
+            cluster: String::new(),
             within: Some(PING.encode()),
         }),
     ] {
@@ -403,6 +405,7 @@ fn news_of(others: u32, span: Duration, mut each: impl FnMut(&mut Machine, Momen
         interval_ms: 1000,
         liveness: 3,
         cannot_connect: false,
+        cluster: String::new(),
     };
     let hosts = (0..others).map(|number| format!("h{number}"));
     machine.set_other_hosts(now, me.layout, hosts.clone());

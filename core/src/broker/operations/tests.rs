@@ -70,6 +70,7 @@ fn manage(order: Order) -> Manage {
         by: "ann".to_owned(),
         pool: None,
         is_layout_only: false,
+        cluster: String::new(),
     }
 }
 

@@ -28,6 +28,7 @@ fn greeting_of(host: &str, term: u64, others: usize) -> Message {
         interval_ms: milliseconds(INTERVAL * period_factor(others)),
         liveness: 3,
         cannot_connect: false,
+        cluster: String::new(),
     })
 }
 

@@ -1,0 +1,43 @@
+//! Notices messages from processes whose layout names another cluster, as after copying a layout without changing its ports.
+//!
+//! The broker still serves them, because a guest's layout may use any name.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Notice, Shared};
+use crate::protocol::Moment;
+
+/// How long the log stays quiet about a cluster after mentioning it.
+const LOG_PAUSE: Duration = Duration::from_secs(600);
+
+/// Most clusters that are logged within that time. Senders can invent names.
+const LOGGED_MAX: usize = 16;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Clusters {
+    /// The name of this broker's cluster; empty: unknown.
+    pub(super) own: String,
+    logged_at: BTreeMap<String, Moment>,
+}
+
+impl Clusters {
+    /// Whether a sender belongs to another cluster. Releases up to 0.9.0 send no name.
+    pub(super) fn is_other(&self, cluster: &str) -> bool {
+        !cluster.is_empty() && !self.own.is_empty() && cluster != self.own
+    }
+
+    /// Logs that `sender` belongs to another cluster, unless that cluster was logged recently.
+    pub(super) fn log(&mut self, shared: &mut Shared, sender: &str, cluster: &str) {
+        self.logged_at.retain(|_, at| shared.now.since(*at) < LOG_PAUSE);
+        if self.logged_at.len() >= LOGGED_MAX || self.logged_at.contains_key(cluster) {
+            return;
+        }
+        self.logged_at.insert(cluster.to_owned(), shared.now);
+        let notice = Notice::OtherCluster {
+            own: self.own.clone(),
+            other: cluster.to_owned(),
+        };
+        shared.log(sender, Some(notice));
+    }
+}

@@ -1,0 +1,77 @@
+//! Finds out whether the brokers that a command reaches belong to the cluster in its layout.
+//!
+//! Messages for other hosts carry the cluster's name. A broker of another cluster sends GREET with its own name before it answers.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use zhit_core::protocol::Message;
+use zhit_core::protocol::head::Command;
+use zhit_core::text::one_line;
+
+/// Most other clusters about which a process warns.
+const WARNINGS_MAX: usize = 16;
+
+pub(super) struct ClusterCheck {
+    own: String,
+    /// The other clusters that were reached.
+    reached: BTreeSet<String>,
+    warnings: VecDeque<String>,
+}
+
+impl ClusterCheck {
+    pub(super) fn new(own: &str) -> Self {
+        Self {
+            own: own.to_owned(),
+            reached: BTreeSet::new(),
+            warnings: VecDeque::new(),
+        }
+    }
+
+    /// A copy of the message with the cluster's name; `None`: it needs none. `is_remote`: it goes to another host's broker.
+    pub(super) fn with_name(&self, message: &Message, is_remote: bool) -> Option<Message> {
+        let needs_name = match message {
+            Message::Relay(_) => true,
+            Message::Open(_) | Message::Manage(_) => is_remote,
+            _ => false,
+        };
+        if !needs_name {
+            return None;
+        }
+        let mut named = message.clone();
+        match &mut named {
+            Message::Relay(relay) => relay.cluster.clone_from(&self.own),
+            Message::Open(open) => open.cluster.clone_from(&self.own),
+            Message::Manage(manage) => manage.cluster.clone_from(&self.own),
+            _ => {}
+        }
+        Some(named)
+    }
+
+    /// Returns whether this message is a broker's GREET, which needs no further handling.
+    pub(super) fn take_greeting(&mut self, message: &Message) -> bool {
+        match message {
+            Message::Greet(greeting) => self.on_reached(&greeting.host, &greeting.cluster),
+            Message::Relay(relay) if relay.command() == Some(Ok(Command::Greet)) => {
+                if let Some(Ok(Message::Greet(greeting))) = relay.message() {
+                    self.on_reached(&greeting.host, &greeting.cluster);
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn on_reached(&mut self, host: &str, cluster: &str) {
+        if self.reached.len() < WARNINGS_MAX && self.reached.insert(cluster.to_owned()) {
+            let (own, other) = (&self.own, one_line(cluster));
+            self.warnings.push_back(format!(
+                "reached host {host} of cluster {other}, but your layout is for cluster {own}; if these are different clusters, give \
+                 each its own ports, otherwise set cluster: {other} in your layout"
+            ));
+        }
+    }
+
+    pub(super) fn take_warning(&mut self) -> Option<String> {
+        self.warnings.pop_front()
+    }
+}
