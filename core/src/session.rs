@@ -5,7 +5,7 @@
 //!
 //! The machine is pure: its callers send the returned messages and read the clock. `phase.rs` has the phases,
 //! `exchange.rs` the requests and replies, `inbound.rs` the received messages, and `outbound.rs` the sent ones. `leaving.rs`
-//! gives up a host or slot.
+//! gives up a host or slot, and `closing.rs` ends the Hit of another client.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId, Timing, TraceId};
 
+mod closing;
 pub mod describe;
 mod direct;
 mod exchange;
@@ -455,6 +456,11 @@ impl Session {
         self.client == 0
     }
 
+    /// Whether the user sees the Hit's own request numbers, which earlier clients may have advanced.
+    const fn continues_numbering(&self) -> bool {
+        !self.is_opener() && !self.config.counts_from_one
+    }
+
     /// The user has not got the key of the Hit. If this client has opened the Hit, no other one can continue it, so it ends with this one.
     pub const fn on_key_missed(&mut self) {
         if self.is_opener() {
@@ -658,6 +664,9 @@ impl Session {
 
     /// Ends the Hit with an error, unless the client has all its replies already.
     fn lose(&mut self, why: Lost) {
+        if self.is_closing() {
+            return self.end(closing::outcome(&why));
+        }
         let has_all = self.is_finished() && self.answered() >= self.exchange.first_seq;
         self.end(if has_all && !self.is_holder() {
             Outcome::Done
@@ -737,7 +746,7 @@ impl Session {
         let due_at = match &self.phase {
             Phase::Asking(asking) => asking.waits_until(&self.config),
             Phase::Open(hit) if !hit.is_resuming && self.takes_packets() => self.exchange.replies.next_deadline(),
-            Phase::Open(_) | Phase::Holder => None,
+            Phase::Open(_) | Phase::Holder | Phase::Closing => None,
             Phase::Ended { .. } => return None,
         };
         let always = self.send_at.min(self.checked_at + self.config.interval);

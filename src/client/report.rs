@@ -28,6 +28,10 @@ const POOLS_NAMED_MAX: usize = 20;
 /// If the Hit has ended before the client has finished, explains why and returns the exit code.
 pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Option<Exit> {
     let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER, shell::zhit())?;
+    if exit == Exit::Success {
+        style::note(&format_args!("client: {text}"));
+        return Some(exit);
+    }
     let mut refusals: Vec<String> = broker.refusals().iter().cloned().collect();
     let mut causes = Vec::new();
     if exit == Exit::NoBroker && !refusals.is_empty() {
@@ -166,8 +170,8 @@ pub(super) fn describe_earlier_requests(left: Left, first: u64) -> Option<String
 
 /// Explains which requests may have run, if a signal ends the client.
 pub(super) fn explain_interruption(session: &Session) {
-    if session.is_outstanding() && session.ledger().maybe > 0 {
-        print_error(&format_args!("interrupted; {}", describe::ledger(session)));
+    if let Some(text) = describe::interruption(session) {
+        print_error(&text);
     }
 }
 

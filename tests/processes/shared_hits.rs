@@ -168,6 +168,25 @@ fn a_hold_survives_its_broker_but_not_its_worker() {
     host.stop();
 }
 
+/// Rule H5.
+#[test]
+fn commands_do_not_deny_the_requests_of_earlier_commands() {
+    let host = Host::with_script(
+        1,
+        &["--framing", "lines"],
+        "read -r line; echo $line; read -r line; exit 3",
+    );
+    let name = open(&host, &[]);
+    host.client(&["--hit", &name, "a"]).run().code(0).wrote("a\n");
+    host.client(&["--hit", &name, "b"]).run().code(1).says("exit 3");
+    wait_for_idle(&host);
+    let late = host.client(&["--hit", &name, "c"]).run().code(6);
+    late.says("; this command sent no request\n");
+    let closed = host.client(&["--close", &name]).run().code(6);
+    closed.says("; --close cannot see which requests ran");
+    host.stop();
+}
+
 #[test]
 fn separate_commands_can_open_use_and_close_a_hit() {
     let host = host_with_counter();

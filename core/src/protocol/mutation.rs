@@ -68,6 +68,18 @@ pub enum Rule {
     N6,
     /// A broker forwards OPENED although it has told the slot to end the unused Hit.
     N7,
+    /// A shared Hit ends when a client leaves it.
+    H1,
+    /// `--close` succeeds as soon as it has sent CLOSE.
+    H2,
+    /// A Hit outlives the process of its holder.
+    H3,
+    /// H3: a held Hit expires if no command uses it for the ttl.
+    IdleHold,
+    /// A client takes over a Hit that another one is still using.
+    H4,
+    /// A client of a shared Hit speaks as if there had been no earlier requests.
+    H5,
     /// A long computation counts as hung.
     A2,
     /// A process that was stopped itself judges others at once.

@@ -8,11 +8,15 @@ use crate::Exit;
 use crate::frame::Busy;
 use crate::protocol::limits::{SEQ_UNKNOWN, WAIT};
 use crate::protocol::message::{Closed, ClosedReason, RefusalReason};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::text::human::count;
 use crate::text::one_line;
 
+const NONE_ANSWERED: &str = "no request was answered";
+
 /// The exit code and the error message of an ended Hit; `None` if it succeeded or has not ended. `socket` is the path
-/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`.
+/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`. With [`Exit::Success`], the
+/// message is a warning.
 pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> Option<(Exit, String)> {
     if let Some(silence) = silent_worker(session) {
         let text = |what: &str| format!("{what}: {silence}; {}", ledger(session));
@@ -41,11 +45,19 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
             let text = "there is no such Hit here: it has ended, or never existed; open a new one";
             (Exit::Lost, text.to_owned())
         }
+        // Needed by: scripts for releases up to 0.9.0, in which `--close` succeeds as soon as it has sent CLOSE.
+        Outcome::Lost(why @ Lost::CloseUnconfirmed) => (Exit::Success, lost(why, zhit)),
         Outcome::Lost(why) => {
             let text = format!("the Hit was lost: {}; {}", lost(why, zhit), ledger(session));
             (Exit::Lost, text)
         }
     })
+}
+
+/// Explains which requests may have run, if a signal ends the client; `None`: no request is in doubt.
+pub fn interruption(session: &Session) -> Option<String> {
+    let is_in_doubt = session.is_outstanding() && session.ledger().maybe > 0;
+    is_in_doubt.then(|| format!("interrupted; {}", ledger(session)))
 }
 
 /// Names the worker of the Hit, if its broker reports that it is silent.
@@ -68,7 +80,7 @@ pub fn loss(end: &Closed) -> String {
         maybe: end.started,
         exact: has_read_requests(end.reason),
     };
-    format!("the Hit was lost: {why}; {}", results(&ledger))
+    format!("the Hit was lost: {why}; {}", results(&ledger, NONE_ANSWERED))
 }
 
 /// Whether the handler has certainly read the requests that its slot has given to it. This is unknown if the handler has ended.
@@ -82,20 +94,34 @@ pub fn ledger(session: &Session) -> String {
         return "--hold cannot see which requests ran, so check the result of each zhit client in the command"
             .to_owned();
     }
+    // Rule H5: earlier commands may have used the Hit.
+    let is_shared = session.continues_numbering() && !is_off(Rule::H5);
+    if is_shared && session.only_closes() {
+        return "--close cannot see which requests ran, so check the result of each command that used the Hit"
+            .to_owned();
+    }
+    if is_shared && session.slot().is_none() {
+        return "this command sent no request".to_owned();
+    }
     let all = session.ledger_for_user();
+    let none_answered = if is_shared && all.first > 1 {
+        "no request of this command was answered"
+    } else {
+        NONE_ANSWERED
+    };
     let next = all.maybe + 1;
     if session.is_complete() && next + session.number_offset() >= session.seq() {
-        return results(&all);
+        return results(&all, none_answered);
     }
-    format!("{}; request {next} and later never ran", results(&all))
+    format!("{}; request {next} and later never ran", results(&all, none_answered))
 }
 
 /// Lists which requests were answered, and which have run or may have run.
-fn results(all: &Ledger) -> String {
+fn results(all: &Ledger, none_answered: &str) -> String {
     let was = if all.first == all.answered { "was" } else { "were" };
     let ran = if all.exact { "ran" } else { "may have run" };
     let answered = requests(all.first, all.answered, &format!("{was} answered"));
-    let answered = answered.unwrap_or_else(|| "no request was answered".to_owned());
+    let answered = answered.unwrap_or_else(|| none_answered.to_owned());
     match requests(all.answered + 1, all.maybe, &format!("{ran} without a complete answer")) {
         Some(others) => format!("{answered}; {others}"),
         None => answered,
@@ -234,6 +260,10 @@ fn lost(why: &Lost, zhit: &str) -> String {
         Lost::Unconfirmed => {
             format!("no broker has confirmed whether a slot serves it; run {zhit} ping to see the brokers")
         }
+        Lost::CloseUnconfirmed => format!(
+            "cannot confirm that the Hit has ended: its slot has not acknowledged --close; if {zhit} ping --hits still lists it, \
+             close it again"
+        ),
         Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
         Lost::OldHost(host) => format!(
             "the broker or worker on {host} has an older release of zhit, without --server-speaks-first; restart them with this release"

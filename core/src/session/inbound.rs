@@ -86,7 +86,7 @@ impl Session {
         let is_mine = (opened.attach, opened.client) == (self.attach, self.client) && opened.attempt <= self.attempt;
         // The slot may have answered a newer attempt already.
         let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
-        if !is_mine || is_old || self.is_holder() {
+        if !is_mine || is_old || self.is_holder() || self.is_closing() {
             return;
         }
         if self.config.server_speaks_first && !opened.server_speaks_first && !self.is_open() {
@@ -171,6 +171,10 @@ impl Session {
         self.on_slot_message(now);
         if self.is_holder() {
             // The requests belong to other clients.
+        } else if self.is_closing() {
+            if matches!(working.state, WorkState::Ending | WorkState::Killing) {
+                self.end(Outcome::Done);
+            }
         } else if let Err(violation) = self.exchange.requests.on_ack(now, working.ack, false) {
             self.end_by_violation(&violation);
         } else if let Some(hit) = self.phase.open_hit_mut() {

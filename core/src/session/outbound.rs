@@ -33,6 +33,7 @@ impl Session {
                 self.update_direct(now, out);
             }
             Phase::Holder => self.keep_alive(now, out),
+            Phase::Closing => self.repeat_close(now, out),
             Phase::Ended { .. } => {}
         }
     }
@@ -255,6 +256,9 @@ impl Session {
 
     /// All replies have arrived: ends the Hit, leaves it, or starts to hold it. So the slot serves others while the user still reads.
     fn finish(&mut self, now: Moment, out: &mut Outbox) {
+        if self.only_closes() && !is_off(Rule::H2) {
+            return self.begin_closing(now, out);
+        }
         let reason = match self.config.leave {
             Leave::Close => CloseReason::Done,
             Leave::Detach | Leave::Keep | Leave::Hold => CloseReason::Detached,

@@ -72,6 +72,8 @@ pub enum Lost {
     Silence(Duration),
     /// No broker answered whether an OPEN has a slot.
     Unconfirmed,
+    /// `--close` has sent CLOSE, but has not learned that the Hit has ended.
+    CloseUnconfirmed,
     /// The slot broke the protocol.
     Violation(String),
     /// The broker or worker on this host has an older release, which does not know servers that speak first. Nothing ran.

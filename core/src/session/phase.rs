@@ -3,8 +3,9 @@
 //! | phase | data | ends when |
 //! |---|---|---|
 //! | `Asking` | the step (ask, wait in the queue, or withdraw), the OPENs that may have got a slot, why there is none yet, and since when the client waits | a slot answers: `Open`; the client has waited too long: `Ended` |
-//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; since when the oldest request waits for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Holder` with `--hold`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
+//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; since when the oldest request waits for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Holder` with `--hold`, `Closing` with `--close`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
 //! | `Holder` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user ends it, or the slot: `Ended` |
+//! | `Closing` | none: the client repeats CLOSE (rule H2) | the slot or the broker confirms the end, or both stay silent: `Ended` |
 //! | `Ended` | how the Hit has ended, and which requests have run | |
 //!
 //! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, since when the
@@ -27,6 +28,8 @@ pub(super) enum Phase {
     Open(Box<OpenHit>),
     /// The client has finished, and keeps the Hit for others.
     Holder,
+    /// The client has told the slot to end the Hit, and waits for the confirmation.
+    Closing,
     /// The client knows how the Hit has ended. There may still be replies to read.
     Ended { outcome: Outcome, ledger: Ledger },
 }

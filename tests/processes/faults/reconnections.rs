@@ -184,6 +184,20 @@ fn a_queued_client_that_misses_its_slot_gets_another_one() {
     site.cluster.stop();
 }
 
+/// Rule H2.
+#[test]
+fn close_ends_the_hit_even_if_its_first_order_is_lost() {
+    // The start of CLOSE: the magic, the version and the command.
+    let site = Site::new("cat", "ZH\x02\x37");
+    let name = site.alpha().client(&["--open", "--ttl", NEVER]).run().code(0).text();
+    let command = site.web.client(&["--close", name.trim_end(), "--wait", NEVER]).start();
+    site.catch().close();
+    site.reopen();
+    command.wait().code(0);
+    site.wait_until_idle();
+    site.cluster.stop();
+}
+
 /// Rule N5.
 #[test]
 fn close_succeeds_if_its_first_answer_is_lost() {

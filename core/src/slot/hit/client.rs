@@ -133,6 +133,7 @@ impl Hit {
                 self.replies.on_ack(now, *ack, false)?;
                 match reason {
                     CloseReason::Done | CloseReason::Abandoned => self.end(ClosedReason::Done, String::new(), out),
+                    CloseReason::Detached if is_off(Rule::H1) => self.end(ClosedReason::Done, String::new(), out),
                     CloseReason::Detached => self.detach(out),
                     CloseReason::CancelRequest => {
                         if let Phase::Running(request) = &mut self.phase
@@ -229,7 +230,7 @@ impl Hit {
             };
             self.change_route(now, None, &open)?;
         } else if reattach.attach > self.opened.attach
-            && (client.has_left || now.since(client.last_message_at) >= silence_limit)
+            && (client.has_left || now.since(client.last_message_at) >= silence_limit || is_off(Rule::H4))
         {
             out.push(Action::Record(Step::Attached(reattach.attach)));
             self.detach(out);
@@ -347,7 +348,7 @@ impl Hit {
     /// has left the Hit to other clients.
     pub fn on_process_ended(&mut self, out: &mut Vec<Action>) {
         let is_its_client = self.opened.client == 0 && !self.client.has_left;
-        if self.has_holder() || is_its_client {
+        if (self.has_holder() && !is_off(Rule::H3)) || is_its_client {
             self.end(ClosedReason::HolderGone, String::new(), out);
         }
     }
@@ -381,8 +382,13 @@ impl Hit {
 
     /// When the Hit ends unless its holder sends something, or its client, if there is no holder.
     fn expires_at(&self) -> Option<Moment> {
-        let client = Some(self.client.ttl_from).filter(|_| !self.has_holder());
-        Some(client.or(self.holder_heard_at)? + self.silence_max())
+        let is_held = self.has_holder() && !is_off(Rule::IdleHold);
+        let silent_since = if is_held {
+            self.holder_heard_at?
+        } else {
+            self.client.ttl_from
+        };
+        Some(silent_since + self.silence_max())
     }
 
     /// How long the client or holder may be silent. A listener passes its page at once, unless it is stopped. It has more pages in the
