@@ -1,14 +1,19 @@
-//! The simulator of Hits on several hosts (rules O3, O6 and N1 to N7). Connections break, hold messages back, or deliver them after
-//! their client has moved on. Processes stall, round trips take up to 400 ms, and operators repeat their orders.
+//! The simulator of Hits on several hosts (rules O3, O6, O8, R1, N1 to N7 and H1 to H5). Connections break, hold messages back, or
+//! deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and operators repeat their orders.
+//! Clients take either route, and scripts share Hits through `--open`, `--hit`, `--close` and `--hold`.
 //!
 //! Brokers, slots and sessions are the program's own state machines.
 
+mod account;
+mod books;
+mod broker;
 mod client;
-mod host;
 mod judge;
 mod network;
 mod operator;
 mod plan;
+mod script;
+mod worker;
 mod world;
 
 use plan::Plan;
@@ -17,6 +22,10 @@ use crate::support::seeds::Simulator;
 
 const FAULTS: Simulator = Simulator {
     run: |seed, is_traced| world::run(Plan::with_faults(seed), is_traced),
+};
+
+const EVERY_USAGE: Simulator = Simulator {
+    run: |seed, is_traced| world::run(Plan::with_every_usage(seed), is_traced),
 };
 
 const UNPLUGGED: Simulator = Simulator {
@@ -29,6 +38,11 @@ fn every_seed_keeps_its_hits_if_nothing_dies() {
 }
 
 #[test]
+fn every_way_to_use_a_hit_gives_a_true_account() {
+    EVERY_USAGE.run_seeds(1000);
+}
+
+#[test]
 fn pages_leave_an_unplugged_host() {
     UNPLUGGED.run_seeds(300);
 }
@@ -36,6 +50,7 @@ fn pages_leave_an_unplugged_host() {
 #[test]
 fn a_seed_replays_identically() {
     FAULTS.check_determinism(10);
+    EVERY_USAGE.check_determinism(10);
 }
 
 #[test]
@@ -46,5 +61,24 @@ fn each_missing_rule_is_noticed() {
     UNPLUGGED.check_that_seeds_notice(Rule::O3);
     for rule in [Rule::N1, Rule::N2, Rule::N3, Rule::N4, Rule::N5, Rule::N6, Rule::N7] {
         FAULTS.check_that_seeds_notice(rule);
+    }
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
+    use zhit_core::protocol::mutation::Rule;
+
+    for rule in [
+        Rule::H1,
+        Rule::H2,
+        Rule::H3,
+        Rule::IdleHold,
+        Rule::H4,
+        Rule::H5,
+        Rule::O8,
+        Rule::R1,
+    ] {
+        EVERY_USAGE.check_that_seeds_notice(rule);
     }
 }

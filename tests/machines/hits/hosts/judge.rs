@@ -1,129 +1,280 @@
-//! Compares what clients and operators were told with what has happened.
+//! Compares what clients and operators were told with what has happened. `account.rs` does the same for the text that users read.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use zhit_core::protocol::limits::{INTERVAL, TTL};
-use zhit_core::protocol::message::EndResult;
-use zhit_core::protocol::{Attach, HitKey, Moment};
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, TTL};
+use zhit_core::protocol::message::{ClosedReason, EndResult};
 use zhit_core::session::{Lost, Outcome};
 
+use super::account::last_words;
+use super::books::{Books, Request, Run};
 use super::client::Client;
 use super::operator::Operator;
-use super::plan::{Plan, Trouble};
-use crate::support::seeds::{BrokenPromise, require};
+use super::plan::{Plan, Trouble, Usage};
+use crate::support::seeds::{BrokenPromise, Verdict, require};
 
 /// A page must be on another host this long after it has asked the unplugged one.
 const MOVED_WITHIN: Duration = Duration::from_millis(1100);
 
-#[derive(Default)]
-pub(super) struct Books {
-    /// The requests of each Hit that a slot has started, in their order.
-    pub(super) started: BTreeMap<HitKey, Vec<u64>>,
-    /// The Hits that a broker has ended for an operator.
-    pub(super) closed: BTreeSet<HitKey>,
-    /// The attach number of the first OPEN of each Hit that a host has got since the faults ended, and when it arrived.
-    pub(super) asked: BTreeMap<(usize, HitKey), (Attach, Moment)>,
-    /// The Hits for which a slot has waited out the ttl, although their client had returned to its host.
-    stranded: BTreeSet<HitKey>,
+/// A client that has ended, and the facts about its Hit.
+pub(super) struct Case<'a> {
+    pub(super) plan: &'a Plan,
+    books: &'a Books,
+    index: usize,
+    pub(super) client: &'a Client,
+    outcome: &'a Outcome,
+    pub(super) ended_at: Moment,
+    /// All clients of the Hit, including this one. The first one has opened it.
+    pub(super) sharers: Vec<&'a Client>,
+    /// The runs of the Hit, and those among them that this client has requested.
+    pub(super) runs: &'a [Run],
+    pub(super) own_runs: Vec<Run>,
 }
 
-impl Books {
-    /// A slot of this host has given up waiting for the client with this attach number.
-    pub(super) fn on_expired(&mut self, now: Moment, host: usize, key: HitKey, attach: Attach) {
-        let has_returned =
-            |(later, at): &(Attach, Moment)| *later > attach && (INTERVAL..TTL).contains(&now.since(*at));
-        if self.asked.get(&(host, key)).is_some_and(has_returned) {
-            self.stranded.insert(key);
+impl<'a> Case<'a> {
+    pub(super) fn new(plan: &'a Plan, books: &'a Books, clients: &'a [Client], index: usize) -> Self {
+        let client = &clients[index];
+        let key = client.plan.key;
+        let runs = books.runs.get(&key).map_or(&[][..], Vec::as_slice);
+        Self {
+            plan,
+            books,
+            index,
+            client,
+            outcome: client.session.outcome().expect("the client has ended"),
+            ended_at: client.ended_at.expect("the client has ended"),
+            sharers: clients.iter().filter(|other| other.plan.key == key).collect(),
+            runs,
+            own_runs: runs.iter().filter(|run| run.request.client == index).copied().collect(),
         }
     }
 
-    /// Checks the promises to a client that has ended, and to the operator who closes its Hit. Returns its result, for the tally.
-    pub(super) fn judge(
-        &self,
-        plan: &Plan,
-        client: &Client,
-        operator: Option<&Operator>,
-    ) -> Result<&'static str, BrokenPromise> {
-        let (key, ledger) = (client.plan.key, client.session.ledger());
-        let (outcome, ended_at) = client
-            .session
-            .outcome()
-            .zip(client.ended_at)
-            .expect("the client has ended");
-        let runs = self.started.get(&key).map_or(&[][..], Vec::as_slice);
-        let (started, took) = (runs.len() as u64, ended_at.since(client.plan.starts_at));
-        let check = |holds, promise| {
-            require(holds, promise, || {
-                format!(
-                    "{:?}, {key:?}: {outcome:?} after {took:?}, {ledger:?}, started {runs:?}",
-                    plan.trouble
-                )
-            })
-        };
-        let has_no_slot = matches!(outcome, Outcome::NoSlot(_) | Outcome::NoBroker);
-        check(runs.iter().copied().eq(1..=started), "no request runs twice")?;
-        check(
-            started <= ledger.maybe && !(has_no_slot && started > 0),
+    /// Checks the promises to the client, and to the operator who closes its Hit. Returns its result, for the tally.
+    pub(super) fn judge(&self, operator: Option<&Operator>) -> Result<&'static str, BrokenPromise> {
+        self.check_runs()?;
+        self.check_ledger()?;
+        self.check_account()?;
+        if self.plan.trouble != Trouble::Deaths {
+            self.check_knowledge(operator)?;
+            self.check_end_of_hit()?;
+        }
+        self.check_outcome()?;
+        Ok(match self.outcome {
+            _ if self.is_done() => "done",
+            _ if self.client.ended_by.is_some() => "signal",
+            Outcome::Deadline => "deadline",
+            _ if self.has_no_slot() => "no slot",
+            _ if self.is_closed() => "closed by an operator",
+            _ if self.is_superseded() => "superseded",
+            _ => "lost",
+        })
+    }
+
+    pub(super) fn check(&self, holds: bool, promise: &'static str) -> Verdict {
+        require(holds, promise, || {
+            let Self {
+                index,
+                client,
+                outcome,
+                runs,
+                ..
+            } = self;
+            format!(
+                "{:?}, client {index} ({:?}) of {:?}: {outcome:?} after {:?}, {:?}, says {:?}, runs {runs:?}",
+                self.plan.trouble,
+                client.plan.usage,
+                client.plan.key,
+                self.took(),
+                client.session.ledger(),
+                last_words(client),
+            )
+        })
+    }
+
+    fn took(&self) -> Duration {
+        self.ended_at.since(self.client.plan.starts_at)
+    }
+
+    fn is_done(&self) -> bool {
+        *self.outcome == Outcome::Done || (self.client.is_released && *self.outcome == Outcome::Abandoned)
+    }
+
+    const fn has_no_slot(&self) -> bool {
+        matches!(self.outcome, Outcome::NoSlot(_) | Outcome::NoBroker)
+    }
+
+    const fn is_superseded(&self) -> bool {
+        matches!(self.outcome, Outcome::Lost(Lost::Closed(ClosedReason::Superseded, _)))
+    }
+
+    /// Whether an operator has closed the Hit.
+    fn is_closed(&self) -> bool {
+        self.books.closed.contains(&self.client.plan.key)
+    }
+
+    /// When the slot ended the Hit.
+    pub(super) fn hit_ended_at(&self) -> Option<Moment> {
+        let place = (self.sharers[0].host()?, self.client.plan.key);
+        self.books.ended_at.get(&place).copied()
+    }
+
+    /// The other commands of the script that ran at the same time as this client.
+    fn rivals(&self) -> impl Iterator<Item = &&Client> {
+        self.sharers[1..].iter().filter(|other| {
+            let overlaps = other.plan.starts_at <= self.ended_at && other.ended_at >= Some(self.client.plan.starts_at);
+            overlaps && !std::ptr::eq(**other, self.client)
+        })
+    }
+
+    fn check_runs(&self) -> Verdict {
+        let indexes = self.own_runs.iter().map(|run| run.request.index);
+        self.check(indexes.eq(0..self.own_runs.len()), "no request runs twice")?;
+        let is_one_series = self.runs.is_sorted_by(|a, b| a.seq < b.seq && a.slot == b.slot);
+        self.check(
+            is_one_series,
+            "the requests of a Hit run in one slot, in the order of their numbers",
+        )?;
+        let first = self.client.session.ledger().first;
+        let is_numbered = |run: &Run| run.seq == first + run.request.index as u64;
+        self.check(
+            self.own_runs.iter().all(is_numbered),
+            "O8: client and slot agree on the number of each request",
+        )?;
+        let replies = self.client.replies.iter().map(|(request, _)| *request);
+        let expected = (0..self.client.replies.len()).map(|index| Request {
+            client: self.index,
+            index,
+        });
+        self.check(
+            replies.eq(expected),
+            "O8: a client gets the replies to its own requests",
+        )
+    }
+
+    /// How many of the client's requests are answered, and how many may have run, according to its ledger.
+    fn counts(&self) -> [usize; 2] {
+        let ledger = self.client.session.ledger();
+        [ledger.answered, ledger.maybe].map(|seq| (seq + 1 - ledger.first) as usize)
+    }
+
+    fn check_ledger(&self) -> Verdict {
+        let ([answered, maybe], started) = (self.counts(), self.own_runs.len());
+        self.check(
+            started <= maybe && !(self.has_no_slot() && started > 0),
             "a request that has started may have run",
         )?;
-        check(
-            ledger.answered <= started && (!ledger.exact || ledger.maybe == started),
+        let is_exact = self.client.session.ledger().exact;
+        self.check(
+            answered == self.client.replies.len() && answered <= started && (!is_exact || maybe == started),
             "exact numbers are exact",
         )?;
+        let has_all = answered == self.client.plan.requests.len();
+        self.check(has_all || !self.is_done(), "a client that succeeds has all its replies")
+    }
 
-        let (is_done, is_closed) = (*outcome == Outcome::Done, self.closed.contains(&key));
-        if plan.trouble != Trouble::Deaths {
-            // Without any answer, a client cannot learn what the others know.
-            let is_unanswered = matches!(
-                outcome,
-                Outcome::Deadline | Outcome::Lost(Lost::Silence(_) | Lost::Unconfirmed)
-            );
-            check(
-                is_unanswered || ledger.maybe == started,
-                "a client is told that its request never started",
-            )?;
-            let is_told = operator.is_some_and(|operator| operator.result == Some(EndResult::Ending));
-            check(
-                is_told == is_closed,
-                "N5: an operator learns whether the order has ended the Hit",
-            )?;
+    /// What the slot or the broker knows must reach the client and the operator.
+    fn check_knowledge(&self, operator: Option<&Operator>) -> Verdict {
+        // Without any answer, a client cannot learn what the others know.
+        let is_unanswered = matches!(
+            self.outcome,
+            Outcome::Abandoned
+                | Outcome::Deadline
+                | Outcome::Lost(Lost::Silence(_) | Lost::Unconfirmed | Lost::NoDirect(_))
+        );
+        // Slots and brokers keep the numbers of the last client only.
+        let may_be_replaced = self.rivals().next().is_some();
+        let [_, maybe] = self.counts();
+        self.check(
+            is_unanswered || may_be_replaced || maybe == self.own_runs.len(),
+            "a client is told that its request never started",
+        )?;
+        if operator.is_none() && self.client.plan.usage != Usage::Own {
+            return Ok(());
         }
-        match plan.trouble {
+        let is_told = operator.is_some_and(|operator| operator.result == Some(EndResult::Ending));
+        self.check(
+            is_told == self.is_closed(),
+            "N5: an operator learns whether the order has ended the Hit",
+        )
+    }
+
+    /// `--close` and the end of a holder free the slot.
+    fn check_end_of_hit(&self) -> Verdict {
+        let (session, plan) = (&self.client.session, &self.client.plan);
+        let has_ended_within = |span| {
+            let until = self.ended_at.max(self.plan.heals_at) + span;
+            self.hit_ended_at().is_some_and(|at| at <= until)
+        };
+        match plan.usage {
+            Usage::Close if self.is_done() => {
+                self.check(has_ended_within(INTERVAL), "H2: if --close succeeds, the Hit ends")
+            }
+            Usage::Hold if session.slot().is_some() => {
+                // A slot cannot watch a process on another machine.
+                let span = if plan.home == self.client.host() {
+                    INTERVAL
+                } else {
+                    TTL + INTERVAL
+                };
+                self.check(has_ended_within(span), "H3: a Hit ends with its holder")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a signal, a crash, an operator or the script itself has given the client a reason to fail.
+    fn has_excuse(&self) -> bool {
+        let opener = self.sharers[0];
+        let is_holder_gone = opener.plan.usage == Usage::Hold && opener.ended_by.is_some();
+        let is_closed_by_script = self.rivals().any(|other| other.plan.usage == Usage::Close);
+        // A client can be replaced only if a fault has silenced it (rule H4).
+        let has_faults = self.plan.connection_faults + self.plan.stalls > 0.0 || self.plan.firewall_at.is_some();
+        let is_replaced = self.is_superseded() && has_faults && self.rivals().next().is_some();
+        self.client.ended_by.is_some()
+            || self.books.crashed.contains(&self.client.plan.key)
+            || self.is_closed()
+            || is_holder_gone
+            || is_closed_by_script
+            || is_replaced
+    }
+
+    fn check_outcome(&self) -> Verdict {
+        let (plan, took, is_done) = (&self.client.plan, self.took(), self.is_done());
+        match self.plan.trouble {
             Trouble::Brief => {
-                check(
-                    !self.stranded.contains(&key),
+                self.check(
+                    !self.books.stranded.contains(&plan.key),
                     "N2: a client that returns frees the slot that it has left",
                 )?;
-                let has_waited_enough = client.plan.wait.is_some_and(|wait| wait <= took.min(TTL));
-                let has_given_up = has_waited_enough && (has_no_slot || *outcome == Outcome::Lost(Lost::Unconfirmed));
-                check(
-                    is_done || is_closed || has_given_up,
+                let has_waited_enough = plan.wait.is_some_and(|wait| wait <= took.min(TTL));
+                let is_unanswered = matches!(self.outcome, Outcome::Lost(Lost::Unconfirmed | Lost::NoDirect(Some(_))));
+                let has_given_up = has_waited_enough && (self.has_no_slot() || is_unanswered);
+                let has_warned = *self.outcome == Outcome::Lost(Lost::CloseUnconfirmed) && took >= INTERVAL * LIVENESS;
+                self.check(
+                    is_done || has_given_up || has_warned || self.has_excuse(),
                     "if nothing dies and no limit is reached, no Hit is lost",
-                )?;
+                )
             }
             Trouble::StoppedWorker => {
-                let is_late =
-                    *outcome == Outcome::Deadline && client.plan.timeout.is_some_and(|timeout| timeout <= took);
-                check(
-                    is_done || is_late,
+                let is_late = *self.outcome == Outcome::Deadline && plan.timeout.is_some_and(|timeout| timeout <= took);
+                // `--close` must not hang, and `--route direct` has its own limit.
+                let may_give_up =
+                    plan.usage == Usage::Close || matches!(self.outcome, Outcome::Lost(Lost::NoDirect(Some(_))));
+                self.check(
+                    is_done || is_late || may_give_up || self.has_excuse(),
                     "N6: a Hit waits for its stopped worker until its deadline",
-                )?;
+                )
             }
             // The unplugged host may have run this request.
-            Trouble::Unplugged(host, _) if client.host() == Some(host) && ledger.maybe > 0 && !is_done => {}
-            Trouble::Unplugged(..) => {
-                check(is_done, "O3: a page that has not begun gets a slot of another host")?;
-                check(took <= MOVED_WITHIN, "a page moves to another host soon")?;
+            Trouble::Unplugged(host, _) if self.client.host() == Some(host) && self.counts()[1] > 0 && !is_done => {
+                Ok(())
             }
-            Trouble::Long | Trouble::Deaths => {}
+            Trouble::Unplugged(..) => {
+                self.check(is_done, "O3: a page that has not begun gets a slot of another host")?;
+                self.check(took <= MOVED_WITHIN, "a page moves to another host soon")
+            }
+            Trouble::Long | Trouble::Deaths => Ok(()),
         }
-        Ok(match outcome {
-            Outcome::Done => "result: done",
-            Outcome::Deadline => "result: deadline",
-            _ if has_no_slot => "result: no slot",
-            _ if is_closed => "result: closed by an operator",
-            _ => "result: lost",
-        })
     }
 }

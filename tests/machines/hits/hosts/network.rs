@@ -33,12 +33,15 @@ pub(super) type Line = usize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Caller,
-    Broker,
+    /// A broker, or a slot with its own socket.
+    Callee,
 }
 
 struct Connection {
     caller: Process,
     host: usize,
+    /// On the direct route, the index of the slot in its worker.
+    slot: Option<usize>,
     is_local: bool,
     up_at: Moment,
     /// For each end: when it closes the connection, and when its last message arrives.
@@ -98,9 +101,15 @@ impl Network {
 
     /// Makes a new connection to the broker of a host.
     pub(super) fn connect(&mut self, caller: Process, host: usize, is_local: bool) -> Line {
+        self.connect_to(caller, host, None, is_local)
+    }
+
+    /// Makes a new connection to a slot of a host, or else to its broker.
+    pub(super) fn connect_to(&mut self, caller: Process, host: usize, slot: Option<usize>, is_local: bool) -> Line {
         self.connections.push(Connection {
             caller,
             host,
+            slot,
             is_local,
             up_at: self.now + self.handshake() * u32::from(!is_local),
             closed_at: [NEVER; 2],
@@ -114,12 +123,13 @@ impl Network {
         let Connection {
             caller,
             host,
+            slot,
             is_local,
             closed_at,
             ..
         } = self.connections[*line];
         if closed_at[End::Caller as usize] <= self.now {
-            *line = self.connect(caller, host, is_local);
+            *line = self.connect_to(caller, host, slot, is_local);
         }
         self.connections[*line].up_at <= self.now && !self.is_unplugged(*line, NOTICED_AFTER)
     }
@@ -127,18 +137,33 @@ impl Network {
     /// The caller closes the connection. What it has sent still arrives.
     pub(super) fn hang_up(&mut self, line: Line) {
         let connection = &mut self.connections[line];
-        let read_at = connection.busy_until[End::Broker as usize].max(self.now);
-        connection.closed_at = [self.now, read_at.min(connection.closed_at[End::Broker as usize])];
+        let read_at = connection.busy_until[End::Callee as usize].max(self.now);
+        connection.closed_at = [self.now, read_at.min(connection.closed_at[End::Callee as usize])];
     }
 
     /// The broker of this host has died, and its connections with it.
     pub(super) fn on_broker_died(&mut self, host: usize) {
+        let is_its = |connection: &Connection| connection.host == host && connection.slot.is_none();
         let connections = &mut self.connections;
-        for connection in connections.iter_mut().filter(|connection| connection.host == host) {
+        for connection in connections.iter_mut().filter(|connection| is_its(connection)) {
             connection.closed_at = [self.now; 2];
         }
         self.under_way
-            .retain(|_, next| next.to == End::Caller || connections[next.line].host != host);
+            .retain(|_, next| next.to == End::Caller || !is_its(&connections[next.line]));
+    }
+
+    /// The worker of this host has died, and its connections with it. Only clients still get its last messages.
+    pub(super) fn on_worker_died(&mut self, host: usize) {
+        let is_its = |connection: &Connection| {
+            connection.caller == Process::Worker(host) || (connection.host == host && connection.slot.is_some())
+        };
+        let connections = &mut self.connections;
+        for connection in connections.iter_mut().filter(|connection| is_its(connection)) {
+            let read_at = connection.busy_until[End::Caller as usize].max(self.now);
+            connection.closed_at = [read_at.min(connection.closed_at[End::Caller as usize]), self.now];
+        }
+        self.under_way
+            .retain(|_, next| next.to == End::Caller || !is_its(&connections[next.line]));
     }
 
     pub(super) fn peer(&self, line: Line) -> Peer {
@@ -154,10 +179,23 @@ impl Network {
         self.connections[line].host
     }
 
+    /// The slot that a direct connection leads to.
+    pub(super) fn slot(&self, line: Line) -> Option<usize> {
+        self.connections[line].slot
+    }
+
+    /// Whether a firewall silently drops the messages of this connection.
+    fn is_filtered(&self, line: Line) -> bool {
+        let connection = &self.connections[line];
+        let is_active = self.plan.firewall_at.is_some_and(|at| at <= self.now);
+        is_active && connection.slot.is_some() && !connection.is_local
+    }
+
     pub(super) fn process(&self, line: Line, end: End) -> Process {
         match end {
             End::Caller => self.connections[line].caller,
-            End::Broker => Process::Broker(self.host(line)),
+            End::Callee if self.slot(line).is_some() => Process::Worker(self.host(line)),
+            End::Callee => Process::Broker(self.host(line)),
         }
     }
 
@@ -205,6 +243,7 @@ impl Network {
         let may_fail = !is_local && matches!(caller, Process::Client(_) | Process::Operator(_));
         if closed_at[to as usize] <= self.now
             || self.is_unplugged(line, Duration::ZERO)
+            || self.is_filtered(line)
             || (may_fail && self.disturb(line, to, &message))
         {
             return true;
@@ -222,7 +261,10 @@ impl Network {
     fn disturb(&mut self, line: Line, to: End, message: &Message) -> bool {
         // Most can go wrong while a request is on its way without a slot.
         let has_request = matches!(message, Message::Open(open) if !open.packet.segments.is_empty());
-        let percent = self.plan.connection_faults * if has_request { 3.0 } else { 1.0 };
+        let mut percent = self.plan.connection_faults * if has_request { 3.0 } else { 1.0 };
+        if let Message::Close(_) = message {
+            percent += self.plan.close_faults;
+        }
         let Some(until) = self.draw_fault(percent) else {
             return false;
         };

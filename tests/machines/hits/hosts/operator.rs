@@ -47,7 +47,7 @@ impl Operator {
     pub(super) fn tick(&mut self, network: &mut Network) {
         if self.result.is_none() && self.ask_at <= network.now && network.keep_up(&mut self.line) {
             self.ask_at = network.now + ASK_AGAIN_AFTER;
-            network.send(self.line, End::Broker, self.order.clone());
+            network.send(self.line, End::Callee, self.order.clone());
         }
     }
 }

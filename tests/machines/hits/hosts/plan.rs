@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use zhit_core::protocol::limits::TTL;
+use zhit_core::protocol::route::Routing;
 use zhit_core::protocol::{HitKey, Moment};
 
 use crate::support::rng::Rng;
@@ -12,6 +14,15 @@ pub(super) const START: Moment = Moment::from_micros(100_000_000);
 
 /// By then, all slots have registered, and the brokers know each other.
 pub(super) const READY: Moment = Moment::from_micros(103_500_000);
+
+/// The ttl of `--open`. It outlasts a script's longest pause together with brief faults.
+pub(super) const TTL_OF_OPEN: Duration = Duration::from_secs(40);
+
+/// Enough for each client to leave a slot waiting for the ttl.
+const FINISH_WITHIN: Duration = Duration::from_secs(150);
+
+/// Enough for all scripts to take turns at one slot, and to leave it waiting for the ttl.
+const SCRIPTS_FINISH_WITHIN: Duration = Duration::from_secs(400);
 
 pub(super) fn host_number(name: &str) -> usize {
     HOSTS.iter().position(|host| *host == name).expect("a known host")
@@ -31,9 +42,43 @@ pub(super) enum Trouble {
     Unplugged(usize, Moment),
 }
 
+/// How a client uses its Hit. Except for `Own`, these are the flags of `zhit client`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Usage {
+    #[default]
+    Own,
+    Open,
+    Hold,
+    Hit,
+    Close,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Signal {
+    Interrupt,
+    Kill,
+}
+
+/// A command of a script that shares a Hit.
+#[derive(Clone, Debug)]
+pub(super) struct Command {
+    /// Whether it starts without waiting for the earlier commands to exit.
+    pub(super) overlaps: bool,
+    /// How long the script sleeps before it.
+    pub(super) pause: Duration,
+    /// The script fills in the Hit and the start time.
+    pub(super) client: ClientPlan,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClientPlan {
     pub(super) key: HitKey,
+    pub(super) usage: Usage,
+    pub(super) routing: Routing,
+    /// With `--open` and `--hold`, the commands that use the Hit.
+    pub(super) commands: Vec<Command>,
+    /// A signal, and how long after its start the client gets it.
+    pub(super) signal: Option<(Signal, Duration)>,
     /// `None`: its machine has no broker.
     pub(super) home: Option<usize>,
     /// `--on`
@@ -62,8 +107,17 @@ pub(super) struct Plan {
     /// The chance in percent that a message meets a fault of its connection, and that its receiver stalls.
     pub(super) connection_faults: f64,
     pub(super) stalls: f64,
+    /// The additional chance that CLOSE meets a fault. It is the last message of most clients, so nothing else makes up for its loss.
+    pub(super) close_faults: f64,
+    /// The chance in percent that a handler crashes instead of answering, which ends its Hit.
+    pub(super) crashes: f64,
+    pub(super) do_workers_die: bool,
+    /// From then on, a firewall drops all direct traffic between machines. It never heals.
+    pub(super) firewall_at: Option<Moment>,
     /// No fault lasts beyond this time.
     pub(super) heals_at: Moment,
+    /// How soon after that all processes must be idle.
+    pub(super) finish_within: Duration,
 }
 
 fn key(rng: &mut Rng) -> HitKey {
@@ -91,7 +145,68 @@ impl ClientPlan {
             },
             timeout: (is_stopped && rng.chance(50.0)).then(|| rng.millis(2000..8000)),
             is_closed: !is_stopped && rng.chance(10.0),
+            routing: Routing::Broker,
+            ..Self::default()
         }
+    }
+
+    /// A client with this usage, which may take any route and may get a signal.
+    fn with_usage(rng: &mut Rng, all: &Plan, usage: Usage) -> Self {
+        let mut plan = Self::new(rng, all.slots.len() as u64, all.trouble);
+        plan.usage = usage;
+        plan.is_page &= usage == Usage::Own;
+        plan.routing = match rng.within(0..6) {
+            _ if usage == Usage::Hold => Routing::Broker,
+            0 => Routing::Broker,
+            1 if all.firewall_at.is_none() => Routing::Direct,
+            _ => Routing::Auto,
+        };
+        if plan.wait.is_some_and(|wait| wait > TTL) {
+            plan.wait = Some(SCRIPTS_FINISH_WITHIN);
+        }
+        if matches!(usage, Usage::Own | Usage::Hit) {
+            // These requests wait in the slot while an earlier one runs.
+            let queued = vec![Duration::ZERO; rng.within(0..3) as usize];
+            plan.requests.extend(queued);
+        } else {
+            plan.requests.clear();
+        }
+        plan.is_closed &= usage == Usage::Own;
+        if !plan.is_page && rng.chance(15.0) {
+            let signal = rng.pick(&[(1, Signal::Interrupt), (1, Signal::Kill)]);
+            plan.signal = Some((signal, rng.millis(0..6000)));
+        }
+        if matches!(usage, Usage::Open | Usage::Hold) {
+            plan.commands = Command::script(rng, all, usage);
+        }
+        plan
+    }
+}
+
+impl Command {
+    /// The commands that follow `--open`, or that `--hold` runs.
+    fn script(rng: &mut Rng, all: &Plan, opener: Usage) -> Vec<Self> {
+        let mut usages = vec![Usage::Hit; rng.within(1..4) as usize];
+        if rng.chance(if opener == Usage::Open { 95.0 } else { 10.0 }) {
+            usages.push(Usage::Close);
+        }
+        let has_background_jobs = rng.chance(35.0);
+        let command = |usage| {
+            let pause_max_ms = rng.pick(&[(2, 50), (1, 2000)]);
+            Self {
+                overlaps: has_background_jobs && rng.chance(70.0),
+                pause: rng.millis(0..pause_max_ms),
+                client: ClientPlan::with_usage(rng, all, usage),
+            }
+        };
+        let mut commands: Vec<Self> = usages.into_iter().map(command).collect();
+        if rng.chance(15.0) {
+            // One pause exceeds the ttl of `--hold`. Two could add up to the ttl of `--open`.
+            let index = rng.within(0..commands.len() as u64) as usize;
+            commands[index].pause = rng.millis(16_000..20_000);
+        }
+        commands[0].client.is_closed = all.trouble != Trouble::StoppedWorker && rng.chance(8.0);
+        commands
     }
 }
 
@@ -117,8 +232,37 @@ impl Plan {
             work_max: rng.millis(1..2000),
             connection_faults: faults * rng.pick(&[(1, 0.0), (2, 5.0), (3, 25.0)]),
             stalls: faults * rng.pick(&[(2, 0.0), (2, 2.0), (1, 10.0)]),
+            close_faults: 0.0,
+            crashes: 0.0,
+            do_workers_die: false,
+            firewall_at: None,
             heals_at: READY + Duration::from_secs(seconds),
+            finish_within: FINISH_WITHIN,
         }
+    }
+
+    /// The same faults, with clients that take the direct route, share their Hits or get signals, and with handlers that crash.
+    /// If brokers die, so do workers.
+    pub(super) fn with_every_usage(seed: u64) -> Self {
+        let mut rng = Rng::of([seed, 8, 12]);
+        let mut plan = Self::with_faults(seed);
+        plan.finish_within = SCRIPTS_FINISH_WITHIN;
+        plan.do_workers_die = plan.trouble == Trouble::Deaths;
+        plan.close_faults = plan.connection_faults * 2.0;
+        if rng.chance(50.0) {
+            // More scripts reach their last command before the faults end.
+            plan.work_max /= 20;
+        }
+        plan.crashes = rng.pick(&[(3, 0.0), (1, 20.0)]);
+        if rng.chance(15.0) {
+            plan.firewall_at = Some(READY + rng.millis(0..6000));
+        }
+        let client = |_| {
+            let usage = rng.pick(&[(1, Usage::Own), (1, Usage::Open), (1, Usage::Hold)]);
+            ClientPlan::with_usage(&mut rng, &plan, usage)
+        };
+        plan.clients = (0..plan.clients.len() / 2).map(client).collect();
+        plan
     }
 
     /// The pages are on the first host, which has no worker.
@@ -130,6 +274,7 @@ impl Plan {
             key: key(&mut rng),
             home: Some(0),
             is_page: true,
+            routing: Routing::Broker,
             starts_at: at.before(Duration::from_millis(500)) + rng.millis(0..5000),
             requests: vec![Duration::ZERO],
             wait: Some(Duration::from_secs(30)),
@@ -144,7 +289,12 @@ impl Plan {
             work_max: Duration::ZERO,
             connection_faults: 0.0,
             stalls: 0.0,
+            close_faults: 0.0,
+            crashes: 0.0,
+            do_workers_die: false,
+            firewall_at: None,
             heals_at: at,
+            finish_within: FINISH_WITHIN,
         }
     }
 }

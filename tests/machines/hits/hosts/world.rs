@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use zhit_core::protocol::Term;
 
+use super::books::Books;
+use super::broker::Broker;
 use super::client::Client;
-use super::host::{Broker, Worker};
-use super::judge::Books;
+use super::judge::Case;
 use super::network::{Delivery, End, Network, Process};
 use super::operator::Operator;
 use super::plan::{Plan, READY, Trouble};
+use super::script::Script;
+use super::worker::Worker;
 use crate::support::rng::mix;
 use crate::support::seeds::{BrokenPromise, Summary, require};
 
 /// Pause between two ticks of all processes.
 const TICK: Duration = Duration::from_millis(20);
 
-/// Enough for each client to leave a slot waiting for the ttl.
-const FINISH_WITHIN: Duration = Duration::from_secs(150);
-
-/// With [`Trouble::Deaths`], the chance in percent that a broker dies at a message.
+/// With [`Trouble::Deaths`], the chance in percent that a broker or worker dies at a message.
 const DEATHS: f64 = 1.5;
 
 struct World {
@@ -28,7 +28,9 @@ struct World {
     books: Books,
     brokers: Vec<Broker>,
     workers: Vec<Worker>,
+    /// The clients of the plan, followed by the commands that scripts have started.
     clients: Vec<Client>,
+    scripts: Vec<Script>,
     /// By the index of the client whose Hit they close.
     operators: BTreeMap<usize, Operator>,
 }
@@ -47,7 +49,7 @@ pub(super) fn run(plan: Plan, is_traced: bool) -> Result<Summary, BrokenPromise>
         }
         world.tick();
         require(
-            until < heals_at + FINISH_WITHIN,
+            until < heals_at + world.network.plan.finish_within,
             "everything finishes after the faults end",
             || {
                 format!(
@@ -62,10 +64,12 @@ pub(super) fn run(plan: Plan, is_traced: bool) -> Result<Summary, BrokenPromise>
         )?;
     }
     for (index, client) in world.clients.iter().enumerate() {
-        let result = world
-            .books
-            .judge(&world.network.plan, client, world.operators.get(&index))?;
-        world.network.note(Process::Client(index), result);
+        let case = Case::new(&world.network.plan, &world.books, &world.clients, index);
+        let result = case.judge(world.operators.get(&index))?;
+        let usage = client.plan.usage;
+        world
+            .network
+            .note(Process::Client(index), &format!("result of {usage:?}: {result}"));
     }
     Ok(Summary {
         tally: world.network.tally,
@@ -76,16 +80,19 @@ pub(super) fn run(plan: Plan, is_traced: bool) -> Result<Summary, BrokenPromise>
 impl World {
     fn new(mut network: Network) -> Self {
         let hosts = 0..network.plan.slots.len();
+        let plans = network.plan.clients.clone().into_iter().enumerate();
         Self {
             books: Books::default(),
             brokers: hosts
                 .clone()
                 .map(|host| Broker::new(&mut network, host, Term(1), Vec::new()))
                 .collect(),
-            workers: hosts.map(|host| Worker::new(&mut network, host)).collect(),
-            clients: (0..network.plan.clients.len())
-                .map(|index| Client::new(&network.plan, index))
+            workers: hosts.map(|host| Worker::new(&mut network, host, 1)).collect(),
+            clients: plans
+                .clone()
+                .map(|(index, plan)| Client::new(&network.plan, index, plan))
                 .collect(),
+            scripts: plans.map(|(index, plan)| Script::new(index, plan.commands)).collect(),
             operators: BTreeMap::new(),
             network,
         }
@@ -93,6 +100,7 @@ impl World {
 
     fn is_idle(&self) -> bool {
         self.clients.iter().all(|client| client.ended_at.is_some())
+            && self.scripts.iter().all(Script::is_over)
             && self.operators.values().all(|operator| operator.result.is_some())
             && self.workers.iter().all(Worker::is_idle)
             && self.brokers.iter().all(Broker::is_idle)
@@ -108,8 +116,16 @@ impl World {
             }
             Process::Broker(host) if to == End::Caller => self.brokers[host].on_answer(network, line, message),
             Process::Broker(host) => self.brokers[host].on_message(network, books, line, message),
+            Process::Worker(host)
+                if network.plan.do_workers_die
+                    && network.is_running(Process::Broker(host))
+                    && network.draw_fault(DEATHS).is_some() =>
+            {
+                let state = self.workers[host].replace(network, host);
+                self.brokers[host].on_worker_died(network, &state);
+            }
             Process::Worker(host) => self.workers[host].on_message(network, books, line, message),
-            Process::Client(index) => self.clients[index].on_message(network, line, message),
+            Process::Client(index) => self.clients[index].on_message(network, books, line, message),
             Process::Operator(index) => self
                 .operators
                 .get_mut(&index)
@@ -133,7 +149,7 @@ impl World {
         }
         for (index, client) in self.clients.iter_mut().enumerate() {
             if network.is_running(Process::Client(index)) {
-                client.tick(network);
+                client.tick(network, books);
             }
             if client.plan.is_closed
                 && client.session.is_open()
@@ -143,6 +159,9 @@ impl World {
                     .entry(index)
                     .or_insert_with(|| Operator::new(network, index, host, client.plan.key));
             }
+        }
+        for script in &mut self.scripts {
+            script.tick(network, &mut self.clients);
         }
         for (index, operator) in &mut self.operators {
             if network.is_running(Process::Operator(*index)) {

@@ -1,4 +1,4 @@
-//! The broker and the worker of a host.
+//! The broker of a host.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::protocol::head::Command;
 use zhit_core::protocol::ids::Side;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
-use zhit_core::protocol::message::{CloseReason, ClosedReason, Register};
-use zhit_core::protocol::{Attach, DirId, Incarnation, Message, Moment, SlotId, Status, Term, WorkerId};
-use zhit_core::slot::{self, Slot};
-use zhit_core::state::LeaseRecord;
+use zhit_core::protocol::message::{CloseReason, ClosedReason};
+use zhit_core::protocol::{Attach, DirId, Message, Moment, Term};
+use zhit_core::state::{LeaseRecord, WorkerState};
 
-use super::judge::Books;
+use super::books::Books;
 use super::network::{End, Line, Network, Process, line_of};
-use super::plan::{HOSTS, POOL, START, host_number};
+use super::plan::{HOSTS, host_number};
 
 pub(super) struct Broker {
     host: usize,
@@ -68,6 +67,14 @@ impl Broker {
         network.on_broker_died(self.host);
         let term = Term(self.machine.config().term.0 + 1);
         *self = Self::new(network, self.host, term, std::mem::take(&mut self.leases));
+    }
+
+    pub(super) fn on_worker_died(&mut self, network: &mut Network, state: &WorkerState) {
+        let mut out = Vec::new();
+        self.machine.on_process_ended(state.member);
+        self.machine
+            .on_worker_died(network.now, state.member, Some(state), &mut out);
+        self.perform(network, out);
     }
 
     /// Whether no Hit has a slot, or waits for one.
@@ -135,108 +142,9 @@ impl Broker {
                 Action::SendToHost(name, message) => {
                     let line = self.lines.get_mut(&host_number(&name)).expect("another host");
                     network.keep_up(line);
-                    network.send(*line, End::Broker, message);
+                    network.send(*line, End::Callee, message);
                 }
                 Action::Record(lease) => self.leases.push(lease),
-                _ => {}
-            }
-        }
-    }
-}
-
-struct Thread {
-    slot: Slot,
-    /// All its connections so far. The last one is current.
-    lines: Vec<Line>,
-    works_until: Option<Moment>,
-}
-
-pub(super) struct Worker {
-    threads: Vec<Thread>,
-    /// The connection of the control thread.
-    line: Line,
-    heartbeat: Register,
-    heartbeat_at: Moment,
-}
-
-impl Worker {
-    pub(super) fn new(network: &mut Network, host: usize) -> Self {
-        let slots = network.plan.slots[host];
-        let registration = |number| Register {
-            slot: SlotId::new(WorkerId(1), number),
-            incarnation: Incarnation(1),
-            pid: 2,
-            pool: POOL.to_owned(),
-            slots,
-            ..Register::default()
-        };
-        let mut connect = || network.connect(Process::Worker(host), host, true);
-        let thread = |number| Thread {
-            slot: Slot::new(registration(number), INTERVAL, LIVENESS),
-            lines: vec![connect()],
-            works_until: None,
-        };
-        Self {
-            threads: (1..=slots).map(thread).collect(),
-            line: connect(),
-            heartbeat: registration(0),
-            heartbeat_at: START,
-        }
-    }
-
-    pub(super) fn is_idle(&self) -> bool {
-        self.threads.iter().all(|thread| thread.slot.serving().is_none())
-    }
-
-    pub(super) fn on_message(&mut self, network: &mut Network, books: &mut Books, line: Line, message: Message) {
-        if let Some(thread) = self.threads.iter_mut().find(|thread| thread.lines.contains(&line)) {
-            let mut out = Vec::new();
-            thread.slot.on_message(network.now, message, &mut out);
-            thread.perform(network, books, out);
-        }
-    }
-
-    pub(super) fn tick(&mut self, network: &mut Network, books: &mut Books) {
-        let now = network.now;
-        if self.heartbeat_at <= now && !self.threads.is_empty() {
-            self.heartbeat_at = now + INTERVAL;
-            network.keep_up(&mut self.line);
-            network.send(self.line, End::Broker, Message::Register(self.heartbeat.clone()));
-        }
-        for thread in &mut self.threads {
-            let (mut line, mut out) = (thread.line(), Vec::new());
-            network.keep_up(&mut line);
-            if line != thread.line() {
-                thread.lines.push(line);
-                thread.slot.register_again(now);
-            }
-            if thread.works_until.take_if(|until| *until <= now).is_some() {
-                let hit = thread.slot.hit().expect("a handler has a Hit");
-                hit.next_input();
-                hit.on_end(now, slot::End::replied((Status::Ok, String::new())), &mut out);
-            }
-            thread.slot.on_tick(now, &mut out);
-            thread.perform(network, books, out);
-        }
-    }
-}
-
-impl Thread {
-    fn line(&self) -> Line {
-        *self.lines.last().expect("a slot has a connection")
-    }
-
-    fn perform(&mut self, network: &mut Network, books: &mut Books, actions: Vec<slot::Action>) {
-        for action in actions {
-            match action {
-                slot::Action::Send(message) => _ = network.send(self.line(), End::Broker, message),
-                slot::Action::Start { seq, .. } => {
-                    let (key, _) = self.slot.serving().expect("a request has a Hit");
-                    books.started.entry(key).or_default().push(seq);
-                    let work = network.rng.micros(0..network.plan.work_max.as_micros() as u64 + 1);
-                    self.works_until = Some(network.now + work);
-                }
-                slot::Action::Stop => self.works_until = Some(network.now),
                 _ => {}
             }
         }
