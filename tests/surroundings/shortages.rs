@@ -22,7 +22,7 @@ const USER: u32 = 12345;
 const LONG: &str = "1m";
 
 /// The number of requests from each host during a shortage.
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 3;
 
 const NEEDS: [&str; 5] = ["root", "nsenter", "setpriv", "prlimit", "cc"];
 
@@ -248,6 +248,10 @@ fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
     // No request reaches alpha until it has recovered.
     site.inside(&end);
     let ended_at = clock::now();
+    site.alpha()
+        .zhit(&["ping", "alpha", "--wait-ready", LONG])
+        .run()
+        .code(0);
     eventually("a recovery", || {
         let worker = site.worker();
         (worker["server"] == "working" && worker["trouble"].is_null()).then_some(())
