@@ -44,8 +44,12 @@ def test_the_python_reference(site):
     run_examples(site, "docs/python-reference.md")
 
 
-def test_the_page_on_uploads(site):
-    run_examples(site, "docs/python-uploads.md")
+def test_the_guide_to_untrusted_input(site):
+    run_examples(site, "docs/sandbox.md")
+
+
+def test_the_examples_outside_the_manual(site):
+    run_examples(site, "tests/python/examples.md")
 
 
 @pytest.mark.needs("c++")
