@@ -3532,7 +3532,7 @@ static inline int zhit_may_share_memory_(void) {
 
 /* ======== template.h ======== */
 
-/* With `--preload`, this process is a template: it forks a copy for each server. docs/sockets.md has the protocol. */
+/* With `--preload`, this process is a template: it forks a copy for each server. See src/worker/server/templates.md. */
 
 #define ZHIT_ORDER_BYTES_ 65536 /* the limits of one order */
 #define ZHIT_ORDER_FILES_ 253

@@ -999,7 +999,7 @@ def _after_fork_in_child() -> None:
 
 @contextlib.contextmanager
 def forked(control: int) -> Iterator[None]:
-    """Makes this process a template, which reads the worker's orders from the socket `control`. docs/sockets.md has the protocol.
+    """Makes this process a template, which reads the worker's orders from the socket `control`. See src/worker/server/templates.md.
 
     The `with` block runs in each copy, and the copy then exits. So only the template reaches the `finally` blocks of the callers."""
     template = _Template(control)

@@ -163,9 +163,9 @@ fn each_page_that_a_source_names_exists() {
 }
 
 #[test]
-fn the_life_of_a_page_names_files_and_functions_that_exist() {
+fn the_walkthrough_names_files_and_functions_that_exist() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
-    let tour = read("docs/life-of-a-page.md");
+    let tour = read("src/walkthrough.md");
     let steps: Vec<_> = tour
         .lines()
         .filter_map(|line| line.strip_prefix("- [")?.split_once(']'))

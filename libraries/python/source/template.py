@@ -28,7 +28,7 @@ from .state import _before_first_hit
 
 @contextlib.contextmanager
 def forked(control: int) -> Iterator[None]:
-    """Makes this process a template, which reads the worker's orders from the socket `control`. docs/sockets.md has the protocol.
+    """Makes this process a template, which reads the worker's orders from the socket `control`. See src/worker/server/templates.md.
 
     The `with` block runs in each copy, and the copy then exits. So only the template reaches the `finally` blocks of the callers."""
     template = _Template(control)

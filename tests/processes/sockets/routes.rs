@@ -1,4 +1,4 @@
-//! A page gets the same results on each route of its requests ("The routes of a request" in docs/life-of-a-page.md).
+//! A page gets the same results on each route of its requests ("The routes of a request" in src/walkthrough.md).
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! A template (`--preload`): a process that has loaded the code, and forks a copy for each server. docs/sockets.md has the protocol.
+//! A template (`--preload`): a process that has loaded the code, and forks a copy for each server. See src/worker/server/templates.md.
 //!
 //! | module | task |
 //! |---|---|
