@@ -30,7 +30,7 @@ pub(super) enum StartError {
 
 /// The explanation of a failed start, by what is at fault.
 pub(super) enum FailedStart {
-    /// Any program would have failed, so a probe can tell when the problem is over.
+    /// The program is not at fault, so the worker resumes after a successful probe.
     Shortage(String),
     /// Only another start of this program can tell.
     Program(String),
@@ -44,7 +44,10 @@ impl StartError {
             Self::Spawn(error) => {
                 let cause = notes::start_error(program, host, &error);
                 let errno = error.raw_os_error().map(Errno::from_raw);
-                if errno.is_some_and(|errno| SHORTAGES.contains(&errno)) {
+                let is_shortage = errno.is_some_and(|errno| SHORTAGES.contains(&errno));
+                // A deployment that overwrites the program takes only a moment, so the next probe should end this state.
+                let is_being_written = errno == Some(Errno::ETXTBSY);
+                if is_shortage || is_being_written {
                     FailedStart::Shortage(cause)
                 } else {
                     FailedStart::Program(explain(context.sandbox, cause))

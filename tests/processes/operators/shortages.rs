@@ -69,6 +69,21 @@ fn any_failed_start_breaks_a_worker_but_no_exit_status_does() {
 }
 
 #[test]
+fn a_worker_whose_program_was_being_overwritten_recovers_without_requests() {
+    let mut site = Site::started();
+    let [alpha, _] = site.hosts();
+    let deployment = fs::File::options().append(true).open(alpha.room().join("program"));
+    let deployment = deployment.unwrap();
+    alpha.client(&["--wait", LONG, "x"]).run().code(1).says("file busy");
+    drop(deployment);
+    site.0.hosts[0].worker().wait_for_stderr("can start requests again");
+    let [alpha, _] = site.hosts();
+    alpha.wait_for("a recovery", |pong| pong.workers[0].trouble.is_empty());
+    assert_eq!(ask(alpha, &[]), "alpha");
+    site.0.stop();
+}
+
+#[test]
 fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     let site = Site::started();
     let [alpha, beta] = site.hosts();
