@@ -1,7 +1,7 @@
 //! Defines all commands, with their help. Completions and man pages are generated from here.
 //!
-//! `main.rs` calls [`parse`] and passes the options to `cli/roles.rs`. Only this module uses clap. Each command has a file with its flags,
-//! which turns them into its options. `flags/` has the flags that several commands share.
+//! `main.rs` calls [`parse`] and passes the options to `cli/roles.rs`. Only this module uses clap. Each command has a file that declares
+//! its flags and turns them into options. Flags that several commands share live in `flags/`.
 
 mod broadcast;
 mod broker;
@@ -83,8 +83,7 @@ pub enum Command {
     Completions(&'static str),
 }
 
-/// Parses the command line of this process. Exits after `--help` and `--version` (code 0), and if there is an error
-/// (code 2).
+/// Parses this process's command line. Exits with code 0 after `--help` or `--version`, and with code 2 on an error.
 pub fn parse() -> Command {
     let words: Vec<OsString> = std::env::args_os().collect();
     if matches!(&words[..], [_, help, topic] if help == "help" && topic == "layout") {
@@ -101,20 +100,19 @@ fn parse_again() -> Result<Command, String> {
     convert::parse(std::env::args_os(), false, true).map_err(|error| first_paragraph(&error))
 }
 
-/// The error without clap's advice on usage.
+/// The error without clap's usage advice.
 fn first_paragraph(error: &clap::Error) -> String {
     let whole = error.render().to_string();
     let text = whole.split("\n\n").next().unwrap_or_default();
     text.trim_start_matches("error: ").trim_end().to_owned()
 }
 
-/// All commands and flags as clap knows them, to generate completions and man pages.
+/// The clap definition of all commands and flags, from which completions and man pages are generated.
 pub fn command() -> clap::Command {
     texts::with_groups(Cli::command())
 }
 
-/// Heading in help for the flags of [`PlaceArgs`]. `-h` leaves them out, because clap would show them before other
-/// headings.
+/// The help heading for the flags of [`PlaceArgs`]. `-h` omits them, because clap would show them before the other headings.
 const COMMON: &str = "Options for all commands";
 
 /// Run a library or program in separate processes, with crash isolation and a reserved thread for each unit of work
@@ -137,7 +135,7 @@ struct Cli {
     role: CommandArgs,
 }
 
-// Texts that name a variable are in `help`: in a comment, clippy would ask for backticks, and help would show them.
+// Texts that mention a variable use `help`: in a doc comment, clippy would require backticks, which would then appear in the help.
 #[derive(Clone, Debug, Args)]
 struct PlaceArgs {
     /// Name of the cluster [default: the layout's, or default]

@@ -7,10 +7,10 @@
 //! | `entries`, `pools`, `handler`, `listen`, `marks` | read hosts, pools and guests |
 //! | `settings` | declares the settings of a pool, each with its flag and its key |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
-//! | `check` | checks what the keys mean for each other |
+//! | `check` | checks that the keys are consistent with each other |
 //! | `error`, `position` | describe errors, and find their line and column |
 //! | `listed` | adds the hosts that name servers list |
-//! | `tracker` | notices that the file has changed since a process has read it |
+//! | `tracker` | detects that the file has changed since a process read it |
 //! | `cluster`, `changes`, `digest` | answer questions about a layout |
 
 mod addresses;
@@ -72,19 +72,19 @@ use zhit_core::key::PublicKey;
 
 use crate::net::Address;
 
-/// Most bytes of a layout's file.
+/// The maximum size of a layout file.
 pub const LAYOUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most hosts of a cluster: a broker has a socket for each other host, and a context of libzmq has room for 4,096.
+/// The maximum number of hosts in a cluster: a broker has a socket for every other host, and a libzmq context has room for 4,096.
 pub const HOSTS_MAX: usize = 4000;
 
-/// Most Hits that the layout can allow a guest at the same time.
+/// The highest limit on concurrent Hits that a layout can set for a guest.
 const HITS_MAX: u32 = 1_000_000;
 
 /// The pool of a worker without `--pool`.
 pub const DEFAULT_POOL: &str = "default";
 
-/// Most pools of a cluster.
+/// The maximum number of pools in a cluster.
 pub const POOLS_MAX: usize = 1000;
 
 /// The layout of one cluster: one YAML document.
@@ -97,8 +97,7 @@ pub struct Layout {
     /// Its hosts, by name. If there are none, the layout is valid on every host.
     #[serde(default, deserialize_with = "value::<BTreeMap<String, Host>, _>")]
     pub hosts: BTreeMap<String, Host>,
-    /// Entries under `hosts` that stand for all hosts in some SRV records, by name. Those hosts are in `hosts`, as far as they
-    /// are known.
+    /// The entries under `hosts` that represent all hosts in some SRV records, by name. The hosts found so far are in `hosts`.
     #[serde(skip)]
     pub listings: BTreeMap<String, Host>,
     /// Its pools, by name.
@@ -113,7 +112,7 @@ pub struct Layout {
     /// Its guests, by name.
     #[serde(default, deserialize_with = "value::<BTreeMap<String, Guest>, _>")]
     pub access: BTreeMap<String, Guest>,
-    /// Whether hosts need no keys. Then everyone who can connect can run commands as the workers' user.
+    /// Whether hosts connect without keys. If so, anyone who can connect can run commands as the workers' user.
     #[serde(default, deserialize_with = "value::<bool, _>")]
     pub insecure: bool,
 }
@@ -125,18 +124,18 @@ pub struct Guest {
     pub keys: Vec<PublicKey>,
     /// The pools that it may use.
     pub pools: Vec<String>,
-    /// The most Hits that it may have at the same time on each host.
+    /// The maximum number of concurrent Hits that it may have on each host.
     pub hits: Option<u32>,
-    /// Whether it may use all pools, and broadcasts.
+    /// Whether it may use all pools and send broadcasts.
     pub operator: bool,
 }
 
 /// A host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
-    /// Where its broker listens for other hosts. `None`: it serves only its own clients.
+    /// Where its broker listens for other hosts, or `None` if it serves only its own clients.
     pub address: Option<Address>,
-    /// The name of the SRV records that list this host. `None`: the layout itself names the host.
+    /// The name of the SRV records that list this host, or `None` if the layout names the host itself.
     pub srv: Option<String>,
     /// Its key, or two while the key is being replaced.
     pub keys: Vec<PublicKey>,
@@ -161,7 +160,7 @@ pub struct Pool {
     pub listen: Option<Listen>,
 }
 
-/// Defaults for the flags of heartbeats.
+/// Defaults for the heartbeat flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "keys, such as interval: 1s")]
 pub struct TimingDefaults {
@@ -176,7 +175,7 @@ pub struct TimingDefaults {
     pub patience: Option<Duration>,
 }
 
-/// Defaults for the flags of clients.
+/// Defaults for the client flags.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "keys, such as pool: render")]
 pub struct ClientDefaults {

@@ -195,7 +195,7 @@ pub(super) fn options(
     })
 }
 
-/// The workers that a broadcast asks. Hosts and tags must be in the layout.
+/// Resolves the workers that a broadcast addresses. Any hosts and tags must be in the layout.
 fn targets(pool: Option<String>, to: &[String], here: &str, layout: &Layout) -> Result<Targets, String> {
     let mut targets = Targets {
         pool,

@@ -30,7 +30,7 @@ pub(super) struct CheckArgs {
     json: JsonArgs,
 }
 
-/// `now`: the current layout. `cluster`: the value of `--cluster`.
+/// `now` is the current layout, and `cluster` is the value of `--cluster`.
 pub(super) fn options(
     place: Place,
     CheckArgs { file, format, json }: &CheckArgs,
@@ -61,7 +61,7 @@ pub(super) fn options(
     })
 }
 
-/// The result for a valid file. `is_outdated`: whether this host's broker uses another layout than the current one.
+/// Formats the result for a valid file. `is_outdated` is set if this host's broker is not using the current layout.
 pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
     let CheckOptions {
         place,

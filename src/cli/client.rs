@@ -25,13 +25,13 @@ use crate::os::memory;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
 
-/// The variable with the default of `--hit`.
+/// The environment variable that supplies the default for `--hit`.
 const HIT_VARIABLE: &str = "ZHIT_HIT";
 
 /// Default `--ttl` of `client --open`.
 const OPEN_TTL: Duration = Duration::from_secs(600);
 
-/// Heading in help for the flags of clients that need no worker.
+/// The help heading for the flags that run a client without a worker.
 const LOCAL: &str = "Without a worker";
 
 /// Flags that exclude `--local`. Flags that require `--local` must exclude them, too: clap does not check a requirement
@@ -151,7 +151,7 @@ impl ClientArgs {
         matches!(self.hit_use.close, Some(HitToClose::Shown(..)))
     }
 
-    /// Refuses the flags for the `--handler` if they cannot work.
+    /// Rejects the `--handler` flags if they cannot work.
     fn check_flags_of_handler(&self) -> Result<(), &'static str> {
         let (lacks_handler, has_limit) = (self.handler.is_none(), self.kill_memory.is_some());
         let program = &self.settings.values.program;
@@ -206,7 +206,7 @@ pub(super) fn options(
         }));
     }
     let record = args.replay.as_deref().map(read_record).transpose()?;
-    // A client asks other hosts while its own broker does not answer, and the broker of --local needs a moment to start.
+    // A client turns to other hosts while its own broker is silent, and the broker of --local takes a moment to start.
     let others = if args.local {
         Others::default()
     } else {
@@ -269,7 +269,7 @@ pub(super) fn options(
     Ok(Command::Client(Box::new(options), Box::new(settings)))
 }
 
-/// The host of `--on`, if the client can run its Hit there.
+/// Returns the host named by `--on`, if the client can run its Hit there.
 fn chosen_host(
     host: String,
     hit_use: &HitUse,

@@ -1,7 +1,7 @@
-//! Finds out which names a shell needs to complete a command line (`completions/`).
+//! Works out which names a shell needs to complete a command line (`completions/`).
 //!
-//! The shells call `zhit ping --complete WORDS`. WORDS is the command line so far, without `zhit`, and the last one is not
-//! complete. Older releases refuse this command, and run nothing.
+//! The shells call `zhit ping --complete WORDS`, where WORDS is the command line so far, without `zhit`, and ends with the unfinished word.
+//! Older releases reject this command and run nothing.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -54,7 +54,7 @@ fn kind_of(command: &str, argument: &clap::Arg) -> Option<NameKind> {
     FLAGS.iter().find(|(name, _)| *name == flag).map(|(_, kind)| *kind)
 }
 
-/// The command line to complete, if `words` ask for that.
+/// Returns the command line to complete, if `words` is a completion request.
 pub(super) fn line(words: &[OsString]) -> Option<&[OsString]> {
     match words {
         [_, ping, complete, line @ ..] if ping == PING && complete == "--complete" => Some(line),
@@ -65,7 +65,7 @@ pub(super) fn line(words: &[OsString]) -> Option<&[OsString]> {
 /// The command that prints the names.
 ///
 /// # Errors
-/// Shells do not show them: there are no names for the last word, or the layout cannot be read.
+/// If there are no names for the last word, or the layout cannot be read. Shells hide these errors.
 pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     // Bash splits words at "=".
     let words: Vec<&OsStr> = words
@@ -82,7 +82,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let line = [OsStr::new("zhit"), OsStr::new(PING)].into_iter().chain(place.copied());
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
     let site = match kind {
-        // The file may have several clusters, and the user has not chosen one yet.
+        // The file may define several clusters, and the user has not chosen one yet.
         NameKind::Cluster => Site::without_layout(&cli.place, false),
         _ => Site::find(&cli.place, false)?,
     };
@@ -106,7 +106,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     Ok(Command::Ping(options))
 }
 
-/// The kind of names that the last word needs, and the start of the name.
+/// The kind of name that the last word needs, and the part that was typed so far.
 fn wanted<'a>(words: &[&'a OsStr]) -> Option<(NameKind, &'a str)> {
     let (last, before) = words.split_last()?;
     let last = last.to_str()?;
@@ -124,7 +124,7 @@ fn wanted<'a>(words: &[&'a OsStr]) -> Option<(NameKind, &'a str)> {
     Some((kind_of(command.get_name(), argument)?, last))
 }
 
-/// The names that the layout has; `file` is the value of `--layout`. They are useful even if nothing runs.
+/// The names defined in the layout, which are useful even if nothing is running. `file` is the value of `--layout`.
 fn of_layout(kind: NameKind, layout: &Layout, file: Option<PathBuf>) -> Vec<String> {
     let hosts = layout.hosts.keys().cloned();
     match kind {
@@ -135,7 +135,7 @@ fn of_layout(kind: NameKind, layout: &Layout, file: Option<PathBuf>) -> Vec<Stri
     }
 }
 
-/// The clusters of this file, or else of the configured layout.
+/// The clusters in this file, or else in the configured layout.
 fn clusters_in(file: Option<PathBuf>) -> Option<Vec<String>> {
     let file = file.filter(|file| !file.as_os_str().is_empty());
     let file = file.or_else(|| layout::find().file).filter(|file| file.is_file())?;

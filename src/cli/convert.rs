@@ -1,4 +1,4 @@
-//! Turns a command line and the layout into the options of a command. The file of each command does its own part.
+//! Turns a command line and the layout into a command's options. Each command's file handles its own flags.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -17,8 +17,7 @@ use crate::layout::{self, Layout};
 use crate::runtime::announce_start;
 use crate::term::shell::join;
 
-/// Parses a command line, which begins with the program's name. `is_reload`: the process runs already, and reads its
-/// layout again.
+/// Parses a command line that begins with the program's name. `is_reload` is set when a running process rereads its layout.
 pub(super) fn parse(
     words: impl IntoIterator<Item = OsString>,
     stdin_is_terminal: bool,
@@ -31,7 +30,7 @@ pub(super) fn parse(
     Ok(command)
 }
 
-/// The same, but returns the warnings about flags that have no effect.
+/// Like `parse`, but returns the warnings about ineffective flags instead of printing them.
 pub(super) fn parse_quietly(
     words: impl IntoIterator<Item = OsString>,
     stdin_is_terminal: bool,
@@ -134,7 +133,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
     Ok((command, layout))
 }
 
-/// Finds the layout of this command, and prints the remarks about it.
+/// Finds this command's layout and prints any notes about it.
 fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, String> {
     let serves = match role {
         CommandArgs::Broker(args) => !args.stop,

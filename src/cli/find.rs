@@ -13,7 +13,7 @@ use crate::net::keys::{KeyPair, file as keys};
 use crate::runtime;
 use crate::runtime::Identity;
 
-/// Name of the cluster, and of a client's pool, if neither a flag nor the layout has one.
+/// The name of the cluster, and of a client's pool, if neither a flag nor the layout sets one.
 pub(super) const DEFAULT: &str = "default";
 
 /// The cluster of the pools that Python's `zhit.Pool` starts on a host of a real cluster. It has no layout, so it needs neither the host's
@@ -23,23 +23,23 @@ pub(super) const APART: &str = "zhit-py";
 /// How long a command waits for the name server that lists hosts.
 const LISTED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The same if this host has a broker. The broker asks the name server, too, so this helps only until its first answer.
+/// The shorter wait if this host has a broker. The broker queries the name server too, so waiting helps only until its first answer.
 const LISTED_SOON: Duration = Duration::from_millis(200);
 
 /// Where this process belongs.
 #[derive(Debug)]
 pub(super) struct Site {
     pub(super) place: Place,
-    /// Empty if there is none.
+    /// Empty if there is no layout.
     pub(super) layout: Layout,
-    /// Remarks for the user about the layout.
+    /// Notes about the layout, to show to the user.
     pub(super) notes: Vec<String>,
     /// Why some hosts are unknown.
     pub(super) unlisted: Option<String>,
 }
 
 impl Site {
-    /// A process without a layout. `serves`: this is a broker or a worker.
+    /// The site of a process without a layout. `serves` is set for a broker or a worker.
     pub(super) fn without_layout(args: &PlaceArgs, serves: bool) -> Self {
         let cluster = args.cluster.clone().unwrap_or_else(|| DEFAULT.to_owned());
         Self {
@@ -50,7 +50,7 @@ impl Site {
         }
     }
 
-    /// The place of `zhit serve --kept`. From a layout with hosts, it takes only the defaults.
+    /// The site of `zhit serve --kept`. If the layout has hosts, only its defaults are used.
     pub(super) fn of_kept_pool(args: &PlaceArgs) -> Result<Self, String> {
         let file = args.layout.clone().or_else(|| layout::find().file);
         match file.map(|file| read(&file, args, &mut Vec::new())) {
@@ -141,13 +141,13 @@ impl Site {
         })
     }
 
-    /// Whether there may be a layout that zhit has not found.
+    /// Whether zhit may have missed a layout.
     pub(super) fn may_lack_layout(&self) -> bool {
         self.place.layout.is_none() && !self.notes.is_empty()
     }
 }
 
-/// Reads the layout of this cluster from a file. `None`: the file is the configured one, and has other clusters.
+/// Reads this cluster's layout from a file. Returns `None` if this is the configured file and it defines only other clusters.
 fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option<Layout>, String> {
     let name = layout::name_of(file);
     let (mut layouts, doubt) =
@@ -167,7 +167,7 @@ fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option
     Ok(layout)
 }
 
-/// Adds the hosts that name servers list. Returns why some hosts are unknown.
+/// Adds the hosts that name servers list. If some remain unknown, returns the reason.
 fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String> {
     if layout.listings.is_empty() {
         return None;
@@ -200,7 +200,7 @@ fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String
     why
 }
 
-/// The host of this process in this cluster, without a key.
+/// Identifies this process's host in the cluster. The key is left unset.
 fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) -> Place {
     let Identity { host, dir } = layout::identify(&cluster, args.host.clone(), layout, serves);
     let mut place = Place {
@@ -220,7 +220,7 @@ fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) ->
     place
 }
 
-/// The key for connections to other hosts, with its path. Brokers and workers need the key that the layout has for
+/// Finds the key for connections to other hosts, and its path. For brokers and workers, it must match the key that the layout lists for
 /// their host.
 fn find_key(
     file: Option<&Path>,

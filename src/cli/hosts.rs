@@ -17,7 +17,7 @@ pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
     format!("there is no host {name}; there are: {all}{}", hint.unwrap_or_default())
 }
 
-/// The target, if its host is in the layout.
+/// Returns the target if its host is this one or is in the layout.
 pub(super) fn known_target(target: Target, place: &Place, layout: &Layout) -> Result<Target, String> {
     if target.host != place.host && !layout.hosts.contains_key(&target.host) {
         return Err(unknown_host(&target.host, &place.host, layout));

@@ -1,7 +1,7 @@
-//! Warns of typed flags that have no effect on their command. They are not errors, because released scripts have them.
+//! Warns about flags that have no effect on their command. They are not errors, because existing scripts pass them.
 //!
-//! `cli/tests/flags.txt` says for each flag where it has an effect, and its test compares this with the rules here. Only a running client
-//! can compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
+//! `cli/tests/flags.txt` lists where each flag has an effect, and a test compares that table with the rules here. Only a running client can
+//! compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -25,7 +25,7 @@ use crate::runtime::{RuntimePath, expects_broker};
 use crate::term::Screen;
 use crate::worker::WorkerOptions;
 
-/// The flags on a command line, without flags that repeat their default or their variable.
+/// The flags on a command line, except those that merely repeat their default or their environment variable.
 #[derive(Debug, Default)]
 pub(super) struct Typed {
     command: String,
@@ -69,7 +69,7 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
         warnings: BTreeMap::new(),
     };
     match command {
-        // The user has not typed the flags of a `zhit.Pool`.
+        // The user did not type the flags of a `zhit.Pool`.
         Command::Serve(options) if options.is_kept => {}
         Command::Serve(options) => rules.worker(&options.worker),
         Command::Worker(options) => rules.worker(options),
@@ -115,7 +115,7 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
 struct Rules<'a> {
     typed: &'a Typed,
     layout: &'a Layout,
-    /// Whether a flag without an effect gets a warning. A flag with a surprising effect always does.
+    /// Whether to warn about flags that have no effect. A flag with a surprising effect is always reported.
     names_ignored: bool,
     /// The first warning about each flag.
     warnings: BTreeMap<&'static str, String>,
@@ -128,7 +128,7 @@ impl Rules<'_> {
         }
     }
 
-    /// These flags have no effect. `why` completes the sentence.
+    /// Warns that these flags have no effect. `why` completes the sentence.
     fn ignore(&mut self, flags: &[&'static str], why: &str) {
         if !self.names_ignored {
             return;
@@ -226,7 +226,7 @@ impl Rules<'_> {
 
     fn ping(&mut self, options: &PingOptions) {
         self.place(&options.place);
-        // Clap does not check that --hops is there, if another flag excludes it.
+        // Clap does not check that --hops is present if another flag conflicts with it.
         self.ignore(&["request"], "without --hops");
         match options.task {
             Task::Ping if options.interval != INTERVAL => self.rounds(options.count),

@@ -19,7 +19,7 @@ pub(super) struct KeygenArgs {
     public: bool,
 }
 
-/// `key`: the file of `--key`.
+/// `key` is the file named by `--key`.
 pub(super) fn options(args: KeygenArgs, key: Option<PathBuf>) -> KeygenOptions {
     if args.public {
         KeygenOptions::Show(key)

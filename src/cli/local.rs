@@ -50,7 +50,7 @@ fn run_in(
 ) -> Result<Exit, Failure> {
     let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
-    // So the threads do not look for another name, and no error asks for a key.
+    // This keeps the threads from looking for another host name, and errors from asking for a key.
     (options.place.is_given, options.place.lacks_key) = (true, false);
     let broker_options = BrokerOptions {
         origin: Origin::Dedicated(Takeover::Refuse),
@@ -87,7 +87,7 @@ fn run_in(
     // The directory must exist before the client looks for the broker's socket in it.
     let dir = RuntimeDir::open(&place)?;
     let broker_context = context.clone();
-    // A connection that comes before the broker listens would pause before its next attempt.
+    // A connection made before the broker listens would have to wait before it retries.
     let broker = RoleThread::start_and_wait("broker", stop, move |stop| {
         let reread = || Err("client --local has no layout".to_owned());
         broker::serve(&broker_options, reread, &dir, &broker_context, stop)

@@ -16,8 +16,8 @@ use zhit_core::text::{one_line, quoted, value, without_secrets};
 use crate::term;
 use crate::term::log::{FOREGROUND, Log, SERVER_OUTPUT};
 
-/// The variable with the log filter: a level, or `MODULE=LEVEL` for the lines of a module, or several with commas. The
-/// default is `info`.
+/// The environment variable for the log filter: a level, `MODULE=LEVEL` for one module, or a comma-separated list of these. The default is
+/// `info`.
 const LOG_VARIABLE: &str = "ZHIT_LOG";
 
 /// Logs to stderr.
@@ -38,7 +38,7 @@ pub(super) fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static
     start(writer, colour, None);
 }
 
-/// Starts the log. `default`: the filter if the variable is not set.
+/// Starts logging. `default` is the filter to use if the variable is not set.
 fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bool, default: Option<Targets>) {
     let text = std::env::var_os(LOG_VARIABLE).unwrap_or_default();
     let text = text.to_string_lossy();
@@ -52,7 +52,7 @@ fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bo
         .with_filter(with_servers(
             filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO)),
         ));
-    // This fails only if the process logs already.
+    // This fails only if logging is already set up.
     let _ = tracing_subscriber::registry().with(lines).try_init();
     if is_invalid {
         warn!(
@@ -62,12 +62,12 @@ fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bo
     }
 }
 
-/// Whether the variable allows the warnings about flags without an effect. They also appear in commands without a log.
+/// Whether `ZHIT_LOG` allows warnings about ineffective flags. These appear even in commands that have no log.
 pub(super) fn shows_warnings() -> bool {
     allows_warnings(&std::env::var(LOG_VARIABLE).unwrap_or_default())
 }
 
-/// A filter that is invalid, or names only other modules, allows them.
+/// A filter that is invalid, or names only other modules, allows the warnings.
 fn allows_warnings(text: &str) -> bool {
     let Some(filter) = filter(text) else {
         return true;
@@ -76,7 +76,7 @@ fn allows_warnings(text: &str) -> bool {
     filter.with_default(default).would_enable(module_path!(), &Level::WARN)
 }
 
-/// Reads a log filter. `None`: it is invalid.
+/// Parses a log filter, or returns `None` if it is invalid.
 fn filter(text: &str) -> Option<Targets> {
     let mut filter = Targets::new();
     let text = value(text);
@@ -93,7 +93,7 @@ fn filter(text: &str) -> Option<Targets> {
         filter = match known.parse::<LevelFilter>() {
             Ok(level) if module.is_empty() => filter.with_default(level),
             Ok(level) => filter.with_target(module, level),
-            // The name of a module stands for all its lines.
+            // A bare module name enables all of that module's lines.
             Err(_) if module.is_empty() && level.starts_with("zhit") => filter.with_target(level, LevelFilter::TRACE),
             Err(_) => return None,
         };
@@ -101,7 +101,7 @@ fn filter(text: &str) -> Option<Targets> {
     Some(filter)
 }
 
-/// Adds the output of servers to a filter, unless it turns the log off.
+/// Adds the servers' output to a filter, unless the filter turns logging off.
 fn with_servers(filter: Targets) -> Targets {
     if filter.default_level() == Some(LevelFilter::OFF) {
         return filter;
@@ -109,7 +109,7 @@ fn with_servers(filter: Targets) -> Targets {
     filter.with_target(SERVER_OUTPUT, LevelFilter::INFO)
 }
 
-/// Escapes control characters in each message. Messages contain texts of handlers and clients, which could forge other lines.
+/// Escapes control characters in each message. Messages contain text from handlers and clients, which could otherwise forge log lines.
 struct Escaped;
 
 impl<'a> FormatFields<'a> for Escaped {

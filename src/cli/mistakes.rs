@@ -9,7 +9,8 @@ use zhit_core::text;
 use super::{Cli, CommandArgs};
 use crate::term::shell::{join, quote};
 
-/// Refuses an option or `--` that begins with a long dash, which chats and word processors type. It would be a request.
+/// Rejects an option or `--` that begins with a long dash, as chat apps and word processors produce. It would otherwise be sent as a
+/// request.
 pub(super) fn long_dash(words: &[OsString]) -> Option<String> {
     let is_plain = |word: &&OsString| *word != "--";
     let runs_program = words
@@ -41,7 +42,7 @@ pub(super) fn long_dash(words: &[OsString]) -> Option<String> {
     })
 }
 
-/// Removes secret keys from all that this error prints.
+/// Removes secret keys from the error's text.
 pub(super) fn without_keys(error: clap::Error) -> clap::Error {
     let text = error.to_string();
     let safe = text::without_secrets(&text);
@@ -51,12 +52,12 @@ pub(super) fn without_keys(error: clap::Error) -> clap::Error {
     clap::Error::raw(error.kind(), safe.strip_prefix("error: ").unwrap_or(&safe))
 }
 
-/// An error that clap prints without its advice on usage.
+/// An error that clap prints without its usage advice.
 pub(super) fn usage_error(text: &str) -> clap::Error {
     clap::Error::raw(ErrorKind::ValueValidation, format_args!("{text}\n"))
 }
 
-/// Cuts the words of the command line in this error.
+/// Shortens the command-line words that this error quotes.
 pub(super) fn with_short_values(mut error: clap::Error) -> clap::Error {
     for context in [
         ContextKind::InvalidValue,
@@ -71,8 +72,8 @@ pub(super) fn with_short_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Replaces clap's advice on unknown arguments. Clap suggests to put them after `--`, which helps only if they are the
-/// program of a worker: `zhit client -- --misspelt` would send the flag as a request.
+/// Replaces clap's advice on unknown arguments. Clap suggests putting them after `--`, which helps only if they are a worker's program:
+/// `zhit client -- --misspelt` would send the flag as a request.
 pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     error.remove(ContextKind::Suggested);
     if error.kind() == ErrorKind::UnknownArgument
@@ -84,11 +85,11 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
     error
 }
 
-/// The whole command line, with `--` before its first unknown word. `None`: that would not start a program.
+/// The command line with `--` inserted before its first unknown word, or `None` if that would not start a program.
 fn with_dashes(words: &[OsString]) -> Option<Vec<OsString>> {
     let is_unknown = |error: clap::Error| error.kind() == ErrorKind::UnknownArgument;
     let at = (1..words.len()).find(|at| Cli::try_parse_from(&words[..=*at]).is_err_and(is_unknown))?;
-    // If `--` follows, the program stands behind it, and the unknown word is another mistake.
+    // If `--` follows, the program comes after it, and the unknown word is a different mistake.
     if words[at].as_encoded_bytes().starts_with(b"-") || words[at..].iter().any(|word| word == "--") {
         return None;
     }

@@ -146,7 +146,7 @@ pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOpt
     }
 }
 
-/// The command that starts a worker. Without `--pool`, the layout must have the pool `default`.
+/// The command that starts a worker. It needs `--pool` if the layout has pools but none is called `default`.
 fn worker_command(layout: &Layout) -> String {
     let pool = layout.client.pool.as_ref().or_else(|| layout.pools.keys().next());
     match pool {

@@ -1,4 +1,4 @@
-//! Combines a worker's flags with the keys of its pool, for `zhit worker` and `zhit serve`. A flag comes first, then the key, then the
+//! Combines a worker's flags with the keys of its pool, for `zhit worker` and `zhit serve`. A flag overrides the key, which overrides the
 //! default.
 
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::layout::{Allowed, Handler, Key, Layout, Place, Pool, Settings, Source
 use crate::os::{descriptors_max, memory};
 use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
 
-/// The keys of its pool that apply to a worker. `names_handler`: whether the command line replaces the pool's handler.
+/// The pool's keys that apply to a worker. `names_handler` is set if the command line replaces the pool's handler.
 pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handler: bool, place: &Place) -> Settings {
     let Some(pool) = pool else {
         return Settings::default();
@@ -22,7 +22,7 @@ pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handl
     if matches!(handler, Handler::Builtin(_)) {
         keys.upkeep.kill_memory = None;
     }
-    // Another server than the layout's may not know broadcasts, and would run them as requests.
+    // A server other than the layout's may not support broadcasts, and would run them as requests.
     if !pool.handler.is_same_server(handler) {
         keys.worker.broadcast_to_server = false;
     }
@@ -62,7 +62,7 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     Ok(settings)
 }
 
-/// Of two settings that exclude each other, the flag for either one replaces both keys.
+/// When two settings exclude each other, the flag for either one replaces both keys.
 fn merge(flags: &Settings, mut keys: Settings) -> Settings {
     if flags.records.record.is_some() || flags.records.record_failed.is_some() {
         keys.records.record = None;
@@ -117,7 +117,7 @@ pub(super) fn worker_options(
     })
 }
 
-/// The rights of this handler's sandbox; `None`: it has none.
+/// What this handler's sandbox allows, or `None` if there is no sandbox.
 pub(super) fn sandbox(settings: &Settings, handler: &Handler) -> Result<Option<Allowed>, String> {
     settings.check_needs_no_sandbox(Source::Flags)?;
     let Some(allowed) = settings.sandbox() else {
@@ -136,12 +136,12 @@ fn on_broadcast(settings: &Settings) -> OnBroadcast {
     }
 }
 
-/// The absolute path, for messages to people who are elsewhere.
+/// Makes a path absolute, so that messages make sense to a reader in another directory.
 pub(super) fn absolute(path: &Path) -> Result<PathBuf, String> {
     std::path::absolute(path).map_err(|error| format!("cannot use the path {}: {error}", path.display()))
 }
 
-/// systemd names the directories of `StateDirectory=`, which survive a reboot.
+/// The crash directory under systemd's `StateDirectory=`, which survives a reboot.
 fn crashes_of_service() -> Option<PathBuf> {
     let state = std::env::split_paths(&std::env::var_os("STATE_DIRECTORY")?).next()?;
     let is_writable = rustix::fs::access(&state, rustix::fs::Access::WRITE_OK).is_ok();

@@ -49,14 +49,14 @@ pub struct CheckOptions {
     pub file: String,
     /// The valid layout in this file.
     pub next: Layout,
-    /// Format of the output.
+    /// The output format.
     pub format: Format,
 }
 
 /// Runs a command on its own thread, prints its error, and returns its exit code. The main thread handles signals.
 ///
 /// # Errors
-/// [`Unfinished`] if the thread cannot start, or does not end in time after the second signal.
+/// [`Unfinished`] if the thread cannot start, or does not finish in time after the second signal.
 pub fn run(command: Command) -> Result<Exit, Unfinished> {
     let (role, hangup) = match &command {
         Command::Serve(_) => ("serve", Hangup::of_server()),
@@ -115,7 +115,7 @@ fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
     let dir = open(&options.place)?;
     match options.origin {
         Origin::Dedicated(_) => log(),
-        // The broker outlives the worker that started it, and the terminal of that worker.
+        // The broker outlives the worker that started it, and that worker's terminal.
         Origin::Elected => log_to(Mutex::new(HostLog::open(&dir)?), false),
     }
     info!("{}", layout_in_force(&options.place));
@@ -129,7 +129,7 @@ fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
 }
 
 fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
-    // Like `zhit broker`, this never turns to the services of the machine by itself.
+    // Like `zhit broker`, this never falls back to the machine's system services.
     let home = runtime::RuntimePath::from_env(&place.cluster, &place.dir)?;
     if let Some(dir) = RuntimeDir::open_existing(&home)? {
         takeover::stop_broker(&dir, stop)?;
@@ -249,7 +249,7 @@ fn key_of(place: &Place) -> Option<KeyPair> {
     place.key.as_ref().map(|(_, pair)| pair.clone())
 }
 
-/// The layout that a process uses, for people.
+/// Describes the layout that a process uses.
 fn layout_in_force(place: &Place) -> String {
     match &place.layout {
         Some(file) => format!("layout {}, cluster {}", layout::name_of(file), place.cluster),

@@ -15,13 +15,13 @@ use crate::layout::{
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
 
-/// Default `--wait`: without a limit, waiting pages would occupy all processes of the web server.
+/// Default `--wait`. Without a limit, waiting web requests would tie up all of the web server's processes.
 const WAIT: Duration = Duration::from_secs(10);
 
 /// Default `--timeout`, for the same reason.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Open files of the listener besides those of its pages, and for a page over TCP or with a slot on another host.
+/// The listener's own file descriptors, and those that it needs per connection over TCP or to a slot on another host.
 const LISTENER_FILES: usize = 32;
 const FILES_OF_PAGE: usize = 3;
 
@@ -112,7 +112,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
     }
 }
 
-/// `is_reload`: the process runs already, so a watched file may be missing for a moment.
+/// `is_reload` is set if the process is already running, in which case a watched file may be missing for a moment.
 pub(super) fn options(
     place: Place,
     args: ServeArgs,
@@ -144,7 +144,7 @@ pub(super) fn options(
     let mut keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
     if handler.is_started_server() {
         keys.upkeep.processes.get_or_insert(PROCESSES);
-        // A keeper cannot pass the flag, because it must also work with releases that lack it.
+        // A keeper cannot pass --plain-output, because it must also work with releases that lack the flag.
         keys.upkeep.has_plain_output |= args.kept;
     }
     let settings = resolve::settings(&args.settings.values, keys, &mut handler)?;
@@ -164,7 +164,7 @@ pub(super) fn options(
     })
 }
 
-/// The server or program of the command line, or else of the pool. An end flag or a framing for pipes makes CMD a program.
+/// The server or program named on the command line, or else the pool's. An end flag or a pipe framing makes CMD a program.
 fn handler(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
     let flags = &args.settings.values.program;
     let marks = flags.marks()?;
@@ -196,7 +196,7 @@ fn handler_of_pool(pool: &str, layout: &Layout) -> Result<Handler, String> {
     }
 }
 
-/// Refuses the flags that only a server can use. The errors of `zhit worker` would advise `--server`, which this command lacks.
+/// Rejects the flags that only a server can use. The errors of `zhit worker` would suggest `--server`, which this command lacks.
 fn check_flags_of_program(args: &ServeArgs) -> Result<(), String> {
     let flags = &args.settings.values;
     let cause = "it is for servers, and this is a program that reads requests from stdin";
@@ -220,7 +220,7 @@ fn check_flags_of_program(args: &ServeArgs) -> Result<(), String> {
     }
 }
 
-/// The files among the words of the program, and the `named` paths.
+/// The paths to watch: the words of the command that are files, and the `named` paths.
 fn watched(server: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<PathBuf>, String> {
     let Some(program) = server.started_program() else {
         return Err("cannot restart a server that zhit only connects to; remove --reload and --watch".to_owned());
@@ -257,7 +257,7 @@ fn watched(server: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<P
     Ok(paths)
 }
 
-/// The file of a module in Python, such as `lib/shop.py`, or the directory of its package.
+/// The file of a Python module, such as `lib/shop.py`, or the directory of its package.
 fn file_of_module(module: &str) -> Option<PathBuf> {
     let top = module.split('.').next().unwrap_or_default();
     let file = [module.to_owned(), format!("{top}.py")]

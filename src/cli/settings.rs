@@ -1,4 +1,4 @@
-//! Resolves the settings that commands share, and checks them. A flag comes first, then the layout, then the default.
+//! Resolves and checks the settings that commands share. A flag overrides the layout, which overrides the default.
 
 use humantime::format_duration;
 use zhit_core::protocol::{Timing, limits};
@@ -8,7 +8,7 @@ use super::find::DEFAULT;
 use super::flags::TimingArgs;
 use crate::layout::{Layout, Misplaced};
 
-/// The heartbeats of a command, or why it cannot work with them.
+/// Resolves a command's heartbeat timing, and fails if the command cannot work with it.
 pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing, String> {
     let flags = match command {
         CommandArgs::Serve(args) => &args.timing,
@@ -33,12 +33,12 @@ pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing
     check(timing, "--").map(|()| timing)
 }
 
-/// The heartbeats of a command without flags for them.
+/// The heartbeat timing of a command that has no timing flags.
 pub(super) fn configured_timing(layout: &Layout) -> Timing {
     resolve(&TimingArgs::default(), layout)
 }
 
-/// Checks that commands start with this layout, if they have no flags.
+/// Checks that commands can start with this layout without any flags.
 pub(super) fn check_layout(layout: &Layout) -> Result<(), Misplaced> {
     let key = if layout.timing.patience.is_some() {
         "patience"
@@ -63,7 +63,7 @@ fn resolve(flags: &TimingArgs, layout: &Layout) -> Timing {
     }
 }
 
-/// In the error, `prefix` turns the name of a setting into that of its flag or its key.
+/// `prefix` turns a setting's name into its flag or its layout key in the error.
 fn check(timing: Timing, prefix: &str) -> Result<(), String> {
     if timing.patience >= timing.interval {
         return Ok(());

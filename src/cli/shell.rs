@@ -10,10 +10,10 @@ use crate::layout::{Handler, Layout, Misplaced, Server, ServerSource};
 use crate::os::path_of;
 use crate::worker::handler::cannot_start;
 
-/// Returns what may be wrong with the commands of a layout: on other hosts, they may be right.
+/// Returns warnings about a layout's commands. They are not errors, because the commands may work on other hosts.
 ///
 /// # Errors
-/// Why the shell refuses a command.
+/// If the shell rejects a command.
 pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<Misplaced>, Misplaced> {
     let mut doubts = Vec::new();
     for (name, pool) in &layout.pools {
@@ -51,7 +51,7 @@ fn command_of(handler: &Handler) -> Option<&Handler> {
     }
 }
 
-/// Why the shell refuses this text. `None`: it accepts the text, or cannot start.
+/// Why the shell rejects this text, or `None` if it accepts the text or cannot start.
 fn refusal(text: &OsStr) -> Option<String> {
     let checked = Command::new("/bin/sh").args(["-n", "-c"]).arg(text).output().ok()?;
     if checked.status.success() {
@@ -66,12 +66,12 @@ fn refusal(text: &OsStr) -> Option<String> {
     ))
 }
 
-/// Whether the program's place depends on the directory of the worker.
+/// Whether the program's path depends on the worker's directory.
 fn is_relative(program: &OsStr) -> bool {
     program.as_encoded_bytes().contains(&b'/') && !Path::new(program).is_absolute()
 }
 
-/// Whether the shell does not know the first command of this text.
+/// Returns a warning if the shell cannot find the first command in this text.
 fn unknown_command(text: &OsStr, host: &str) -> Option<String> {
     let (name, rest) = text
         .to_str()?
@@ -102,13 +102,13 @@ fn doubt(words: &[OsString], host: &str) -> Option<String> {
     if let Some(cause) = cannot_start(program, host).filter(|_| !is_relative(program)) {
         return Some(format!("{cause}. Other hosts may have it"));
     }
-    // The next word is a text for a shell.
+    // The next word is a shell script.
     if arguments.first().is_some_and(|word| word == "-c") {
         return None;
     }
     let next = arguments.iter().skip(1).map(Some).chain([None]);
     let (word, _) = arguments.iter().zip(next).find(|(word, next)| match word.to_str() {
-        // Without a program behind it, this can be a delimiter, as in [cut, -d, '|'].
+        // Unless a program follows, this may be a delimiter, as in [cut, -d, '|'].
         Some("|" | "||" | "&&") => next.is_some_and(|next| path_of(next).is_some()),
         Some(word) => [">/", ">&", "2>", "~/", "$HOME/"]
             .iter()

@@ -1,7 +1,7 @@
 //! Translates the spellings of zhit 0.2 into today's commands, such as `client --listen PATH` into `listen PATH`.
 //!
-//! Scripts and units have these spellings, and so does each running listener of that release: after SIGHUP, it starts this program with
-//! its own words.
+//! Scripts and systemd units still use these spellings, and so does every running listener of that release: after SIGHUP, it starts this
+//! program with its own arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -16,7 +16,7 @@ struct Spelling {
     value: Option<&'static str>,
     /// Whether the arguments of the old command are a program, which now needs `--`.
     runs_arguments: bool,
-    /// Flags that the old command accepted without any effect; with `=`, only this value.
+    /// Flags that the old command accepted but ignored. An entry with `=` matches only that value.
     ignored: &'static [&'static str],
 }
 
@@ -76,7 +76,7 @@ pub(super) fn current(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let (line, rest) = words.split_at(end);
     for spelling in &SPELLINGS {
-        // Most command lines end here, before clap builds the flags of all commands.
+        // This cheap test rules out most command lines before clap has to build the flags of all commands.
         let may_fit =
             line.iter().any(|word| word == spelling.old) && line.iter().any(|word| split(word).0 == spelling.flag);
         if may_fit && let Some(translated) = spelling.translate(line, rest.get(1..).unwrap_or_default())? {
@@ -87,7 +87,7 @@ pub(super) fn current(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
 }
 
 impl Spelling {
-    /// `rest`: the words after `--`. `None`: the line has another spelling.
+    /// `rest` holds the words after `--`. Returns `None` if the line does not use this spelling.
     fn translate(&self, line: &[OsString], rest: &[OsString]) -> Result<Option<Vec<OsString>>, String> {
         let Some((program, line)) = line.split_first() else {
             return Ok(None);
@@ -163,7 +163,7 @@ impl Spelling {
         parts
     }
 
-    /// The argument of the new command, from the words of the old flag.
+    /// Extracts the new command's argument from the old flag.
     fn argument(&self, flag: &[OsString]) -> Result<Option<OsString>, String> {
         match (self.value, value_of(flag)) {
             (None, None) => Ok(None),
@@ -249,7 +249,7 @@ mod tests {
         }
     }
 
-    /// Without its value, `zhit listen` would take the socket of the layout.
+    /// Without its value, `zhit listen` would use the layout's socket.
     #[test]
     fn an_old_flag_still_needs_its_value() {
         for line in [

@@ -398,7 +398,7 @@ fn patience_must_not_be_shorter_than_the_interval() {
     assert!(read("zhit broker --interval 10s --patience 20s").is_ok());
 }
 
-/// A command line with this text in its layout. `FILE` stands for the path of the layout.
+/// Parses a command line with this text as its layout. `FILE` stands for the layout's path.
 fn read_with_layout(text: &str, line: &str) -> Result<Command, clap::Error> {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("layout.yaml");
@@ -458,7 +458,7 @@ fn ping_has_the_heartbeats_of_the_layout() {
     }
 }
 
-/// A slot would cut it to a day.
+/// A slot would cap it at one day.
 #[test]
 fn a_ttl_above_a_day_is_an_error() {
     for (layout, line) in [

@@ -25,12 +25,12 @@ pub(super) fn host(typed: &str) -> Result<String, String> {
     }
 }
 
-/// A value of a type that has a parser.
+/// Parses a value of any type that implements `FromStr`.
 pub(super) fn parse<T: FromStr>(typed: &str) -> Result<T, T::Err> {
     text::value(typed).parse()
 }
 
-/// An existing file. Its name may be empty, like a host's.
+/// An existing file. As with a host, the name may be empty.
 pub(super) fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(typed_path)
 }

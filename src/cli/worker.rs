@@ -96,7 +96,7 @@ pub(super) fn options(
     })
 }
 
-/// The program of the words after `--`; `None`: there are none.
+/// The program given after `--`, or `None` if there is none.
 pub(super) fn program(words: Vec<OsString>) -> Result<Option<Handler>, String> {
     match words.first() {
         None => Ok(None),
@@ -122,8 +122,7 @@ pub(super) fn handler_of(pool: &str, layout: &Layout) -> Result<Handler, String>
     })
 }
 
-/// Says that other hosts cannot reach this worker, if the layout has no entry for this host. This is allowed, but the name may be
-/// misspelt.
+/// Warns that other hosts cannot reach this worker if the layout has no entry for this host. That is allowed, but the name may be misspelt.
 pub(super) fn warn_if_unreachable(place: &Place, layout: &Layout) {
     let entries = layout.entries();
     // Without keys, a name server may list this host later.

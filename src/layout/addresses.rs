@@ -12,17 +12,17 @@ use super::handler::ServerAddress;
 use super::kind::Kind;
 use crate::net::Address;
 
-/// Ports that the kernel assigns by itself (ip(7), `ip_local_port_range`), so another program may have them.
+/// Ports that the kernel assigns automatically (ip(7), `ip_local_port_range`), so another program may be using them.
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 
-/// Longest domain name, and the longest part of one (RFC 1035).
+/// The maximum length of a domain name, and of one label in it (RFC 1035).
 const DNS_BYTES_MAX: usize = 253;
 const DNS_PART_BYTES_MAX: usize = 63;
 
 /// Scheme of a URL that names a host and a port, and nothing else.
 const TCP: &str = "tcp";
 
-/// An address without `tcp://` and without a slash at the end. Other schemes are errors.
+/// Strips `tcp://` and trailing slashes from an address. Any other scheme is an error.
 fn without_scheme(text: &str) -> Result<&str, String> {
     let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let Some((scheme, rest)) = text.split_once("://").filter(is_scheme) else {
@@ -31,7 +31,7 @@ fn without_scheme(text: &str) -> Result<&str, String> {
     if scheme.eq_ignore_ascii_case(TCP) {
         return Ok(rest.trim_end_matches('/'));
     }
-    // The message does not repeat the URL, because it can have a password.
+    // The message does not repeat the URL, which may contain a password.
     let host = rest.split(['/', '?']).next().unwrap_or(rest);
     let host = host.rsplit('@').next().unwrap_or(host);
     let port = if host.contains(':') { "" } else { ":PORT" };
@@ -126,7 +126,7 @@ impl Kind for RangeInclusive<u16> {
                 quoted(text)
             )
         };
-        // Word processors replace the hyphen by a dash.
+        // Word processors replace the hyphen with a dash.
         let (first, last) = text.split_once(['-', '\u{2013}']).ok_or_else(invalid)?;
         let number = |text: &str| text.trim().parse::<u16>().map_err(|_| invalid());
         let (first, last) = (number(first)?, number(last)?);
@@ -142,7 +142,7 @@ impl Kind for RangeInclusive<u16> {
     }
 }
 
-/// The address of a server that runs already. A text with a slash is the path of its socket.
+/// The address of a server that is already running. Text that contains a slash is a socket path.
 impl Kind for ServerAddress {
     type Value = Self;
     const EXPECTED: &'static str = "the path of a socket, or HOST:PORT";
@@ -186,7 +186,7 @@ impl Kind for ServerAddress {
         Ok(Self::Tcp(Address::Name { host, port }))
     }
 
-    /// Each text with a slash was a path, also `http://localhost:80`. The name of a host could have any characters.
+    /// Any text with a slash used to be a path, even `http://localhost:80`, and a host name could contain any character.
     fn stored(text: &str) -> Option<Self> {
         if text.contains('/') {
             return Some(Self::Path(text.into()));

@@ -1,4 +1,4 @@
-//! Compares two layouts, for people.
+//! Describes the differences between two layouts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -10,7 +10,7 @@ use zhit_core::protocol::SocketFraming;
 
 use super::{Change, Guest, Host, Layout, Pool};
 
-/// Describes what changes if a cluster gets the layout `next` instead of `now`: a line for each change.
+/// Describes what changes if a cluster switches from the layout `now` to `next`, one line per change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
     let mut lines = Vec::new();
     if now.cluster != next.cluster {
@@ -71,7 +71,7 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
     lines
 }
 
-/// The keys of an entry, each with its value for people.
+/// The keys of an entry, each with its value formatted for display.
 type Facts = Vec<(&'static str, String)>;
 
 /// The lines for each name that is new, removed or different. `compare` describes an entry that differs.

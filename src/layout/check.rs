@@ -1,4 +1,4 @@
-//! Checks what the keys of a layout mean for each other.
+//! Checks that the keys of a layout are consistent with each other.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ const SAMPLE_KEYS: [&str; 3] = [
     "zhit1r9kylv4cu34jepmr688xyp0ved6r3xfk89twkcswwjmtxr6s2e2qmp4zxs",
 ];
 
-/// The keys that lead to a wrong value, and what is wrong.
+/// The path of keys to an invalid value, and what is wrong with it.
 pub type Misplaced = (Vec<String>, String);
 
 fn path<const N: usize>(keys: [&str; N]) -> Vec<String> {
@@ -119,10 +119,10 @@ fn keys(layout: &Layout) -> impl Iterator<Item = (&String, &PublicKey, Vec<Strin
     })
 }
 
-/// Finds a pool whose workers cannot start on any host. Only `zhit check` refuses such a layout, since its other pools still work.
+/// Finds a pool whose workers cannot start on any host. Only `zhit check` rejects such a layout, since its other pools still work.
 ///
 /// # Errors
-/// The value that the workers would refuse.
+/// The value that the workers would reject.
 pub fn check_workers_start(layout: &Layout) -> Result<(), Misplaced> {
     for (name, pool) in &layout.pools {
         if let Err((index, cause)) = pool.settings.allowed.check_write() {
@@ -153,7 +153,7 @@ pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = Misplaced> {
     })
 }
 
-/// The first thing that two hosts have, with their names.
+/// The first value that two hosts share, with their names.
 fn shared<'a, T: Ord + Copy>(all: impl Iterator<Item = (T, &'a String)>) -> Option<(T, &'a String, &'a String)> {
     let mut owners = BTreeMap::new();
     all.into_iter()

@@ -56,7 +56,7 @@ impl Layout {
         })
     }
 
-    /// The host with an IP address of this machine. If there are several, the first one by name.
+    /// The host whose IP address belongs to this machine. If several do, the first by name.
     pub fn host_here(&self) -> Option<&str> {
         // `identify` finds a host whose address is a name.
         let is_local = |address: &Address| match address {
@@ -70,12 +70,12 @@ impl Layout {
 }
 
 impl Host {
-    /// Whether its address in the layout belongs to another machine. If that is unknown, the answer is no.
+    /// Whether its address in the layout is known to belong to another machine.
     pub fn is_elsewhere(&self) -> bool {
         matches!(&self.address, Some(Address::Ip(address)) if matches!(is_own(address.ip()), Ok(false)))
     }
 
-    /// How other hosts connect to its broker. `None`: it has no address.
+    /// How other hosts connect to its broker, or `None` if it has no address.
     pub fn remote(&self) -> Option<Remote> {
         Some(Remote {
             address: self.address.clone()?,
@@ -83,7 +83,7 @@ impl Host {
         })
     }
 
-    /// Where this host listens if it has this name and is the own one. The name server may list it only later.
+    /// Where this host listens if it is the local host and is called `name`. The name server may not list it yet.
     pub fn remote_here(&self, name: &str) -> Option<Remote> {
         let by_hostname = || {
             let ports = self.direct_ports.as_ref().filter(|_| self.srv.is_some())?;

@@ -1,8 +1,8 @@
-//! Commands in layouts. They run exactly as they are written, so a character that only looks like a hyphen, a space, a
-//! quote or nothing changes what they do.
+//! Commands in layouts. They run exactly as written, so an invisible character, or one that only looks like a hyphen, a space or a quote,
+//! changes what they do.
 //!
-//! The names of programs and options never need such characters. All other words can be texts for people, where dashes,
-//! no-break spaces and the invisible characters of other scripts are usual.
+//! Program and option names never need such characters. Any other word may be natural language, where dashes, no-break spaces and the
+//! invisible characters of other scripts are common.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use zhit_core::text::{
 
 use super::kind::Kind;
 
-/// Signs of lists in manuals.
+/// Bullets that get copied from lists in manuals.
 const BULLETS: [char; 4] = ['\u{2022}', '\u{b7}', '\u{25e6}', '\u{25aa}'];
 
 /// The first word of a command.
@@ -38,7 +38,7 @@ impl Kind for Program {
                 "{text} sets a variable, which needs the program env: write [env, {text}, PROGRAM]"
             ));
         }
-        // Names of directories can have spaces.
+        // Directory names may contain spaces.
         if text.contains(" -") || (text.contains(' ') && !text.contains('/')) {
             let words = text.split_whitespace().collect::<Vec<_>>().join(", ");
             return Err(format!(
@@ -80,7 +80,7 @@ impl Kind for PathBuf {
         if text.is_empty() {
             return Err("the path is empty: write one, or remove the key".to_owned());
         }
-        // These would name a file, but their writer means a switch.
+        // These are valid file names, but the user meant a switch.
         if bool::parse(text).is_ok() {
             return Err(format!("{text} is not a path: write one, or remove the key"));
         }
@@ -88,7 +88,7 @@ impl Kind for PathBuf {
     }
 }
 
-/// Refuses a path with `~` or a variable.
+/// Rejects a path that contains `~` or a variable.
 pub(super) fn check_plain_path(path: &str) -> Result<(), String> {
     let begins_name = |text: &str| text.starts_with(|c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '{'));
     if path.starts_with("~/") || path.split('$').skip(1).any(begins_name) {
@@ -100,7 +100,7 @@ pub(super) fn check_plain_path(path: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Another word of a command.
+/// Any word of a command after the first.
 impl Kind for OsString {
     type Value = Self;
     const EXPECTED: &'static str = "a word of a command; quote any text that contains brackets or braces";
@@ -118,8 +118,7 @@ impl Kind for OsString {
     }
 }
 
-/// The name of the option with which this word begins, such as `--key` in `--key=1` and `-k` in `-k1`; empty if there is
-/// none.
+/// The option name at the start of this word, such as `--key` in `--key=1` or `-k` in `-k1`. Empty if the word is not an option.
 fn option_name(word: &str) -> &str {
     let rest = word.trim_start_matches(is_dash);
     let begins_option = rest.len() < word.len() && rest.starts_with(|c: char| c.is_ascii_alphanumeric());
@@ -135,12 +134,12 @@ fn option_name(word: &str) -> &str {
     &word[..word.len() - rest.len() + end]
 }
 
-/// Whether the writer of an argument can have meant this character in it.
+/// Whether this character in an argument could be intentional.
 fn is_meant(text: &str, found: Misleading) -> bool {
     let (is_first, is_last) = (found.index == 0, found.index + 1 == text.chars().count());
     match found.looks {
         Looks::Nothing | Looks::Plain => has_other_scripts(text),
-        // A sentence can begin or end with a quotation. Around the whole text, the quotes were meant for YAML.
+        // A sentence may begin or end with a quotation, but quotes around the whole text were meant for YAML.
         Looks::Quote => {
             let ends = [text.chars().next(), text.chars().next_back()];
             let is_around = ends
@@ -166,7 +165,7 @@ pub(super) fn check_shell_command(words: &[OsString]) -> Result<(), String> {
     }
 }
 
-/// Refuses a text for the shell if it is a list, or if it has a misleading character outside of quotes and comments.
+/// Rejects a shell command that is really a list, or that contains a misleading character outside quotes and comments.
 pub(super) fn check_shell_text(text: &str) -> Result<(), String> {
     if text.starts_with(|c| is_dash(c) || BULLETS.contains(&c)) {
         return Err(format!(

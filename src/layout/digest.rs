@@ -1,4 +1,4 @@
-//! The hash by which hosts notice that their layouts differ.
+//! The hash that hosts compare to detect that their layouts differ.
 //!
 //! Hosts of different releases compare digests, so the hashed text is part of the protocol. **Never change the text for a layout that
 //! a release has accepted**; `tests/layouts/digests.txt` checks this. The text looks like Rust's `Debug` output because 0.9.0 hashed
@@ -59,7 +59,7 @@ const FIXED_FOR_POOLS: [&str; 22] = [
     "ignore_chmod",
 ];
 
-/// Those that it covers only for a server that the worker starts. Do not add to this list either.
+/// The settings that it covers only for a server that the worker starts. Do not add to this list either.
 const FIXED_FOR_SERVERS: [&str; 9] = [
     "processes",
     "min_processes",
@@ -176,7 +176,7 @@ fn handler(value: &Handler) -> String {
             framing,
             warm,
             frame_max,
-            // Its settings are among the newer ones.
+            // `newer_settings` covers these.
             lifecycle: _,
         } => format!(
             "Coprocess {{ program: {}, framing: {}, warm: {warm}, frame_max: {frame_max} }}",

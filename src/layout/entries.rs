@@ -1,6 +1,6 @@
 //! Reads the named entries of a layout: hosts and guests. `pools.rs` reads the pools.
 //!
-//! An entry can take keys from another one by YAML's merge key, `<<: *other`. Its own keys have precedence.
+//! An entry can inherit keys from another through YAML's merge key, `<<: *other`. Its own keys take precedence.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,17 +16,17 @@ use super::scalars::{Count, Name};
 use super::{Guest, HITS_MAX, HOSTS_MAX, Host};
 use crate::net::Address;
 
-/// Most keys of an entry: the new and the old one.
+/// An entry has at most two keys: the new one and the old one.
 const KEYS_MAX: usize = 2;
 
-/// Most guests of a cluster.
+/// The maximum number of guests in a cluster.
 const GUESTS_MAX: usize = 10_000;
 
-/// An entry of which a layout can have several, each with its name.
+/// A named entry, of which a layout can have several.
 pub(super) trait Entry: Kind<Value = Self> {
     /// Its name in messages.
     const WHAT: &'static str;
-    /// The most entries.
+    /// The maximum number of entries.
     const MOST: usize;
     /// The expected form of all entries, for messages.
     const ALL: &'static str;
@@ -90,7 +90,7 @@ impl<V: Entry> Visitor<'_> for NewName<'_, V> {
     }
 }
 
-/// The value of a merge key: an entry, or a list of entries, of which the first has precedence.
+/// The value of a merge key: an entry, or a list of entries in which the first takes precedence.
 pub(super) struct Bases<K>(K);
 
 impl<K: Kind> Kind for Bases<K> {
@@ -120,7 +120,7 @@ macro_rules! read_keys {
             fn of_keys<'de, A: MapAccess<'de>>(keys: A) -> Result<Self, A::Error> {
                 let mut entry = Self::deserialize(MapAccessDeserializer::new(keys))?;
                 for base in std::mem::take(&mut entry.bases) {
-                    // The pattern names all keys, so the compiler finds a forgotten one.
+                    // The pattern names every key, so that the compiler catches a forgotten one.
                     let Self { bases: _, $($key),+ } = base;
                     $(entry.$key = entry.$key.take().or($key);)+
                 }

@@ -22,7 +22,7 @@ impl Source<'_> {
         }
     }
 
-    /// If the cause names a character by its number, as in `(U+2013)`: the place of that character in the value here.
+    /// If the cause names a character by its code point, as in `(U+2013)`, finds that character in the value at this position.
     fn named_character(self, (line, column): (usize, usize), cause: &str) -> Option<(usize, usize)> {
         let (number, _) = cause.rsplit_once("(U+")?.1.split_once(')')?;
         let character = char::from_u32(u32::from_str_radix(number, 16).ok()?)?;
@@ -38,7 +38,7 @@ impl Source<'_> {
     pub(super) fn yaml_error(self, error: &serde_yaml::Error) -> String {
         let place = error.location().map(|place| (place.line(), place.column()));
         let text = error.to_string();
-        // The text ends with the place, which this message begins with.
+        // Strip the position from the end of the text, since our message begins with it.
         let text = text.rsplit_once(" at line ").map_or(text.as_str(), |(text, _)| text);
         // `pools.render: unknown field `slot`, expected one of `handler`, `slots``
         let (path, cause) = match text.split_once(": ") {
@@ -54,7 +54,7 @@ impl Source<'_> {
             return self.error(place, &(path + &cause));
         }
         let known = in_plain_words(cause);
-        // A missing space or quote can also turn keys into a text. The parser often notices it in the next line.
+        // A missing space or quote can also turn keys into a string. The parser often notices only on the next line.
         if known.is_none()
             || ["invalid type: string", "invalid address"]
                 .iter()
@@ -62,7 +62,7 @@ impl Source<'_> {
         {
             for number in [number, number - 1] {
                 let line = self.line(number);
-                // A word of plain and other letters is a key, and no text of another language.
+                // A word that mixes ASCII with other letters is a key, not text in another language.
                 let mut words = line.split([':', ' ']).filter(|word| !word.is_empty());
                 let key = words
                     .next()
@@ -90,7 +90,7 @@ impl Source<'_> {
         self.error(place, &(path + &cause))
     }
 
-    /// Text that other programs have left in the file, and what to do. YAML never has such characters and lines.
+    /// Finds control characters and conflict markers left by other programs, which never belong in YAML, and says what to do.
     fn stray_text(self) -> Option<((usize, usize), &'static str)> {
         let is_stray = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t' | '\u{85}');
         if let Some(index) = self.text.find(is_stray) {
@@ -107,8 +107,8 @@ impl Source<'_> {
         Some(((line + 1, 1), cause))
     }
 
-    /// The quote that begins a text of several lines, if the parser's error comes from there: the text ends with the file, or
-    /// with the next quote, directly before the place of the error.
+    /// Finds the opening quote of a multi-line string, if that string caused the parser's error: it runs to the end of the file, or to the
+    /// next quote, directly before the error's position.
     fn open_quote(self, (line, column): (usize, usize), error: &str) -> Option<(usize, usize)> {
         if let Some(place) = start_of("a quoted scalar", error) {
             return Some(place);
@@ -130,14 +130,14 @@ impl Source<'_> {
     }
 }
 
-/// Where the parser began to read this part, if it has failed there.
+/// Where the parser began scanning `part`, if that is where it failed.
 fn start_of(part: &str, error: &str) -> Option<(usize, usize)> {
     let (_, place) = error.split_once(&format!("while scanning {part} at line "))?;
     let (line, column) = place.split_once(" column ")?;
     Some((line.parse().ok()?, column.parse().ok()?))
 }
 
-/// Describes an error in the syntax of YAML, which the parser has found in this line.
+/// Describes a YAML syntax error that the parser found in this line.
 fn syntax_error(cause: &str, line: &str) -> String {
     // `did not find expected key at line 5 column 4, while parsing a block mapping`
     let (found, context) = match cause.split_once(" at line ") {
@@ -174,7 +174,7 @@ fn key_without_space(line: &str) -> Option<(&str, &str)> {
     (is_key(key) && !value.is_empty() && !value.starts_with([' ', '/'])).then_some((key, value))
 }
 
-/// Whether this can be a key of a layout.
+/// Whether this could be a layout key.
 fn is_key(text: &str) -> bool {
     let text = text.trim_end();
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
@@ -193,7 +193,7 @@ fn address_without_quotes(line: &str) -> Option<&str> {
     address.parse::<SocketAddrV6>().is_ok().then_some(address)
 }
 
-/// Describes an error in the content. `None`: the error is in the syntax.
+/// Describes an error in the content. Returns `None` for a syntax error.
 fn in_plain_words(cause: &str) -> Option<String> {
     let names: Vec<&str> = cause.split('`').skip(1).step_by(2).collect();
     if let [key, known @ ..] = &names[..] {
@@ -283,7 +283,7 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
     if let Some(nearest) = nearest(key, &known) {
         return format!("unknown key {}; did you mean \"{nearest}\"?", quoted(key));
     }
-    // Only the whole layout has this key.
+    // Only the top level has this key.
     let advice = if known.contains(&"cluster") {
         "; if it belongs to the key above it, indent it"
     } else {
@@ -292,7 +292,7 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
     format!("unknown key {}; there are: {}{advice}", quoted(key), known.join(", "))
 }
 
-/// The name that YAML has for a value that serde has found.
+/// Translates serde's name for a value into YAML terms.
 fn in_yaml_words(found: &str) -> String {
     let (kind, value) = found.split_once(' ').unwrap_or((found, ""));
     match kind {

@@ -7,7 +7,7 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IgnoredAny, Ma
 
 use super::Layout;
 
-/// A layout that may have such keys.
+/// A layout that may contain `x-` keys.
 pub(super) struct Document(pub(super) Layout);
 
 impl<'de> Deserialize<'de> for Document {

@@ -1,4 +1,4 @@
-//! Finds the file of the layout, and reads its text.
+//! Finds and reads the layout file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,10 +13,10 @@ use super::LAYOUT_BYTES_MAX;
 use crate::os::config_places;
 use crate::term::Stdin;
 
-/// The directory for zhit among the configuration files of a user or a machine.
+/// zhit's directory within the configuration directory of a user or a machine.
 const DIRECTORY: &str = "zhit";
 
-/// Names of the file there. The first one has precedence.
+/// The file names to look for, in order of precedence.
 const NAMES: [&str; 2] = ["layout.yaml", "layout.yml"];
 
 /// This path means stdin.
@@ -30,7 +30,7 @@ static STREAMS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 pub struct Search {
     /// The file. It may be unreadable.
     pub file: Option<PathBuf>,
-    /// Why there may be another layout that the search has not found.
+    /// Reasons why the search may have missed a layout.
     pub doubts: Vec<String>,
 }
 
@@ -81,8 +81,8 @@ impl Search {
     }
 }
 
-/// Whether the file is meant to be the layout: editors and browsers add `.txt` or ` (1)`, JSON is YAML, too, and other programs
-/// have a `config.yaml`, or a file with their own name.
+/// Whether the file is probably meant to be the layout: editors and browsers append `.txt` or ` (1)`, JSON is valid YAML, and other
+/// programs use `config.yaml` or a file named after themselves.
 fn is_misnamed(name: &str) -> bool {
     let name = name.trim().to_ascii_lowercase();
     let is_named = ["layout", "config", DIRECTORY]
@@ -92,8 +92,8 @@ fn is_misnamed(name: &str) -> bool {
     name == "layout" || (is_named && has_end)
 }
 
-/// Reads the text of a layout. The path can also be a pipe, such as `/dev/fd/63`, or `-` for stdin. Their text is kept for
-/// the next call. `advice`: what to do if there is no such file.
+/// Reads the text of a layout. The path may also be a pipe, such as `/dev/fd/63`, or `-` for stdin, whose text is cached for later calls.
+/// `advice` tells the user what to do if the file does not exist.
 pub fn read_file(path: &Path, advice: &str) -> Result<String, String> {
     let name = name_of(path);
     if let Some(text) = streams().get(&absolute(path.to_owned())) {
@@ -123,7 +123,7 @@ pub fn name_of(path: &Path) -> String {
     }
 }
 
-/// The whole path of a layout's file, for processes in other working directories.
+/// The absolute path of a layout file, for processes in other working directories.
 pub fn absolute(path: PathBuf) -> PathBuf {
     if path == Path::new(STDIN) {
         return path;
@@ -131,7 +131,7 @@ pub fn absolute(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
 
-/// The directory of a layout's file. `None`: the layout came from a pipe or from stdin.
+/// The directory of a layout file, or `None` if the layout came from a pipe or from stdin.
 pub(super) fn directory_of(path: &Path) -> Option<&Path> {
     let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc/self/fd"]
         .iter()
@@ -144,7 +144,7 @@ fn streams() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
     STREAMS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The first bytes, one more than a layout can have, and whether they can be read only once.
+/// Reads up to one byte more than a layout may have. Also returns whether the source can be read only once.
 fn read_bytes(path: &Path) -> io::Result<(Vec<u8>, bool)> {
     let read = |source: &mut dyn Read| -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
@@ -175,7 +175,7 @@ fn cause_of(path: &Path, error: &io::Error, advice: &str) -> String {
     }
 }
 
-/// If the layout at this path came from a pipe or from stdin: a file with its text, for another process.
+/// If this layout came from a pipe or from stdin, copies its text to a file that another process can read.
 pub fn copy_of_stream(path: &Path) -> Option<io::Result<File>> {
     let text = streams().get(path).cloned()?;
     let copy = || {

@@ -18,7 +18,7 @@ use super::scalars::OneOf;
 use super::settings::{Key, KeyReader, SettingKeys, Settings, Upkeep, key_names};
 use crate::net::Address;
 
-/// Most slots of a worker. Each is a thread with its own sockets.
+/// The maximum number of slots per worker. Each slot is a thread with its own sockets.
 pub const SLOTS_MAX: u32 = 1024;
 
 /// A handler that is part of zhit. `sleep` and `source` read their argument from the request.
@@ -35,7 +35,7 @@ pub enum Builtin {
     Sleep,
     /// Replies with the length and the hash of the request.
     Sink,
-    /// Replies with the number of bytes in the request, such as `10MiB`.
+    /// Replies with as many bytes as the request asks for, such as `10MiB`.
     Source,
 }
 
@@ -71,11 +71,11 @@ impl fmt::Display for Builtin {
 /// How the pipes of a co-process separate requests and replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// Each is a line.
+    /// Each message is a line.
     Lines,
-    /// Each is a netstring: the length in decimal digits, a colon, the bytes and a comma.
+    /// Each message is a netstring: the length in decimal digits, a colon, the bytes and a comma.
     Netstring,
-    /// Before each is its length, in four bytes, the highest first.
+    /// Each message follows its length, in four big-endian bytes.
     U32,
 }
 
@@ -143,14 +143,14 @@ impl AnyFraming {
 /// A server, which has a thread for each connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// How the worker gets it.
+    /// Whether the worker starts the server or connects to it.
     pub source: ServerSource,
     /// The framing of its sockets.
     pub framing: SocketFraming,
 }
 
 impl Server {
-    /// Its address; `None`: the worker starts it.
+    /// Its address, or `None` if the worker starts it.
     pub const fn address(&self) -> Option<&ServerAddress> {
         match &self.source {
             ServerSource::Connected(address) => Some(address),
@@ -158,7 +158,7 @@ impl Server {
         }
     }
 
-    /// How the worker keeps it; the defaults if it runs elsewhere.
+    /// How the worker manages its processes, or the defaults if it runs elsewhere.
     pub fn upkeep(&self) -> Upkeep {
         match self.source {
             ServerSource::Started { upkeep, .. } => upkeep,
@@ -166,13 +166,13 @@ impl Server {
         }
     }
 
-    /// Whether it can answer broadcasts. Several workers may use a server that runs elsewhere, and each would ask it.
+    /// Whether it can answer broadcasts. An external server cannot, because several workers may share it, and each would ask it.
     pub fn takes_broadcasts(&self) -> bool {
         matches!(self.source, ServerSource::Started { .. }) && self.framing == SocketFraming::Zhit
     }
 }
 
-/// How a worker gets its server.
+/// Where a worker's server comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerSource {
     /// The worker starts it.
@@ -182,11 +182,11 @@ pub enum ServerSource {
         /// How many processes there are, and when they are replaced.
         upkeep: Upkeep,
     },
-    /// It already runs at this address.
+    /// It is already running at this address.
     Connected(ServerAddress),
 }
 
-/// The address of a server that already runs.
+/// The address of a server that is already running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerAddress {
     /// A Unix socket.
@@ -204,19 +204,19 @@ impl fmt::Display for ServerAddress {
     }
 }
 
-/// Variable with the broadcast's id, for the command that answers a broadcast.
+/// The environment variable that passes a broadcast's id to the command that answers it.
 pub const BROADCAST_VARIABLE: &str = "ZHIT_BROADCAST";
 
 /// The handler of a pool: it serves the requests of a Hit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handler {
-    /// A part of zhit.
+    /// A handler built into zhit.
     Builtin(Builtin),
-    /// A program and its arguments. It starts for each request. Never empty.
+    /// A program and its arguments, started for each request. Never empty.
     Command(Vec<OsString>),
-    /// A text for `/bin/sh -c`. It starts for each request. Never empty.
+    /// A command for `/bin/sh -c`, started for each request. Never empty.
     Shell(OsString),
-    /// A program that serves a whole Hit, or several with `--reuse`, and gets one request after the other.
+    /// A program that serves a whole Hit, or several with `--reuse`, one request at a time.
     Coprocess {
         /// [`Command`](Self::Command) or [`Shell`](Self::Shell).
         program: Box<Self>,
@@ -224,12 +224,12 @@ pub enum Handler {
         framing: Ends,
         /// Number of processes that each slot keeps ready.
         warm: u32,
-        /// Longest request, in bytes (rule S4).
+        /// The maximum size of a request, in bytes (rule S4).
         frame_max: usize,
         /// How it starts, how long it lives and how it ends.
         lifecycle: Arc<Lifecycle>,
     },
-    /// A server. It gets a connection for each Hit.
+    /// A server, which receives one connection per Hit.
     Server(Server),
 }
 
@@ -240,7 +240,7 @@ impl Handler {
         Self::server(ServerSource::Started { program, upkeep })
     }
 
-    /// How the worker keeps its server; the defaults if it starts none.
+    /// How the worker manages its server, or the defaults if it starts none.
     pub fn upkeep(&self) -> Upkeep {
         match self {
             Self::Server(server) => server.upkeep(),
@@ -253,7 +253,7 @@ impl Handler {
         matches!(self, Self::Server(server) if server.takes_broadcasts())
     }
 
-    /// Whether both start the same server, however the worker keeps it.
+    /// Whether both start the same server, regardless of their upkeep settings.
     pub fn is_same_server(&self, other: &Self) -> bool {
         let (Self::Server(one), Self::Server(other)) = (self, other) else {
             return false;
@@ -270,7 +270,7 @@ impl Handler {
         matches!(self, Self::Server(server) if server.address().is_none())
     }
 
-    /// How the worker keeps its server; `None`: it starts none.
+    /// How the worker manages its server, or `None` if it starts none.
     pub fn upkeep_mut(&mut self) -> Option<&mut Upkeep> {
         match self {
             Self::Server(Server {
@@ -281,7 +281,7 @@ impl Handler {
         }
     }
 
-    /// Gives these settings to a server that the worker starts.
+    /// Applies these settings to a server that the worker starts.
     ///
     /// # Errors
     /// If they limit the memory, but the worker starts no process for this handler.
@@ -303,7 +303,7 @@ impl Handler {
         ))
     }
 
-    /// Gives these settings to a co-process.
+    /// Applies these settings to a co-process.
     ///
     /// # Errors
     /// If one of them cannot work with this handler.
@@ -319,7 +319,7 @@ impl Handler {
         refuse_limits(settings)
     }
 
-    /// How a co-process is kept for later Hits; `None`: it is not.
+    /// How a co-process is kept for later Hits, or `None` if it is not reused.
     pub fn reuse(&self) -> Option<&Reuse> {
         match self {
             Self::Coprocess { lifecycle, .. } => lifecycle.reuse.as_ref(),
@@ -327,7 +327,7 @@ impl Handler {
         }
     }
 
-    /// The [`Command`](Self::Command) or [`Shell`](Self::Shell) that it starts; `None`: it starts no program.
+    /// The [`Command`](Self::Command) or [`Shell`](Self::Shell) that this handler starts, if any.
     pub fn started_program(&self) -> Option<&Self> {
         match self {
             Self::Command(_) | Self::Shell(_) => Some(self),
@@ -353,7 +353,7 @@ impl Handler {
         Err(format!("cannot use a sandbox: {why}, or remove the sandbox"))
     }
 
-    /// A server that already runs.
+    /// A server that is already running.
     pub fn connected(address: ServerAddress) -> Self {
         Self::server(ServerSource::Connected(address))
     }
@@ -363,7 +363,7 @@ impl Handler {
         Self::Server(Server { source, framing })
     }
 
-    /// This handler with these options. A program with marks, or with a framing for pipes, becomes a co-process.
+    /// Applies these options to the handler. A program with marks or a pipe framing becomes a co-process.
     ///
     /// # Errors
     /// If the options do not fit this handler.
@@ -415,7 +415,7 @@ impl Handler {
     }
 }
 
-/// The keys of a handler that is neither a list of words nor a text for the shell.
+/// The keys of a handler that is neither a list of words nor a shell command.
 static KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| key_names(&["builtin", "server", "connect"], Key::Server));
 
 impl Kind for Handler {

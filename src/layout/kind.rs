@@ -19,15 +19,15 @@ pub trait Kind: Sized {
     type Value;
     /// The expected form, for messages.
     const EXPECTED: &'static str;
-    /// Whether a layout's text counts as it is written even if it looks like a number, such as `+7` or `0x10`.
+    /// Whether the text in a layout is taken literally even if it looks like a number, such as `+7` or `0x10`.
     const IS_LITERAL: bool = false;
 
-    /// Parses a value that has nothing around it. By default, a text is an error, which `error.rs` puts into plain words.
+    /// Parses a value without surrounding quotes or white space. By default, any text is an error, which `error.rs` rewords.
     fn parse(text: &str) -> Result<Self::Value, String> {
         Err(format!("invalid type: string {text:?}, expected {}", Self::EXPECTED))
     }
 
-    /// Reads a value as people type it: with white space or quotes around it.
+    /// Reads a value as the user typed it, possibly surrounded by white space or quotes.
     fn read(text: &str) -> Result<Self::Value, String> {
         let text = text::value(text);
         Self::parse(text).map_err(|cause| match text::misleading_in_name(text) {
@@ -42,23 +42,23 @@ pub trait Kind: Sized {
         })
     }
 
-    /// The meaning that a text had in earlier releases, although `read` refuses it. Stored layouts keep this meaning.
+    /// What earlier releases took this text to mean, although `read` now rejects it. Stored layouts keep that meaning.
     /// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
     fn stored(_text: &str) -> Option<Self::Value> {
         None
     }
 
-    /// The value of a key with nothing behind it.
+    /// The value of a key that is left empty.
     fn of_nothing() -> Option<Self::Value> {
         None
     }
 
-    /// Reads a list of a layout.
+    /// Reads a YAML list.
     fn of_list<'de, A: SeqAccess<'de>>(_list: A) -> Result<Self::Value, A::Error> {
         Err(A::Error::invalid_type(Unexpected::Seq, &Self::EXPECTED))
     }
 
-    /// Reads keys with their values.
+    /// Reads a YAML mapping.
     fn of_keys<'de, A: MapAccess<'de>>(_keys: A) -> Result<Self::Value, A::Error> {
         Err(A::Error::invalid_type(Unexpected::Map, &Self::EXPECTED))
     }
@@ -72,7 +72,7 @@ pub(super) fn as_stored<T>(read: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Serde's methods for booleans and numbers, which all do the same.
+/// Defines serde's visitor methods for booleans and numbers, all with the same body.
 macro_rules! visit_scalars {
     ($self:ident, $value:ident => $result:expr) => {
         visit_scalars!($self, $value => $result, visit_bool bool, visit_u64 u64, visit_i64 i64, visit_u128 u128, visit_f64 f64);
@@ -85,7 +85,7 @@ macro_rules! visit_scalars {
 }
 pub(super) use visit_scalars;
 
-/// Whether only errors of earlier releases count.
+/// Whether to reject only what earlier releases rejected.
 pub(super) fn is_stored() -> bool {
     IS_STORED.get()
 }

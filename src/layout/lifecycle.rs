@@ -9,19 +9,19 @@ use super::kind::Kind;
 use super::scalars::SpanOrZero;
 use super::settings::Settings;
 
-/// Longest `init` or `reset`. A longer script belongs in a file that the program loads.
+/// The maximum length of `init` or `reset`. A longer script belongs in a file that the program loads.
 const HIDDEN_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-/// The settings for the life of a co-process. By default, it serves one Hit.
+/// The lifecycle settings of a co-process. By default, it serves one Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lifecycle {
-    /// The hidden request at each start.
+    /// The hidden request that is sent at each start.
     pub init: Option<String>,
     /// Whether a deadline or a cancel first sends SIGINT.
     pub interrupts: bool,
-    /// How long the program may run after the end of its input; `None`: the user has not chosen.
+    /// How long the program may run after the end of its input, if the user has set a limit.
     pub exit_wait: Option<Duration>,
-    /// `None`: the program ends with its Hit.
+    /// `None` if the program exits with its Hit.
     pub reuse: Option<Reuse>,
 }
 
@@ -30,16 +30,16 @@ pub struct Lifecycle {
 pub struct Reuse {
     /// The hidden request between two Hits.
     pub reset: Option<String>,
-    /// The program ends after this many Hits.
+    /// The program is stopped after this many Hits.
     pub max_hits: Option<u32>,
-    /// The program ends if it has more resident bytes after a Hit.
+    /// The program is stopped if its resident memory exceeds this many bytes after a Hit.
     pub max_memory: Option<u64>,
-    /// The program ends after this time without a Hit.
+    /// The program is stopped after this long without a Hit.
     pub shrink_after: Duration,
 }
 
 impl Lifecycle {
-    /// Combines the settings for a handler with these `ends`; `None`: the handler is not a co-process.
+    /// Combines the settings for a handler. `ends` is `None` unless the handler is a co-process.
     ///
     /// # Errors
     /// If a setting cannot work with this handler.
@@ -105,7 +105,7 @@ impl Lifecycle {
     }
 }
 
-/// Refuses the limits for a process's life, for a handler that is neither a started server nor a kept program.
+/// Rejects limits on a process's lifetime, for a handler that is neither a started server nor a reused program.
 pub(super) fn refuse_limits(settings: &Settings) -> Result<(), String> {
     let given = [
         ("max_hits", settings.upkeep.max_hits.is_some()),

@@ -15,8 +15,8 @@ impl Layout {
         entries.map(|(name, host)| (name.clone(), host.clone())).collect()
     }
 
-    /// Updates the hosts of an entry in `listings`. A host that is no longer listed stays if the function says so: its end
-    /// shows otherwise, and the name server may have lost it for a while.
+    /// Updates the hosts of an entry in `listings`. A host that is no longer listed is kept if `stays` returns true: its exit is detected
+    /// by other means, and the name server may have dropped it only briefly.
     pub fn set_listed(&mut self, entry: &str, listed: &Listed, stays: impl Fn(&str) -> bool) {
         let Some(listing) = self.listings.get(entry) else {
             return;
@@ -25,14 +25,14 @@ impl Layout {
             .retain(|name, host| host.srv != listing.srv || listed.contains_key(name) || stays(name));
         for (name, address) in listed {
             let host = self.hosts.entry(name.clone()).or_insert_with(|| listing.clone());
-            // Hosts that the layout names have precedence.
+            // Hosts that the layout names take precedence.
             if host.srv == listing.srv {
                 host.address = Some(address.clone());
             }
         }
     }
 
-    /// The hosts in these SRV records, and those that have stayed.
+    /// The hosts in these SRV records, including those that were kept after they disappeared from the records.
     pub fn listed_in(&self, records: &str) -> Listed {
         let hosts = self
             .hosts
@@ -51,7 +51,7 @@ impl Layout {
         }
     }
 
-    /// The hosts except this one whose brokers have an address.
+    /// The other hosts whose brokers have an address.
     pub fn others(&self, own_host: &str) -> Others {
         let mut listed = self.remotes();
         listed.remove(own_host);

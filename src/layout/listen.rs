@@ -1,4 +1,4 @@
-//! The key `listen` of a pool: the socket and the times of its listener.
+//! A pool's `listen` key: the socket and the time limits of its listener.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,11 +25,11 @@ pub struct Listen {
     pub tls: Option<[PathBuf; 3]>,
     /// Whether other machines may connect without TLS.
     pub insecure: bool,
-    /// What the socket carries.
+    /// The socket's protocol.
     pub framing: Option<SocketFraming>,
     /// Whether a client gets its slot before it sends a byte.
     pub server_speaks_first: bool,
-    /// How long a page waits for a slot.
+    /// How long a caller waits for a slot.
     pub wait: Option<Duration>,
     /// Deadline of each request.
     pub timeout: Option<Duration>,
@@ -37,12 +37,12 @@ pub struct Listen {
     pub ttl: Option<Duration>,
     /// End a Hit after this long without a request.
     pub idle: Option<Duration>,
-    /// Most Hits at the same time.
+    /// The maximum number of concurrent Hits.
     pub limit: Option<u32>,
 }
 
 impl Listen {
-    /// The same, with relative paths that begin in this directory.
+    /// Resolves relative paths against this directory.
     #[must_use]
     pub fn below(mut self, dir: &Path) -> Self {
         if let Some(ServerAddress::Path(path)) = &mut self.address {
@@ -52,7 +52,7 @@ impl Listen {
         self
     }
 
-    /// The same for a pool whose server has this framing, which is the default of the socket.
+    /// Uses the framing of the pool's server as the socket's default.
     pub(super) fn of_server(mut self, framing: Option<SocketFraming>) -> Result<Self, &'static str> {
         self.framing = self.framing.or(framing);
         if self.server_speaks_first && self.framing != Some(SocketFraming::Raw) {
@@ -61,7 +61,7 @@ impl Listen {
         Ok(self)
     }
 
-    /// Refuses keys that have no effect on the address.
+    /// Rejects keys that have no effect on this kind of address.
     fn check(&self) -> Result<(), String> {
         match &self.address {
             _ if self.tls.is_some() && self.insecure => {

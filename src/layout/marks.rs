@@ -2,7 +2,7 @@
 
 use super::kind::Kind;
 
-/// Longest `request_end` or `reply_end`. This limits the output that a worker holds back while it looks for the end of a reply.
+/// The maximum length of `request_end` or `reply_end`. It bounds the output that a worker holds back while looking for a reply's end.
 const END_BYTES_MAX: usize = 1024;
 
 /// A variable of the program itself, as in exiftool. zhit passes it on unchanged.
@@ -11,7 +11,7 @@ const OWN_STATUS: &str = "${status}";
 /// How the requests and replies of an interactive program end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marks {
-    /// The command that follows each request; `None`: the program ends its replies by itself.
+    /// The command that follows each request, or `None` if the program marks the end of its replies by itself.
     pub request_end: Option<String>,
     /// What the program prints after each reply, without the newline.
     pub reply_end: String,
@@ -20,12 +20,12 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Stands for a random number, which is new for each request.
+    /// The placeholder for a random number, which changes with each request.
     pub const MARK: &str = "{mark}";
-    /// Stands for the request's exit code.
+    /// The placeholder for the request's exit code.
     pub const STATUS: &str = "{status}";
 
-    /// Combines the flags or keys; `None`: none is set.
+    /// Combines the flags or keys. Returns `None` if none of them is set.
     ///
     /// # Errors
     /// If the end of a reply could never be found, or would be ambiguous.

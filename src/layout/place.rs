@@ -14,19 +14,19 @@ use crate::runtime;
 use crate::runtime::Identity;
 use crate::term::shell;
 
-/// Shortest duration that a flag takes, zero apart: below it a busy machine cannot tell late from lost.
+/// The shortest non-zero duration that a flag accepts. Below it, a busy machine cannot tell late from lost.
 pub const DURATION_MIN: Duration = Duration::from_millis(1);
 
-/// Shortest heartbeat interval: loops turn four times in it (rule A1).
+/// The shortest heartbeat interval. Loops run four times per interval (rule A1).
 pub const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-/// Longest duration that a flag takes: 365 days, well inside every clock's arithmetic.
+/// The longest duration that a flag accepts: 365 days, far too short to overflow any clock.
 pub const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How long a broker or worker waits for name servers to find out which host of the layout this machine is.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
-/// Most hosts whose names are resolved for this. Each needs a thread.
+/// The maximum number of host names to resolve for that. Each lookup needs a thread.
 const LOOKUPS_MAX: usize = 64;
 
 /// Which host of which cluster this process belongs to. Both are names (`protocol::ids::is_name`).
@@ -34,27 +34,26 @@ const LOOKUPS_MAX: usize = 64;
 pub struct Place {
     /// The host; see [`identify`].
     pub host: String,
-    /// The name of the host's runtime directory. It differs if the machine has become another host while processes ran.
+    /// The name of the host's runtime directory. It differs from `host` if the machine's identity changed while processes were running.
     pub dir: String,
-    /// Whether the user has chosen the host. Otherwise, the machine may turn out to be another one later.
+    /// Whether the user chose the host. If not, the machine may later turn out to be a different one.
     pub is_given: bool,
-    /// The hosts of the layout that this machine may turn out to be when its address comes. Only brokers and workers look
-    /// for it.
+    /// The hosts of the layout that this machine may turn out to be once it receives its address. Only brokers and workers watch for that.
     pub possible_hosts: BTreeMap<String, Address>,
-    /// The SRV records that may list this machine's hostname later. Then it becomes the host of that record.
+    /// The SRV records that may list this machine's hostname later, in which case it becomes the host of that record.
     pub possible_records: Vec<String>,
     /// The cluster.
     pub cluster: String,
-    /// The whole path of the layout, or `-` for stdin. `None`: there is no layout.
+    /// The absolute path of the layout, `-` for stdin, or `None` if there is no layout.
     pub layout: Option<PathBuf>,
     /// The key for connections to other hosts, with its file.
     pub key: Option<(PathBuf, KeyPair)>,
-    /// The other hosts want a key, and there is none here.
+    /// Set if the other hosts require a key and there is none here.
     pub lacks_key: bool,
 }
 
 impl Place {
-    /// Where the relative paths of the layout's sockets, logs and certificates begin. Empty: in the working directory.
+    /// The base for the relative paths of the layout's sockets, logs and certificates. An empty path means the working directory.
     pub fn layout_directory(&self) -> &Path {
         self.layout
             .as_deref()
@@ -62,15 +61,15 @@ impl Place {
             .unwrap_or(Path::new(""))
     }
 
-    /// The file of the layout. `None`: there is no layout, or it came from a pipe or from stdin.
+    /// The layout file, or `None` if there is no layout or it came from a pipe or from stdin.
     pub fn layout_file(&self) -> Option<&Path> {
         self.layout
             .as_deref()
             .filter(|path| files::directory_of(path).is_some())
     }
 
-    /// Explains that a command has not asked these `hosts`, which the broker of the host `broker` knows. `home`: the runtime directory of
-    /// this host.
+    /// Explains that a command did not ask these `hosts`, which the broker on the host `broker` knows. `home` is this host's runtime
+    /// directory.
     pub fn explain_unknown_hosts(&self, hosts: &str, broker: &str, home: &runtime::RuntimePath) -> String {
         let theirs =
             runtime::layout_of_broker(home).filter(|file| broker == self.host && self.layout.as_ref() != Some(file));
@@ -85,7 +84,7 @@ impl Place {
         format!("not asked: {hosts}, which only the layout of the broker on {broker} has; {advice}")
     }
 
-    /// Why other hosts are not asked, if it is for want of a key, and what to do.
+    /// If other hosts are skipped because there is no key, explains this and how to fix it.
     pub fn no_key(&self) -> Option<String> {
         self.lacks_key.then(|| {
             format!(
@@ -97,24 +96,24 @@ impl Place {
     }
 }
 
-/// Finds out which host this machine is. `given`: the host that the user has chosen (`--host` or `$ZHIT_HOST`). `serves`:
-/// this process is a broker or a worker.
+/// Works out which host this machine is. `given` is the host that the user chose (`--host` or `$ZHIT_HOST`), and `serves` is set for a
+/// broker or a worker.
 ///
-/// If brokers or workers run here already, they have [recorded](Identity::recorded) the answer. It counts until the
-/// layout clearly says something else. The first process takes the host of the layout with this machine's address or
-/// hostname, and without one, the hostname.
+/// If brokers or workers are already running here, they have [recorded](Identity::recorded) the answer, which holds until the layout
+/// clearly contradicts it. The first process picks the host in the layout that has this machine's address or hostname, and falls back to
+/// the hostname.
 pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: bool) -> Identity {
     let hostname = hostname();
     let fallback = if is_name(&hostname) { &hostname } else { "localhost" };
     // If this fails, opening the directory returns the error.
     let name = given.as_deref().unwrap_or(fallback);
     let place = runtime::RuntimePath::from_env(cluster, name).ok();
-    // A client may use the services of this machine, if its user has no workers.
+    // A client may use the machine's system services if its user has no workers.
     let of_services = || Identity::recorded(&runtime::RuntimePath::for_client(cluster, name).ok()?);
     let recorded = place.as_ref().and_then(Identity::recorded);
     let recorded = recorded.or_else(|| if serves { None } else { of_services() });
     if let Some(host) = given {
-        // Handlers get the name of their host, and the brokers of workers get the name of the directory.
+        // Handlers are given the host's name, while brokers started by workers are given the directory's name.
         let is_chosen = |recorded: &Identity| recorded.host == host || recorded.dir == host;
         return recorded.filter(is_chosen).unwrap_or_else(|| Identity::new(host));
     }
@@ -157,16 +156,16 @@ impl Place {
         }
     }
 
-    /// Records the host for other processes, unless the user has chosen it. Brokers and workers call this when they have
-    /// locked their role in the runtime directory `dir`.
+    /// Records the host for other processes, unless the user chose it. Brokers and workers call this once they have locked their role in
+    /// the runtime directory `dir`.
     pub fn record(&self, dir: &runtime::RuntimePath) {
         if !self.is_given {
             Identity::record(&self.host, dir);
         }
     }
 
-    /// Whether this machine may be another host now, so that the options must be read again. Brokers and workers call this
-    /// once an interval. It never waits for name servers.
+    /// Whether this machine may have become a different host, so that the options must be reread. Brokers and workers call this once per
+    /// interval. It never waits for name servers.
     pub fn is_outdated(&self, dir: &runtime::RuntimePath) -> bool {
         let Some(recorded) = Identity::recorded(dir) else {
             // Another program may have removed the record.
@@ -192,9 +191,9 @@ fn records(layout: &Layout) -> Vec<String> {
     layout.listings.values().filter_map(|host| host.srv.clone()).collect()
 }
 
-/// The host whose whole domain name in these SRV records is the hostname. Waits up to `timeout` for the name server.
+/// The host whose fully qualified name in these SRV records equals the hostname. Waits up to `timeout` for the name server.
 fn host_in_records(hostname: &str, records: &[String], timeout: Duration) -> Option<String> {
-    // A hostname without a domain is the name of its host already.
+    // A hostname without a domain already is the host's name.
     if !hostname.contains('.') {
         return None;
     }
@@ -217,7 +216,7 @@ fn host_with_own_address(hosts: &BTreeMap<String, Address>) -> Option<&str> {
     here.next().map(|(name, _)| name.as_str())
 }
 
-/// Whether this machine has the address, and no other one can have it, too.
+/// Whether the address belongs to this machine and to no other.
 fn is_external(ip: IpAddr) -> bool {
     !ip.is_loopback() && is_own(ip).unwrap_or(false)
 }
@@ -234,8 +233,7 @@ fn host_named(hostname: &str, layout: &Layout) -> Option<String> {
     }
 }
 
-/// The host of the layout whose name leads to this machine. Only brokers and workers ask name servers for that, because
-/// this can take long.
+/// The host in the layout whose name resolves to this machine. Only brokers and workers do this lookup, because it can be slow.
 fn host_by_lookup(layout: &Layout) -> Option<String> {
     let hosts = layout.hosts.iter();
     let named = hosts.filter_map(|(name, host)| Some((name, host.address.as_ref()?)));

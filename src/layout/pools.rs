@@ -70,9 +70,9 @@ impl PoolKeys {
         }
     }
 
-    /// Checks what the keys mean for each other.
+    /// Checks that the keys are consistent with each other.
     fn into_pool(self, handler: Handler) -> Result<Pool, String> {
-        // `sandbox: false` turns the sandbox off for a while, so the keys for it may stay.
+        // `sandbox: false` turns the sandbox off temporarily, so its other keys may stay.
         let names_sandbox = self.settings.has("sandbox");
         let mut settings = self.settings.values;
         settings.apply(&Settings {

@@ -1,6 +1,6 @@
-//! Finds the place of a value in the text of a layout, and the memory that its aliases need.
+//! Finds the position of a value in a layout's text, and the memory that the layout's aliases need.
 //!
-//! `serde_yaml` tells places only in errors. So these functions read the text again, and fail at the value.
+//! `serde_yaml` reports positions only in errors, so these functions parse the text again and deliberately fail at the value.
 
 use std::fmt;
 
@@ -11,15 +11,15 @@ use serde::de::{
 
 use super::kind::visit_scalars;
 
-/// Line and column, from 1, of the value behind these keys in a document of the text. `None`: there is no such document.
-/// If the last keys are missing, because the entry has them from a merge key, this is the place of the entry.
+/// The line and column, from 1, of the value under these keys in one document of the text, or `None` if there is no such document. If the
+/// last keys are missing because the entry inherits them through a merge key, returns the entry's position.
 pub(super) fn of_value(text: &str, document: usize, keys: &[String]) -> Option<(usize, usize)> {
     let document = serde_yaml::Deserializer::from_str(text).nth(document)?;
     let error = Seek(keys).deserialize(document).err()?;
     error.location().map(|place| (place.line(), place.column()))
 }
 
-/// Fails at the value behind these keys.
+/// Fails at the value under these keys.
 struct Seek<'a>(&'a [String]);
 
 impl<'de> DeserializeSeed<'de> for Seek<'_> {
@@ -29,7 +29,7 @@ impl<'de> DeserializeSeed<'de> for Seek<'_> {
     }
 }
 
-// Scalars have no keys, so each of them is the value. Serde's methods for them fail.
+// Scalars have no keys, so any scalar is the value we want. Serde's default methods for them already fail.
 impl<'de> Visitor<'de> for Seek<'_> {
     type Value = ();
 
@@ -60,11 +60,10 @@ impl<'de> Visitor<'de> for Seek<'_> {
     }
 }
 
-/// Memory for a value, beside its text.
+/// The memory that a value needs in addition to its text.
 const VALUE_BYTES: usize = 60;
 
-/// Whether the values of a text need more memory than this, if each alias is replaced by what it stands for. Stops there, and
-/// keeps nothing in memory.
+/// Whether the values in a text need more than `bytes_max` once all aliases are expanded. Stops at the limit, and keeps nothing in memory.
 pub(super) fn needs_more_than(text: &str, bytes_max: usize) -> bool {
     let mut bytes_left = bytes_max;
     // The first error ends the loop, because the parser would repeat it forever. It appears again when the layout is read.

@@ -9,10 +9,10 @@ use super::error::Source;
 use super::extensions::Document;
 use super::{LAYOUT_BYTES_MAX, Layout, kind, position};
 
-/// Most memory for the values of a layout, if each alias is replaced by what it stands for. A file without aliases needs less.
+/// The memory limit for a layout's values once all aliases are expanded. A file without aliases always needs less.
 const VALUES_BYTES_MAX: usize = 32 * LAYOUT_BYTES_MAX;
 
-/// Most times that the parser may look at an open bracket: this takes less than a second.
+/// How many times the parser may look at an open bracket. This many take less than a second.
 const BRACKETS_MAX: usize = 32 * LAYOUT_BYTES_MAX;
 
 /// The names in a table, for messages.
@@ -23,7 +23,7 @@ pub fn names<T>(all: &BTreeMap<String, T>) -> String {
 /// All layouts of a file, by cluster.
 pub type Layouts = BTreeMap<String, Layout>;
 
-/// Reads a new layout: the one of this cluster, or the only one in the text. Messages call the text `file`.
+/// Reads a new layout: this cluster's, or the only one in the text. Errors refer to the text as `file`.
 pub fn parse(file: &str, text: &str, cluster: Option<&str>) -> Result<Layout, String> {
     choose(file, parse_all(file, text)?, cluster)
 }
@@ -45,13 +45,12 @@ pub fn choose(file: &str, mut layouts: Layouts, cluster: Option<&str>) -> Result
     }
 }
 
-/// Reads all layouts of a text. A value whose meaning is doubtful is an error.
+/// Reads all layouts in a text. An ambiguous value is an error.
 pub fn parse_all(file: &str, text: &str) -> Result<Layouts, String> {
     parse_checked(file, text, |_| Ok(Vec::new())).map(|(layouts, _)| layouts)
 }
 
-/// Reads all layouts of a text, and checks each of them also with this function. Returns the doubts of that function, with
-/// their line and column.
+/// Reads all layouts in a text and also runs `check_more` on each. Returns that function's warnings with their line and column.
 pub fn parse_checked(
     file: &str,
     text: &str,
@@ -85,8 +84,8 @@ pub fn parse_checked(
     Ok((layouts, doubts))
 }
 
-/// Whether brackets are nested so deeply that the parser would need minutes: at each comma and bracket, it looks at all open
-/// brackets again. Only those behind a comma, a colon or another bracket count, because others belong to a text.
+/// Whether brackets are nested so deeply that the parser would need minutes, since it revisits every open bracket at each comma and
+/// bracket. Only brackets after a comma, a colon or another bracket count; the others are part of a string.
 fn has_deep_brackets(text: &str) -> bool {
     let (mut open, mut looks, mut before) = (0_usize, 0_usize, b':');
     let mut bytes = text.bytes().filter(|byte| !byte.is_ascii_whitespace());
@@ -103,11 +102,11 @@ fn has_deep_brackets(text: &str) -> bool {
     })
 }
 
-/// Reads all layouts of a stored text, as earlier releases did. The second value names a doubtful value: those releases
-/// accepted it, but it may mean something else than its writer thinks.
+/// Reads all layouts in a stored text the way earlier releases did. The second result describes an ambiguous value: those releases accepted
+/// it, but it may not mean what its author intended.
 ///
 /// # Errors
-/// If earlier releases refused the text, too.
+/// If earlier releases also rejected the text.
 /// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
 pub fn parse_stored(file: &str, text: &str) -> Result<(Layouts, Option<String>), String> {
     match parse_all(file, text) {

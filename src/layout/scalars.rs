@@ -53,7 +53,7 @@ impl Kind for Name {
     }
 }
 
-/// Yes or no. YAML 1.1, which many other programs read, also knows these as `yes` and `on`.
+/// A boolean. YAML 1.1, which many other programs use, also accepts spellings such as `yes` and `on`.
 impl Kind for bool {
     type Value = Self;
     const EXPECTED: &'static str = "true or false";
@@ -77,7 +77,7 @@ pub type Span = Time<{ millis(DURATION_MIN) }, { millis(DURATION_MAX) }, false>;
 /// A duration for which zero means "not at all".
 pub type SpanOrZero = Time<{ millis(DURATION_MIN) }, { millis(DURATION_MAX) }, true>;
 
-/// A period of heartbeats, or how long a Hit outlives its silent client.
+/// A heartbeat interval, or how long a Hit outlives its silent client.
 pub type Period = Time<{ millis(INTERVAL_MIN) }, { millis(TTL_MAX) }, false>;
 
 const fn millis(span: Duration) -> u64 {
@@ -101,7 +101,7 @@ impl<const LEAST: u64, const MOST: u64, const OR_ZERO: bool> Time<LEAST, MOST, O
 /// Parses a duration of any length.
 ///
 /// # Errors
-/// What to write, also if the unit can be misread.
+/// If the text is invalid or its unit is easy to misread. The error says what to write instead.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let number = text.trim_start_matches('+');
     if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
@@ -130,7 +130,7 @@ impl<const LEAST: u64, const MOST: u64, const OR_ZERO: bool> Kind for Time<LEAST
         Self::within_bounds(span).map_err(|cause| format!("{} {cause}", quoted(text)))
     }
 
-    /// `5M` was five months.
+    /// `5M` used to mean five months.
     fn stored(text: &str) -> Option<Duration> {
         let span = humantime::parse_duration(text).ok()?;
         Self::within_bounds(span).ok()
@@ -151,7 +151,7 @@ const NO_SIZE: &str = "write a number of bytes, such as 1048576, 64KiB, 10MiB or
 /// Parses a number of bytes, such as `1048576`, `64KiB` or `1GB`.
 ///
 /// # Errors
-/// What is expected.
+/// If the text is not a size. The error describes the expected form.
 pub fn parse_bytes(text: &str) -> Result<u64, &'static str> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);
@@ -171,7 +171,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, &'static str> {
     number.and_then(|number| number.checked_mul(factor)).ok_or(NO_SIZE)
 }
 
-/// Bytes of one request to a co-process.
+/// The size limit for one request to a co-process.
 pub(super) struct FrameBytes;
 
 impl Kind for FrameBytes {
@@ -190,7 +190,7 @@ impl Kind for FrameBytes {
     }
 }
 
-/// The memory of a server.
+/// A server's memory limit.
 pub struct MemoryBytes;
 
 impl Kind for MemoryBytes {

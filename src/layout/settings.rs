@@ -67,7 +67,7 @@ pub enum Source {
     Layout,
 }
 
-/// A setting that has changed, with both values as text for people.
+/// A setting that has changed, with both values formatted for display.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Difference {
     /// The name of the setting.
@@ -114,7 +114,7 @@ impl Settings {
         }
     }
 
-    /// Whether a setting that a reload applies has another value in `next`.
+    /// Whether `next` changes a setting that a reload applies.
     pub fn needs_reload(&self, next: &Self) -> bool {
         let mut reloaded = Setting::all().filter(|setting| setting.change == Change::Reload);
         reloaded.any(|setting| !setting.field.is_equal(self, next))

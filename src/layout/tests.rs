@@ -8,7 +8,7 @@ use zhit_core::protocol::SocketFraming;
 use super::*;
 use crate::layout::{ServerAddress, ServerSource};
 
-/// The files with wrong layouts, one for each topic.
+/// The files of invalid layouts, one per topic.
 fn topics() -> impl Iterator<Item = PathBuf> {
     let room = Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
@@ -19,8 +19,8 @@ fn topics() -> impl Iterator<Item = PathBuf> {
     files.filter(|path| !path.ends_with("digests.txt"))
 }
 
-/// A case is a line `== NAME`, the layout, and `=> MESSAGE`. The layout has exactly the bytes between them, so if it has no last line
-/// break, the arrow stands in its last line.
+/// A case consists of a line `== NAME`, the layout, and `=> MESSAGE`. The layout is exactly the bytes between them, so if it has no final
+/// line break, the arrow is on its last line.
 ///
 /// `ZHIT_LAYOUTS_WRITE=1 cargo test --lib wrong_layouts` writes the current messages.
 #[test]
@@ -340,7 +340,7 @@ fn layouts_keep_the_digests_that_releases_computed() {
     }
 }
 
-/// No layout can say this yet. It stands for a key that a later release adds.
+/// No layout can express this yet. It simulates a key that a later release adds.
 #[test]
 fn a_newer_setting_changes_the_digest_with_its_value_and_its_pool() {
     let plain = parse("l", "cluster: a\npools: {b: {handler: [bc]}, c: {handler: [bc]}}", None).unwrap();
@@ -354,7 +354,7 @@ fn a_newer_setting_changes_the_digest_with_its_value_and_its_pool() {
     assert_eq!(std::collections::BTreeSet::from(digests).len(), digests.len());
 }
 
-/// A declaration that was copied from another one could still name that one's field.
+/// A declaration that was copied from another could still refer to the original's field.
 #[test]
 fn each_setting_has_a_field_of_its_own() {
     for setting in Setting::all() {

@@ -1,4 +1,4 @@
-//! Tracks the layout of a broker, worker or listener: whether the file has changed, and how the last reload has ended.
+//! Tracks the layout of a broker, worker or listener: whether the file has changed, and the outcome of the last reload.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -13,33 +13,33 @@ use zhit_core::text::one_line;
 use super::{Layout, Place, parse_stored, read_file};
 use crate::os::signals;
 
-/// How often in an interval the thread looks at the file.
+/// How many times per interval the thread checks the file.
 const LOOKS_PER_INTERVAL: u32 = 4;
 
 /// The layout of a process.
 pub struct Tracker {
     state: LayoutState,
-    /// Whether the order that was just accepted has `--layout-only`.
+    /// Whether the reload that was just accepted has `--layout-only`.
     is_layout_only: bool,
-    /// `None`: the process has no layout, or has read it from a pipe.
+    /// `None` if the process has no layout, or read it from a pipe.
     watch: Option<Watch>,
 }
 
-/// A thread that looks at the file. The loops of zhit must not do that, because a file system can hang.
+/// A thread that polls the file. zhit's loops must not do that themselves, because a file system can hang.
 struct Watch {
     file: PathBuf,
     seen: Arc<Mutex<Seen>>,
-    /// Dropping it ends the thread.
+    /// Dropping this stops the thread.
     _owner: mpsc::Sender<()>,
 }
 
-/// The content of the file at two times. `None`: it could not be read.
+/// What the watcher knows about the file.
 struct Seen {
-    /// When the process read its layout.
+    /// The text when the process read its layout, or `None` if the file was unreadable.
     read: Option<String>,
-    /// Whether the layout in the file differs from that now.
+    /// Whether the layout in the file now differs from that text.
     has_changed: bool,
-    /// What the file looked like at the last comparison; `None`: compare again.
+    /// The file's stamp at the last comparison. `None` forces a new comparison.
     stamp: Option<Stamp>,
 }
 
@@ -47,7 +47,7 @@ struct Seen {
 type Stamp = (u64, u64, i64, i64);
 
 impl Tracker {
-    /// Begins to watch the layout that this process has just read.
+    /// Starts watching the layout that this process has just read.
     pub fn new(place: &Place, interval: Duration) -> Self {
         let watch = |file: &Path| Watch::start(file, &place.cluster, interval / LOOKS_PER_INTERVAL);
         Self {
@@ -57,7 +57,7 @@ impl Tracker {
         }
     }
 
-    /// Whether this order to reload is new. Then it is logged, and the caller must reload.
+    /// Returns whether this reload request is new. If so, logs it, and the caller must reload.
     pub fn accept(&mut self, order: &Manage) -> bool {
         let is_new = self.state.accept(order.id);
         if is_new {
@@ -72,14 +72,14 @@ impl Tracker {
         is_new
     }
 
-    /// Whether the reload that begins now was ordered with `--layout-only`.
+    /// Whether the reload that begins now was requested with `--layout-only`.
     pub fn take_layout_only(&mut self) -> bool {
         std::mem::take(&mut self.is_layout_only)
     }
 
     /// Calls `read`, which returns the options from the current layout. The reload then counts as done or refused.
     pub fn read<T>(&mut self, read: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-        // This comes first. If the file changes in between, the process rather counts as outdated.
+        // Read the text first, so that if the file changes in between, the process errs towards being outdated.
         let text = self.watch.as_ref().and_then(|watch| read_file(&watch.file, "").ok());
         let options = read().inspect_err(|cause| self.refuse(cause))?;
         if let Some(watch) = &self.watch {
@@ -89,12 +89,12 @@ impl Tracker {
         Ok(options)
     }
 
-    /// The process keeps its old options, for this reason.
+    /// Records why the process keeps its old options.
     pub fn refuse(&mut self, cause: &str) {
         (self.state.outcome, self.state.cause) = (Outcome::Refused, cause.to_owned());
     }
 
-    /// The process applies these changes only after a restart; empty: it has applied all.
+    /// Records the changes that take effect only after a restart. An empty string means that all were applied.
     pub fn need_restart(&mut self, changes: String) {
         self.state.outcome = if changes.is_empty() {
             Outcome::Done
@@ -150,7 +150,7 @@ fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Compares the file with what the process has read, if the file looks different. Comments and other clusters do not count.
+/// If the file's stamp has changed, compares the file with what the process read. Comments and other clusters are ignored.
 fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
     let stamp = file.metadata().map_or_else(
         |_| Stamp::default(),

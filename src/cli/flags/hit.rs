@@ -32,7 +32,7 @@ pub(in crate::cli) struct HitArgs {
 }
 
 impl HitArgs {
-    /// Options of the Hits of this pool, from these flags, the layout or the defaults.
+    /// The options for this pool's Hits, taken from these flags, the layout or the defaults.
     pub(in crate::cli) fn config(
         &self,
         pool: Option<&str>,

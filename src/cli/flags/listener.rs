@@ -16,7 +16,7 @@ use crate::listener::{ListenOptions, TlsFiles};
 /// Default `--mode` of a listener's socket: only its user may connect.
 const MODE: u32 = 0o600;
 
-/// Heading in help for the flags of TCP ports.
+/// The help heading for the TCP flags.
 const TCP: &str = "With HOST:PORT";
 
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ pub(in crate::cli) struct ListenerArgs {
 }
 
 impl ListenerArgs {
-    /// The options of a listener without a command. These flags come first, then the `keys` of its pool, then the defaults.
+    /// The options of a listener without a command. These flags override the pool's `keys`, which override the defaults.
     pub(in crate::cli) fn options(
         self,
         place: Place,
@@ -94,7 +94,7 @@ impl ListenerArgs {
                 "--mode and --group are for Unix sockets, and {address} is a TCP port"
             ));
         }
-        // The command line may name another kind of address than the layout.
+        // The command line may name a different kind of address than the layout.
         let (tls, insecure) = if is_tcp && !has_flags_of_tcp {
             (keys.tls, keys.insecure)
         } else {
@@ -144,7 +144,7 @@ impl ListenerArgs {
         })
     }
 
-    /// The keys of this pool's listener in the layout, with the address of the command line if there is one.
+    /// The layout keys of this pool's listener. An address on the command line replaces the layout's.
     pub(in crate::cli) fn keys(
         address: Option<ServerAddress>,
         pool: Option<&str>,
@@ -167,7 +167,7 @@ impl ListenerArgs {
     }
 }
 
-/// systemd passes the absolute paths of its sockets. But in a deep directory, only a relative path is short enough.
+/// Prefers the absolute path, which is how systemd names its sockets. In a deep directory, only a relative path is short enough.
 fn bound_address(address: ServerAddress) -> ServerAddress {
     let ServerAddress::Path(path) = address else {
         return address;

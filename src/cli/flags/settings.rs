@@ -22,7 +22,7 @@ pub(in crate::cli) struct SettingArgs<C> {
     command: PhantomData<C>,
 }
 
-/// The ids of the flags that need a server that the worker starts, or else a program of `--reuse`.
+/// The ids of the flags that require a server started by the worker, or a program kept by `--reuse`.
 pub(in crate::cli) fn of_started_server() -> Vec<&'static str> {
     let settings = Setting::all().filter(|setting| setting.key == Key::Server);
     let mut ids: Vec<&str> = settings.map(|setting| setting.name).collect();

@@ -1,4 +1,4 @@
-//! The flags of heartbeats. `settings.rs` resolves them.
+//! The heartbeat flags. `settings.rs` resolves them.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::layout::{Kind as _, Liveness, Period, Span};
 
-/// Heading in help for these flags.
+/// The help heading for these flags.
 const HEARTBEATS: &str = "Heartbeats";
 
 #[derive(Debug, Default, Args)]

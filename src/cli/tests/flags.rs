@@ -1,4 +1,4 @@
-//! No typed flag is silently ignored: holds each flag that clap knows against each way to run its command (`flags.txt`).
+//! Checks that no flag is silently ignored, by trying every flag that clap knows with every way to run its command (`flags.txt`).
 //! `FLAGS_LIST=1` prints the pairs that have a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +40,7 @@ struct Section {
 }
 
 struct Flag {
-    /// With its value.
+    /// The flag with a sample value.
     sample: &'static str,
     exceptions: Vec<(Outcome, Vec<&'static str>)>,
 }
@@ -128,14 +128,14 @@ fn enter_directory() -> tempfile::TempDir {
     dir
 }
 
-/// `None`: zhit refuses the command line.
+/// Returns `None` if zhit rejects the command line.
 fn parse(command: &str, parts: &[&str]) -> Option<(Command, Vec<String>)> {
     let words = parts.iter().flat_map(|part| part.split(' '));
     let words = ["zhit", command].into_iter().chain(words).map(OsString::from);
     convert::parse_quietly(words, false, false).ok()
 }
 
-/// What a flag does in a command line. `None`: zhit refuses it. `Harmless`: it does nothing.
+/// What a flag does in a command line: `None` if zhit rejects it, and `Harmless` if it does nothing.
 fn observe(command: &str, line: &[&str], parsed: Option<&(Command, Vec<String>)>, sample: &str) -> Option<Outcome> {
     let name = name_of(sample);
     let without: Vec<&str> = line.iter().copied().filter(|part| name_of(part) != name).collect();

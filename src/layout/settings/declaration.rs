@@ -16,7 +16,7 @@ pub enum Role {
     Local,
 }
 
-/// Where a layout has a setting's key.
+/// Where a setting's key appears in a layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
     /// Among the keys of the pool.
@@ -87,7 +87,7 @@ pub struct Setting {
     pub name: &'static str,
     /// Whether a change needs a reload or a restart.
     pub change: Change,
-    /// Where a layout has it.
+    /// Where its key appears in a layout.
     pub key: Key,
     /// Whether it describes the pool's own handler. A worker that names another program does not inherit such a key.
     pub belongs_to_handler: bool,
@@ -110,7 +110,7 @@ pub struct Flag {
     pub listing: Listing,
     /// The first line of its help.
     pub help: &'static str,
-    /// The further paragraphs of `--help`.
+    /// The remaining paragraphs of its `--help` text.
     pub details: Option<&'static str>,
     /// The id of a flag that excludes it.
     pub conflicts_with: Option<&'static str>,
@@ -166,7 +166,7 @@ impl Setting {
         self
     }
 
-    /// The value that applies when the setting is unset. Writing this value out then does not ask for a restart.
+    /// Sets the value that applies when the setting is unset, so that spelling it out does not call for a restart.
     pub(super) fn shown_default(mut self, text: String) -> Self {
         self.default = Some(text);
         self
@@ -197,7 +197,7 @@ impl Setting {
         self.field.exact(settings)
     }
 
-    /// Its value, for people.
+    /// Formats its value for display.
     pub(super) fn describe(&self, settings: &Settings) -> String {
         let texts = self.field.describe(settings);
         if texts.is_empty() {

@@ -72,7 +72,7 @@ pub(super) trait SettingKind: Kind<Value: Clone + Debug + PartialEq> + 'static {
         Self::read(&text.to_string_lossy())
     }
 
-    /// The value, for people.
+    /// Formats the value for display.
     fn describe(value: &Self::Value) -> String;
 }
 
@@ -92,9 +92,9 @@ pub(super) trait Field: Send + Sync {
     fn is_equal(&self, one: &Settings, other: &Settings) -> bool;
     /// Overwrites the field, even if it is unset in `from`.
     fn copy(&self, from: &Settings, to: &mut Settings);
-    /// Stores each value that `from` has, which extends a list.
+    /// Stores each value that is set in `from`. A list is extended rather than replaced.
     fn apply(&self, from: &Settings, to: &mut Settings);
-    /// Each value, for people.
+    /// Formats each value for display.
     fn describe(&self, settings: &Settings) -> Vec<String>;
     /// The values, without rounding.
     fn exact(&self, settings: &Settings) -> String;

@@ -11,7 +11,7 @@ use super::field::{Field, Shape};
 use super::{Key, Setting, Settings};
 use crate::layout::kind::visit_scalars;
 
-/// The names of a mapping's `own` keys, followed by those of the settings that can stand in this `place`.
+/// The names of a mapping's `own` keys, followed by those of the settings that are allowed in this `place`.
 pub(in crate::layout) fn key_names(own: &[&'static str], place: Key) -> Vec<&'static str> {
     let settings = Setting::all().filter(|setting| setting.key == place || setting.key == Key::PoolOrServer);
     let mut names = own.to_vec();
@@ -19,7 +19,7 @@ pub(in crate::layout) fn key_names(own: &[&'static str], place: Key) -> Vec<&'st
     names
 }
 
-/// Reads the keys of a mapping, and refuses unknown and repeated ones.
+/// Reads the keys of a mapping, and rejects unknown and repeated ones.
 pub(in crate::layout) struct KeyReader {
     known: &'static [&'static str],
     seen: Vec<&'static str>,
@@ -74,7 +74,7 @@ impl SettingKeys {
         Ok(())
     }
 
-    /// Takes the keys that it lacks from the target of a merge key (`<<`).
+    /// Copies any missing keys from the target of a merge key (`<<`).
     pub(in crate::layout) fn inherit(&mut self, base: &Self) {
         for setting in Setting::all() {
             if base.has(setting.name) && !self.has(setting.name) {
@@ -149,7 +149,7 @@ impl Visitor<'_> for Target<'_> {
     visit_scalars!(self, value => self.visit_str(&value.to_string()));
 }
 
-/// Reads what follows a key, and returns false if that is nothing.
+/// Reads a key's value, and returns false if the key was left empty.
 struct OptionalValue<'a>(Target<'a>);
 
 impl<'de> DeserializeSeed<'de> for OptionalValue<'_> {

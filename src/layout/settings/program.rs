@@ -21,9 +21,9 @@ pub struct ProgramSettings {
     pub reply_end: Option<String>,
     /// Whether a request fails if the program writes to stderr.
     pub fails_on_stderr: bool,
-    /// The hidden request at each start.
+    /// The hidden request that is sent at each start.
     pub init: Option<String>,
-    /// Whether the user has asked for `reuse` itself; see [`keeps_program`](Self::keeps_program).
+    /// Whether the user explicitly asked for `reuse`; see [`keeps_program`](Self::keeps_program).
     pub reuses: bool,
     /// The hidden request between two Hits.
     pub reset: Option<String>,
@@ -135,7 +135,7 @@ impl ProgramSettings {
         self.reuses || self.reset.is_some()
     }
 
-    /// How requests and replies end; `None`: the program is not interactive.
+    /// How requests and replies end, or `None` if the program is not interactive.
     ///
     /// # Errors
     /// If the end of a reply could never be found, or would be ambiguous.

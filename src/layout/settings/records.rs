@@ -1,4 +1,4 @@
-//! The settings for the files that a worker writes: its access log, records and crash reports.
+//! The settings for the files that a worker writes: its access log, recordings and crash reports.
 
 use std::path::{Path, PathBuf};
 
@@ -19,15 +19,15 @@ const ACCESS_LOG_STDOUT: &str = "-";
 /// Where a worker writes its files, and which Hits it records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordSettings {
-    /// File for a line about each request, or `-` for stdout.
+    /// The file that receives one line per request, or `-` for stdout.
     pub access_log: Option<PathBuf>,
-    /// Directory for records of all Hits.
+    /// The directory for recordings of all Hits.
     pub record: Option<PathBuf>,
-    /// Directory for records of failed Hits.
+    /// The directory for recordings of failed Hits.
     pub record_failed: Option<PathBuf>,
     /// Whether a raised error counts as a failure for `record_failed`.
     pub record_raised: bool,
-    /// The largest document that a record has whole.
+    /// The size of the largest document that a recording keeps in full.
     pub record_max: Option<u64>,
     /// Directory for reports about servers that crash or hang.
     pub crashes: Option<PathBuf>,
@@ -84,7 +84,7 @@ pub(super) fn declarations() -> Vec<Setting> {
 
 impl RecordSettings {
     /// # Errors
-    /// If the settings for records contradict each other, or lack a directory.
+    /// If the recording settings contradict each other or lack a directory.
     pub fn check(&self, source: Source) -> Result<(), &'static str> {
         if self.record.is_some() && self.record_failed.is_some() {
             return Err("\"record\" also keeps failed Hits: remove it, or \"record_failed\"");
@@ -138,20 +138,20 @@ impl RecordSettings {
 pub struct Recording {
     /// The directory of the files.
     pub dir: PathBuf,
-    /// The Hits whose files stay.
+    /// The Hits whose files are kept.
     pub kept: Kept,
-    /// The largest document that a record has whole.
+    /// The size of the largest document that a recording keeps in full.
     pub document_bytes: u64,
 }
 
-/// The Hits whose records stay.
+/// Which Hits' recordings are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kept {
-    /// Each Hit.
+    /// Every Hit.
     All,
     /// Hits that were lost, or had a failed request.
     Failed,
-    /// These, and Hits in which a method has raised an error.
+    /// Failed Hits, and those in which a method raised an error.
     FailedOrRaised,
 }
 
@@ -159,7 +159,7 @@ impl Recording {
     /// The default of `--record-max`.
     pub const DOCUMENT_BYTES: u64 = 64 * MIB;
 
-    /// Records of `all` Hits or of `failed` ones in that directory, if there is one.
+    /// Records every Hit in the directory `all`, or else failed Hits in `failed`. Returns `None` if neither is set.
     pub fn of(all: Option<PathBuf>, failed: Option<PathBuf>) -> Option<Self> {
         let kept = if all.is_some() { Kept::All } else { Kept::Failed };
         let document_bytes = Self::DOCUMENT_BYTES;
@@ -170,12 +170,12 @@ impl Recording {
         })
     }
 
-    /// Most bytes of a request: a document, and the other arguments of its call.
+    /// The maximum size of a recorded request: a document plus the other arguments of its call.
     pub const fn request_bytes(&self) -> u64 {
         self.document_bytes + MIB
     }
 
-    /// Most bytes of a Hit.
+    /// The maximum size of a recorded Hit.
     pub const fn hit_bytes(&self) -> u64 {
         2 * self.document_bytes + 16 * MIB
     }

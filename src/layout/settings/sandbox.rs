@@ -14,19 +14,19 @@ use crate::os::{start_dir, typed_path};
 /// The values of `--allow-read` and the like.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
-    /// Files and directories to read and run. Relative paths begin in the worker's directory, as in its handler.
+    /// Files and directories to read and run. Relative paths start in the worker's directory, as they do in its handler.
     pub read: Vec<PathBuf>,
-    /// Files and directories to change, too.
+    /// Files and directories that may also be changed.
     pub write: Vec<PathBuf>,
-    /// Paths to read, at the same place below the private directory. Relative paths begin in the user's home directory.
+    /// Paths to read, which appear at the same place under the private directory. Relative paths start in the user's home directory.
     pub home: Vec<PathBuf>,
-    /// Directories whose files stay closed, but may be listed.
+    /// Directories that may be listed, although their files cannot be opened.
     pub list: Vec<PathBuf>,
-    /// The names of variables.
+    /// The environment variables to pass in.
     pub env: Vec<String>,
-    /// Whether it may use IPv4 and IPv6.
+    /// Whether the sandbox may use IPv4 and IPv6.
     pub network: bool,
-    /// Whether changes of modes, owners and times report success. They never take place.
+    /// Whether changes to modes, owners and times report success. They never take effect.
     pub ignores_chmod: bool,
     /// The socket of a Python pool's keeper. Each server inherits a connection to it.
     pub keeper: Option<PathBuf>,
@@ -89,7 +89,7 @@ pub(super) fn declarations() -> Vec<Setting> {
 }
 
 impl Settings {
-    /// The rights of the sandbox; `None`: there is none.
+    /// What the sandbox allows, or `None` if there is no sandbox.
     pub fn sandbox(&self) -> Option<&Allowed> {
         self.has_sandbox.then_some(&self.allowed)
     }

@@ -12,23 +12,23 @@ use crate::layout::scalars::{AtLeastOne, Count, MemoryBytes, Span, SpanOrZero};
 /// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Upkeep {
-    /// `None`: one process, which never belongs to a Hit.
+    /// The number of processes. `None` means one process, which never belongs to a Hit.
     pub processes: Option<u32>,
-    /// So many processes stay, and the others run only on demand; `None`: all stay.
+    /// The number of processes that keep running, while the rest start on demand. With `None`, all keep running.
     pub min_processes: Option<u32>,
-    /// Such a process ends after this time without a Hit.
+    /// An on-demand process is stopped after this long without a Hit.
     pub shrink_after: Option<Duration>,
-    /// After this number of Hits, the worker replaces a process.
+    /// The worker replaces a process after this many Hits.
     pub max_hits: Option<u32>,
-    /// The same for a process that has more resident bytes.
+    /// The worker replaces a process whose resident memory exceeds this many bytes.
     pub max_memory: Option<u64>,
-    /// The worker kills a process that allocates more bytes.
+    /// The worker kills a process that allocates more than this many bytes.
     pub kill_memory: Option<u64>,
-    /// The old process ends before the new one starts, because both cannot run at the same time.
+    /// Whether the old process stops before the new one starts, because the two cannot run at the same time.
     pub stops_first: bool,
-    /// How long a process that belongs to its Hit may go on after a deadline.
+    /// How long a process that belongs to its Hit may keep running after a deadline.
     pub kill_after: Option<Duration>,
-    /// The output of the processes reaches stderr unchanged, and not as lines of the log.
+    /// Whether the processes' output reaches stderr unchanged rather than as log lines.
     pub has_plain_output: bool,
     /// A template loads the code once, and each process is a copy of it.
     pub preloads: bool,
@@ -124,7 +124,7 @@ pub(super) fn declarations() -> Vec<Setting> {
 }
 
 impl Upkeep {
-    /// The slots of a worker, if the user has asked for `slots`.
+    /// The number of slots in a worker, given the `slots` that the user asked for.
     ///
     /// # Errors
     /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would have no effect.

@@ -1,4 +1,4 @@
-//! The settings for the worker itself: its slots, its patience with programs, and its answers to broadcasts.
+//! The settings for the worker itself: its slots, how long it waits for programs, and how it answers broadcasts.
 
 use std::ffi::OsString;
 use std::time::Duration;
