@@ -5,6 +5,7 @@
 
 mod backlogs;
 mod brokers;
+mod caller_phase;
 mod clients;
 mod counts;
 mod event_loop;
@@ -14,7 +15,6 @@ mod kept_hits;
 mod newcomer;
 mod offers;
 mod options;
-mod page;
 mod passed;
 mod proxied;
 mod reload;

@@ -37,7 +37,7 @@ pub enum Turn {
 /// The state machine. The order of `K` is the order in which the pages have come.
 #[derive(Clone, Debug)]
 pub struct Backlog<K> {
-    pages: BTreeSet<K>,
+    callers: BTreeSet<K>,
     /// The pages that ask brokers, and whether they have waited.
     asking: BTreeMap<K, bool>,
     /// How many of them have.
@@ -50,7 +50,7 @@ impl<K> Backlog<K> {
     /// A backlog without pages and without a permit.
     pub const fn new() -> Self {
         Self {
-            pages: BTreeSet::new(),
+            callers: BTreeSet::new(),
             asking: BTreeMap::new(),
             queued: 0,
             permit_until: Moment::ZERO,
@@ -79,17 +79,17 @@ impl<K: Copy + Ord> Backlog<K> {
     pub fn arrival(&self, now: Moment, has_offer: bool) -> Option<Turn> {
         let has_permit = now < self.permit_until;
         // With a permit, all slots have been busy. So each offer shows that the broker's queue has become empty since.
-        let is_first = self.pages.is_empty() && (has_permit || self.queued == 0);
+        let is_first = self.callers.is_empty() && (has_permit || self.queued == 0);
         if has_offer && is_first {
             Some(Turn::Offer)
         } else {
-            (!has_permit && self.pages.is_empty()).then_some(Turn::Ask)
+            (!has_permit && self.callers.is_empty()).then_some(Turn::Ask)
         }
     }
 
     /// The backlogged page whose turn has come. [Set](Self::set) its new standing before the next call.
     pub fn next(&self, now: Moment, has_offer: bool) -> Option<(K, Turn)> {
-        let first = *self.pages.first()?;
+        let first = *self.callers.first()?;
         if self.permit_until <= now {
             Some((first, Turn::Ask))
         } else {
@@ -98,14 +98,14 @@ impl<K: Copy + Ord> Backlog<K> {
     }
 
     /// Notes where a page stands now.
-    pub fn set(&mut self, page: K, standing: Standing) {
-        self.pages.remove(&page);
-        let before = self.asking.remove(&page);
+    pub fn set(&mut self, caller: K, standing: Standing) {
+        self.callers.remove(&caller);
+        let before = self.asking.remove(&caller);
         self.queued -= usize::from(before == Some(true));
         match standing {
-            Standing::InBacklog => _ = self.pages.insert(page),
+            Standing::InBacklog => _ = self.callers.insert(caller),
             Standing::Asking { was_queued } => {
-                self.asking.insert(page, was_queued);
+                self.asking.insert(caller, was_queued);
                 self.queued += usize::from(was_queued);
                 if before.is_none() {
                     self.on_recall();
@@ -116,18 +116,18 @@ impl<K: Copy + Ord> Backlog<K> {
     }
 
     /// The backlogged pages, the first one first.
-    pub fn pages(&self) -> impl ExactSizeIterator<Item = K> {
-        self.pages.iter().copied()
+    pub fn callers(&self) -> impl ExactSizeIterator<Item = K> {
+        self.callers.iter().copied()
     }
 
     /// Whether it knows nothing that a new backlog would not.
     pub fn is_idle(&self, now: Moment) -> bool {
-        self.pages.is_empty() && self.asking.is_empty() && self.permit_until <= now
+        self.callers.is_empty() && self.asking.is_empty() && self.permit_until <= now
     }
 
     /// When to call [`next`](Self::next) if nothing happens.
     pub fn next_deadline(&self) -> Option<Moment> {
-        (!self.pages.is_empty()).then_some(self.permit_until)
+        (!self.callers.is_empty()).then_some(self.permit_until)
     }
 }
 
@@ -143,9 +143,9 @@ mod tests {
         let mut backlog = Backlog::new();
         backlog.set(0, QUEUED);
         backlog.on_permit(NOW);
-        for page in 1..=5 {
+        for caller in 1..=5 {
             assert_eq!(backlog.arrival(NOW, false), None);
-            backlog.set(page, Standing::InBacklog);
+            backlog.set(caller, Standing::InBacklog);
         }
         backlog
     }
@@ -153,15 +153,15 @@ mod tests {
     /// The pages that ask the broker at this time.
     fn asking(backlog: &mut Backlog<u8>, now: Moment) -> Vec<u8> {
         let ask = || {
-            let (page, _) = backlog.next(now, false)?;
-            backlog.set(page, QUEUED);
-            Some(page)
+            let (caller, _) = backlog.next(now, false)?;
+            backlog.set(caller, QUEUED);
+            Some(caller)
         };
         std::iter::from_fn(ask).collect()
     }
 
     #[test]
-    fn without_a_permit_no_page_enters_the_backlog_and_none_overtakes_the_queue() {
+    fn without_a_permit_no_caller_enters_the_backlog_and_none_overtakes_the_queue() {
         let mut backlog = Backlog::new();
         backlog.set(0, Standing::Asking { was_queued: false });
         let turns = |backlog: &Backlog<u8>| [false, true].map(|has_offer| backlog.arrival(NOW, has_offer));
@@ -173,18 +173,18 @@ mod tests {
     }
 
     #[test]
-    fn backlogged_pages_take_offers_in_their_order_although_an_earlier_one_waits_for_its_slot() {
+    fn backlogged_callers_take_offers_in_their_order_although_an_earlier_one_waits_for_its_slot() {
         let mut backlog = full();
-        for page in 1..=5 {
+        for caller in 1..=5 {
             assert_eq!((backlog.next(NOW, false), backlog.arrival(NOW, true)), (None, None));
-            assert_eq!(backlog.next(NOW, true), Some((page, Turn::Offer)));
-            backlog.set(page, Standing::Gone);
+            assert_eq!(backlog.next(NOW, true), Some((caller, Turn::Offer)));
+            backlog.set(caller, Standing::Gone);
         }
         assert_eq!(backlog.arrival(NOW, true), Some(Turn::Offer));
     }
 
     #[test]
-    fn all_pages_ask_when_the_permit_ends() {
+    fn all_callers_ask_when_the_permit_ends() {
         let mut backlog = full();
         assert_eq!(
             (asking(&mut backlog, NOW), backlog.next_deadline()),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_must_ask_takes_all_others_along() {
+    fn a_caller_that_must_ask_takes_all_others_along() {
         let mut backlog = full();
         backlog.set(3, QUEUED);
         assert_eq!(asking(&mut backlog, NOW), [1, 2, 4, 5]);

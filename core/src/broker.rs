@@ -66,8 +66,8 @@ use crate::protocol::limits::{
 };
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    BacklogReport, Direction, Disconnect, Drain, HostState, LayoutState, Manage, Message, Open, Order, Ping, Placement,
-    Pong, PoolQueue, Probe, Recall, RefusalReason, Roll, Usage, Withdraw,
+    BacklogReport, Direction, Disconnect, Drain, HostState, LayoutState, Manage, Message, Open, OperatorOrder, Ping,
+    Placement, Pong, PoolQueue, Probe, Recall, RefusalReason, Roll, Usage, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
@@ -183,8 +183,8 @@ impl Machine {
     ) {
         let mut refusal = String::new();
         match (manage.order, stored) {
-            (Order::Resume, Ok(())) => self.set_drain(now, None, out),
-            (Order::Resume, Err(why)) => refusal = why,
+            (OperatorOrder::Resume, Ok(())) => self.set_drain(now, None, out),
+            (OperatorOrder::Resume, Err(why)) => refusal = why,
             (_, stored) => {
                 let drain = Drain {
                     by: manage.by.clone(),

@@ -115,7 +115,7 @@ pub enum Level {
 
 /// What the worker must do, in the order of the fields. The default is nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct Remedy {
     /// End the Hits whose connections the process has not accepted, so that they get another server.
     pub moves_waiting: bool,
     /// Begin a report with the stacks of the process, and add its path to the text.
@@ -128,7 +128,7 @@ pub struct Verdict {
     pub otherwise: Option<(Level, String)>,
 }
 
-impl Verdict {
+impl Remedy {
     fn if_news(event: Event, level: Level, text: String) -> Self {
         Self {
             event: Some(event),
@@ -164,7 +164,7 @@ pub fn name(address: Option<impl std::fmt::Display>, pid: u32) -> String {
 }
 
 /// Decides what to do about a symptom.
-pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
+pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
     let Timing { interval, patience, .. } = facts.timing;
     let (is_process, position) = (facts.address.is_none(), fleet.position(facts.id));
     let has_keeper = fleet.policy().has_keeper;
@@ -174,8 +174,8 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
     // A process that runs must end before another one replaces it. An address is only tried again.
     let unusable = Some(if is_process { Event::Hung } else { Event::Failed });
     match symptom {
-        Symptom::NotStarted(why) => Verdict::always(Some(Event::Failed), FAILED, why),
-        Symptom::Exited(status) if fleet.is_only_attempt(facts.id) => Verdict::if_news(
+        Symptom::NotStarted(why) => Remedy::always(Some(Event::Failed), FAILED, why),
+        Symptom::Exited(status) if fleet.is_only_attempt(facts.id) => Remedy::if_news(
             Event::Failed,
             FAILED,
             format!("the server exited at its start ({status})"),
@@ -191,19 +191,19 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
                     "; if it cannot run twice at the same time (a lock, a port, a licence), use --stop-first"
                 };
             }
-            Verdict::if_news(Event::Failed, FAILED, text)
+            Remedy::if_news(Event::Failed, FAILED, text)
         }
         Symptom::TooLarge { limit } if position.is_starting(facts.id) => {
             let text = format!("cannot start the server: its setup needs more memory than {limit}; raise the limit");
-            Verdict::always(Some(Event::Failed), FAILED, text)
+            Remedy::always(Some(Event::Failed), FAILED, text)
         }
         Symptom::TooLarge { limit } => {
             let text = format!("the server exceeded {limit} soon after its start; the next one starts after a pause");
-            Verdict::if_news(Event::Failed, FAILED, text)
+            Remedy::if_news(Event::Failed, FAILED, text)
         }
         Symptom::Unreachable(error) => {
             let text = format!("cannot connect to {name}: {error}; start it, or correct its address");
-            Verdict::always(unusable, FAILED, text)
+            Remedy::always(unusable, FAILED, text)
         }
         Symptom::ProbeWaits {
             waited,
@@ -217,24 +217,24 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             } else {
                 (Some(Event::Stalled), FAILED)
             };
-            Verdict::always(event, level, slow_start(facts, must_close, is_held, has_keeper))
+            Remedy::always(event, level, slow_start(facts, must_close, is_held, has_keeper))
         }
         Symptom::Closes => {
             let text = format!("{any_process} closes each connection at once; look into its output or log");
-            Verdict::always(unusable, FAILED, text)
+            Remedy::always(unusable, FAILED, text)
         }
         // The patience begins anew after a debugger.
         Symptom::HitsWait { waited, held_ago } if held_ago.map_or(waited, |ago| ago.min(waited)) < patience => {
-            Verdict::default()
+            Remedy::default()
         }
-        Symptom::HitsWait { .. } | Symptom::Held { .. } if !position.is_in_use(facts.id) => Verdict {
+        Symptom::HitsWait { .. } | Symptom::Held { .. } if !position.is_in_use(facts.id) => Remedy {
             moves_waiting: fleet.current().is_some(),
-            ..Verdict::default()
+            ..Remedy::default()
         },
         Symptom::HitsWait { .. } if !facts.has_no_deadlines => {
             let span = format_duration(patience);
             let text = format!("{name} counts as hung: it has taken no connection for {span}");
-            Verdict::always(Some(Event::Hung), FAILED, text).with_stacks(facts)
+            Remedy::always(Some(Event::Hung), FAILED, text).with_stacks(facts)
         }
         // A second server would need the port or the terminal of the same tool.
         Symptom::Held {
@@ -242,57 +242,57 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Verdict {
             is_tool: false,
         } if !facts.has_no_deadlines && held_for >= interval * HELD_INTERVALS => {
             let text = format!("a debugger holds {name}; new Hits get another one as soon as that works");
-            Verdict::if_news(Event::Held, Level::Warning, text)
+            Remedy::if_news(Event::Held, Level::Warning, text)
         }
         symptom @ (Symptom::HitNotEnded { .. } | Symptom::HitNotClosed | Symptom::Late { .. }) => {
             of_unended_hit(fleet, facts, &symptom)
         }
         Symptom::Grown { bytes } => {
             let text = format!("{name} has grown to {}; starting another one", size(bytes));
-            Verdict::if_news(Event::WornOut, Level::Info, text)
+            Remedy::if_news(Event::WornOut, Level::Info, text)
         }
         Symptom::Retires => {
             let text = format!("{name} asks to be replaced; starting another one");
-            Verdict::if_news(Event::Retired, Level::Info, text)
+            Remedy::if_news(Event::Retired, Level::Info, text)
         }
-        Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Verdict::default(),
+        Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),
     }
 }
 
 /// Decides what to do about a server that is late with a Hit.
-fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Verdict {
+fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
     let (name, is_process) = (name(facts.address.as_ref(), facts.pid), facts.address.is_none());
     let belongs_to_hit = fleet.policy().belongs_to_hit && is_process;
     match *symptom {
         Symptom::HitNotEnded { .. } | Symptom::HitNotClosed if belongs_to_hit => {
             let text = format!("{name} has not ended its Hit in time; killing it");
-            Verdict::if_news(Event::Overdue, Level::Warning, text)
+            Remedy::if_news(Event::Overdue, Level::Warning, text)
         }
         Symptom::HitNotEnded { grace, is_silent } => {
             let what = format!("has not ended a Hit for {}", format_duration(grace));
             let verdict = if is_silent {
                 let text = format!("{name} counts as hung: it {what}; look into its log");
-                Verdict {
+                Remedy {
                     otherwise: Some((Level::Repeated, format!("{name} {what}; look into its log"))),
-                    ..Verdict::if_news(Event::Hung, FAILED, text)
+                    ..Remedy::if_news(Event::Hung, FAILED, text)
                 }
             } else {
                 let text = format!("{name} {what}, but may answer others; look into its log");
-                Verdict::always(is_process.then_some(Event::StuckHit), Level::Warning, text)
+                Remedy::always(is_process.then_some(Event::StuckHit), Level::Warning, text)
             };
             verdict.with_stacks(facts)
         }
         Symptom::HitNotClosed => {
             let text = format!("{name} has not closed the connection of a Hit that is over; starting another one");
-            Verdict::if_news(Event::StuckHit, Level::Warning, text)
+            Remedy::if_news(Event::StuckHit, Level::Warning, text)
         }
         // One slow page proves nothing if the server serves others.
         Symptom::Late { grace, is_silent: true } if !belongs_to_hit => {
             let span = format_duration(grace);
             let text = format!("{name} counts as hung: it has answered no request for {span}; look into its log");
-            Verdict::if_news(Event::Silent, FAILED, text).with_stacks(facts)
+            Remedy::if_news(Event::Silent, FAILED, text).with_stacks(facts)
         }
-        _ => Verdict::default(),
+        _ => Remedy::default(),
     }
 }
 

@@ -135,7 +135,7 @@ pub struct Dialogue {
     /// Whether a debugger has delayed the end of the current request.
     is_overdue: bool,
     /// Whether the page has left during a loan. Then the server closes the line without a reply.
-    has_page_left: bool,
+    has_caller_left: bool,
     /// Whether the worker exits at once. Then the server had no time to end the Hit.
     is_cut_off: bool,
 }
@@ -187,7 +187,7 @@ impl Dialogue {
             late: None,
             give_up_at: None,
             is_overdue: false,
-            has_page_left: false,
+            has_caller_left: false,
             is_cut_off: false,
         }
     }
@@ -340,7 +340,7 @@ impl Dialogue {
 
     /// The loan has ended, and the Hit goes on at `resume`.
     pub fn after_loan(&mut self, end: LoanEnd, resume: &Resume) {
-        self.has_page_left = end.has_page_left();
+        self.has_caller_left = end.has_caller_left();
         self.requests_sent = if end.is_finished() { 0 } else { resume.answered };
         self.phase = match resume.running {
             _ if end.is_finished() => Phase::Finished,

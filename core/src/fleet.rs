@@ -139,7 +139,7 @@ pub struct Summary {
 pub struct Fleet {
     positions: Vec<Position>,
     /// The twin of the first position, in which a new version is tried while all positions run the `fallback`.
-    twin: Position,
+    canary: Position,
     /// The twin's first server of the latest version.
     candidate: Option<ServerId>,
     latest: Version,
@@ -164,7 +164,7 @@ impl Fleet {
         let count = u64::from(positions.max(1));
         Self {
             positions: (0..count).map(|index| Position::new(index, count)).collect(),
-            twin: Position::twin(count),
+            canary: Position::canary(count),
             candidate: None,
             latest: Version::default(),
             fallback: None,
@@ -189,8 +189,8 @@ impl Fleet {
 
     /// The position of this server.
     pub fn position(&self, id: ServerId) -> &Position {
-        if self.twin.owns(id) {
-            &self.twin
+        if self.canary.owns(id) {
+            &self.canary
         } else {
             &self.positions[self.index_of(id)]
         }
@@ -198,8 +198,8 @@ impl Fleet {
 
     fn position_mut(&mut self, id: ServerId) -> &mut Position {
         let index = self.index_of(id);
-        if self.twin.owns(id) {
-            &mut self.twin
+        if self.canary.owns(id) {
+            &mut self.canary
         } else {
             &mut self.positions[index]
         }
@@ -208,11 +208,11 @@ impl Fleet {
     /// All positions and the twin, which follows the first one.
     fn all(&self) -> impl Iterator<Item = &Position> {
         let (first, others) = self.positions.split_at(1);
-        first.iter().chain([&self.twin]).chain(others)
+        first.iter().chain([&self.canary]).chain(others)
     }
 
     fn all_mut(&mut self) -> impl Iterator<Item = &mut Position> {
-        self.positions.iter_mut().chain([&mut self.twin])
+        self.positions.iter_mut().chain([&mut self.canary])
     }
 
     /// How servers are replaced.
@@ -283,7 +283,7 @@ impl Fleet {
     pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
         // Above the minimum, the first positions get all Hits that they can take, so that the others can sleep.
         let shared = self.minimum().saturating_sub(1);
-        let all = self.positions.iter().enumerate().chain([(0, &self.twin)]);
+        let all = self.positions.iter().enumerate().chain([(0, &self.canary)]);
         let all = all.filter_map(|(index, position)| position.vacant(left, index.saturating_sub(shared)));
         all.min_by(|(a, _), (b, _)| a.cmp(b)).map(|(_, id)| id)
     }

@@ -26,7 +26,7 @@ struct Host {
     is_silent: bool,
     /// Whether its broker counts the pages of other machines. One up to release 0.5.0 does not.
     /// Needed by: listeners that watch a broker of 0.5.0 or older.
-    counts_pages: bool,
+    counts_callers: bool,
     /// The current pause, while the host refuses the key.
     refused_pause: Option<Duration>,
 }
@@ -72,7 +72,7 @@ impl HostWatch {
         let able = self
             .hosts
             .iter()
-            .filter(|(_, host)| host.counts_pages && !host.is_silent);
+            .filter(|(_, host)| host.counts_callers && !host.is_silent);
         able.min_by_key(|(_, host)| !host.pools.contains(pool))
             .map(|(name, _)| name)
     }
@@ -100,7 +100,7 @@ impl HostWatch {
     pub fn on_no_route(&mut self, now: Moment, name: &str) {
         if let Some(host) = self.hosts.get_mut(name) {
             self.is_changed |= !std::mem::take(&mut host.pools).is_empty();
-            host.counts_pages = false;
+            host.counts_callers = false;
             if host.refused_pause.is_none() {
                 host.ask_at = host.ask_at.min(now + self.interval / ATTEMPTS_PER_INTERVAL);
             }
@@ -124,7 +124,7 @@ impl HostWatch {
         self.is_changed |= std::mem::take(&mut host.is_silent);
         if let Some(pools) = pools_in(message) {
             self.is_changed |= pools != host.pools;
-            (host.pools, host.counts_pages) = (pools, matches!(message, Message::News(_)));
+            (host.pools, host.counts_callers) = (pools, matches!(message, Message::News(_)));
         }
     }
 
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_of_this_release_counts_the_pages_even_without_their_pool() {
+    fn a_host_of_this_release_counts_the_callers_even_without_their_pool() {
         let mut watch = HostWatch::new(INTERVAL);
         watch.set_hosts(["alpha", "beta", "gamma"].map(str::to_owned));
         let pong = Pong {

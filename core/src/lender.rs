@@ -171,7 +171,7 @@ impl LoanEnd {
     }
 
     /// Whether the page has ended the Hit.
-    pub fn has_page_left(self) -> bool {
+    pub fn has_caller_left(self) -> bool {
         self.cause == Cause::ClientLeft || (self.phase == Phase::Over && self.cause != Cause::Damage)
     }
 
@@ -192,7 +192,7 @@ impl LoanEnd {
 
     /// Whether the slot must wake the thread, because it may wait for a page that it no longer serves.
     pub fn must_wake_thread(self) -> bool {
-        let has_thread_ended = self.phase == Phase::Over && self.has_page_left();
+        let has_thread_ended = self.phase == Phase::Over && self.has_caller_left();
         !self.goes_on() && !has_thread_ended
     }
 
@@ -204,7 +204,7 @@ impl LoanEnd {
     /// What the server has done, if the slot must end the Hit at once, although the server may still use it.
     pub fn why_lost(self) -> Option<&'static str> {
         match self.cause {
-            _ if self.goes_on() || self.has_page_left() => None,
+            _ if self.goes_on() || self.has_caller_left() => None,
             Cause::Damage => Some("has damaged the memory that it shares with the worker"),
             // An incomplete request first fails at its deadline, and that ends the Hit.
             Cause::Late if self.phase != Phase::Read => Some("did not go on with the Hit before its deadline"),

@@ -12,7 +12,7 @@ pub mod diagnosis;
 pub mod dialogue;
 pub mod fleet;
 pub mod leadership;
-pub mod passed_page;
+pub mod passed_connection;
 pub mod slot;
 
 pub mod lender;

@@ -12,7 +12,9 @@ use std::time::Duration;
 use crate::protocol::limits::{
     BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WINDOW_BYTES,
 };
-use crate::protocol::message::{Close, CloseReason, Message, Opened, Process, RefusalReason, WorkState, Working};
+use crate::protocol::message::{
+    Close, CloseReason, Message, Opened, ProcessIdentity, RefusalReason, WorkState, Working,
+};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
@@ -76,7 +78,7 @@ pub struct Config {
     /// How this client leaves the Hit when it has finished.
     pub leave: Leave,
     /// The Hit ends with this process.
-    pub process: Option<Process>,
+    pub process: Option<ProcessIdentity>,
     /// Routes that the client may use.
     pub routing: Routing,
     /// Hosts that the client may ask for a slot.

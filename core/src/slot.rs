@@ -9,17 +9,17 @@ use std::time::Duration;
 use crate::protocol::head::Head;
 use crate::protocol::limits::{TTL, TTL_MAX};
 use crate::protocol::message::{
-    Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, Process, Register, Released,
-    State,
+    Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, ProcessIdentity, Register,
+    Released, State,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::{earliest, milliseconds};
 use crate::protocol::{Attach, HitKey, Message, Moment, Peer, SlotId};
 use crate::state::Step;
 
+pub mod connection;
 mod hit;
 mod offering;
-pub mod page;
 mod registration;
 
 pub use hit::{End, Hit, Next, PassedClient, Reply, Resume, Running};
@@ -43,10 +43,10 @@ pub enum Action {
     /// Send this message over the slot's own socket. If the connection has ended, call [`Hit::on_direct_disconnected`].
     SendDirect(Peer, Message),
     /// Send this message directly to a process of this host, if it listens (`Answers` in `sockets/handover.rs`).
-    SendToProcess(Process, Message),
+    SendToProcess(ProcessIdentity, Message),
     /// Watch this process. If that is possible, call [`Hit::on_process_watched`], and [`Hit::on_process_ended`] when it
     /// ends.
-    Watch(Process),
+    Watch(ProcessIdentity),
     /// Write this step into the worker's state file before the next action. After [`Step::Ended`], remove the Hit's
     /// scratch directory.
     Record(Step),

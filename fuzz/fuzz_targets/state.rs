@@ -14,8 +14,8 @@ use zhit_core::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, Work
 use zhit_core::state::Step;
 use zhit_fuzz::{join, seed, split};
 
-#[path = "../../tests/support/pages.rs"]
-mod pages;
+#[path = "../../tests/support/state_files.rs"]
+mod state_files;
 
 const MEMBER: Member = Member::new(WorkerId(1), Incarnation(7));
 const NOW: Moment = Moment::from_micros(1_000_000_000);
@@ -29,7 +29,7 @@ fn numbers(bytes: &[u8]) -> Words {
 
 /// A worker with a running Hit, an ended Hit and a broadcast, and a broker's file with small numbers.
 fn seeds() -> Option<Vec<u8>> {
-    let file = pages::file(MEMBER.incarnation, 2);
+    let file = state_files::file(MEMBER.incarnation, 2);
     let leased = |number| Step::Leased {
         key: HitKey::from_bytes([number; 16]),
         ttl: Duration::from_secs(15),

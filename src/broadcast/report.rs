@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::broadcast::coordinator::Coordinator;
-use zhit_core::broadcast::member::{Books, Member, Verdict};
+use zhit_core::broadcast::member::{Books, BroadcastVerdict, Member};
 use zhit_core::protocol::message::{Channel, FailedServer, WorkState};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::count;
@@ -121,7 +121,7 @@ impl Report<'_> {
 
     /// What follows the name of a worker that did not succeed.
     fn failure(&self, member: &Member) -> Option<String> {
-        if matches!(member.verdict, None | Some(Verdict::Ok)) {
+        if matches!(member.verdict, None | Some(BroadcastVerdict::Ok)) {
             return None;
         }
         let (word, evidence) = describe(member.verdict.as_ref());
@@ -136,7 +136,8 @@ impl Report<'_> {
 
     /// One line for all workers that succeeded, but may not have seen the request.
     fn newline_hint(&self, members: &[Member]) -> String {
-        let is_silent = |member: &&Member| member.may_have_missed_request && member.verdict == Some(Verdict::Ok);
+        let is_silent =
+            |member: &&Member| member.may_have_missed_request && member.verdict == Some(BroadcastVerdict::Ok);
         let names: Vec<String> = members.iter().filter(is_silent).map(Member::name).collect();
         if names.is_empty() {
             return String::new();
@@ -164,7 +165,7 @@ impl Report<'_> {
 
     /// Lists the workers that a dry run has found, and the hosts that it could not reach.
     fn list(&self, members: &[Member], text: &mut ReportText) {
-        let is_found = |member: &&Member| member.verdict == Some(Verdict::Skipped);
+        let is_found = |member: &&Member| member.verdict == Some(BroadcastVerdict::Skipped);
         let mut lines: Vec<String> = members.iter().filter(is_found).map(Member::name).collect();
         if self.folded && !lines.is_empty() {
             lines = vec![self.folder.fold(&lines)];
@@ -182,8 +183,8 @@ impl Report<'_> {
         let mut groups: BTreeMap<(String, &[u8]), Vec<String>> = BTreeMap::new();
         for member in members {
             let status = match &member.verdict {
-                Some(Verdict::Ok) => String::new(),
-                Some(Verdict::Failed(status, _)) => format!(" [{status}]"),
+                Some(BroadcastVerdict::Ok) => String::new(),
+                Some(BroadcastVerdict::Failed(status, _)) => format!(" [{status}]"),
                 _ => continue,
             };
             groups.entry((status, &member.reply)).or_default().push(member.name());
@@ -252,26 +253,26 @@ fn folded_warnings(members: &[Member], folder: &Folder) -> String {
 }
 
 /// The name of a result, and the reason for it.
-fn describe(verdict: Option<&Verdict>) -> (&'static str, String) {
+fn describe(verdict: Option<&BroadcastVerdict>) -> (&'static str, String) {
     match verdict {
         None => ("outstanding", String::new()),
-        Some(Verdict::Ok) => ("ok", String::new()),
-        Some(Verdict::Failed(status, note)) if note.is_empty() => ("failed", status.to_string()),
-        Some(Verdict::Failed(status, note)) => ("failed", format!("{status}: {note}")),
-        Some(Verdict::Hung(evidence)) => ("hung", evidence.clone()),
-        Some(Verdict::Held(evidence)) => ("held", evidence.clone()),
-        Some(Verdict::Dead(evidence)) => ("dead", evidence.clone()),
-        Some(Verdict::Left(evidence)) => ("left", evidence.clone()),
-        Some(Verdict::Unreachable(evidence)) => ("unreachable", evidence.clone()),
-        Some(Verdict::Skipped) => ("skipped", String::new()),
+        Some(BroadcastVerdict::Ok) => ("ok", String::new()),
+        Some(BroadcastVerdict::Failed(status, note)) if note.is_empty() => ("failed", status.to_string()),
+        Some(BroadcastVerdict::Failed(status, note)) => ("failed", format!("{status}: {note}")),
+        Some(BroadcastVerdict::Hung(evidence)) => ("hung", evidence.clone()),
+        Some(BroadcastVerdict::Held(evidence)) => ("held", evidence.clone()),
+        Some(BroadcastVerdict::Dead(evidence)) => ("dead", evidence.clone()),
+        Some(BroadcastVerdict::Left(evidence)) => ("left", evidence.clone()),
+        Some(BroadcastVerdict::Unreachable(evidence)) => ("unreachable", evidence.clone()),
+        Some(BroadcastVerdict::Skipped) => ("skipped", String::new()),
     }
 }
 
 /// The status from the worker's answer; `None`: it has not answered.
 const fn status(member: &Member) -> Option<Status> {
     match member.verdict {
-        Some(Verdict::Ok) => Some(Status::Ok),
-        Some(Verdict::Failed(status, _)) => Some(status),
+        Some(BroadcastVerdict::Ok) => Some(Status::Ok),
+        Some(BroadcastVerdict::Failed(status, _)) => Some(status),
         _ => None,
     }
 }

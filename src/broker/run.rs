@@ -10,7 +10,7 @@ use zhit_core::broker::{Action, Config, EarlierState, Machine, Notice};
 use zhit_core::permissions::AccessRole;
 use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit_core::protocol::message::{Disconnect, Drain, Manage, Order};
+use zhit_core::protocol::message::{Disconnect, Drain, Manage, OperatorOrder};
 use zhit_core::protocol::{Member, Message, Moment, Peer};
 use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
@@ -537,7 +537,7 @@ impl Loop {
     }
 
     fn store_drain(&mut self, operator: Peer, order: &Manage) {
-        let is_drain = order.order != Order::Resume;
+        let is_drain = order.order != OperatorOrder::Resume;
         let stored = store_drain(&self.dir, is_drain.then_some(&order.by)).map_err(|error| error.to_string());
         let by = one_line(&order.by);
         match &stored {

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The listener's own file descriptors, and those that it needs per connection over TCP or to a slot on another host.
 const LISTENER_FILES: usize = 32;
-const FILES_OF_PAGE: usize = 3;
+const FILES_PER_CALLER: usize = 3;
 
 /// Default `--processes`.
 const PROCESSES: u32 = 1;
@@ -153,7 +153,7 @@ pub(super) fn options(
     worker.client_wait = listen.hit.wait.filter(|_| args.start_wait.is_none());
     listen.grace = worker.grace;
     let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
-    listen.clients_max = (files / FILES_OF_PAGE).max(worker.slots as usize + 1);
+    listen.clients_max = (files / FILES_PER_CALLER).max(worker.slots as usize + 1);
     Ok(ServeOptions {
         worker,
         listen,

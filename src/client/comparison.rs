@@ -14,7 +14,7 @@ use crate::term::note;
 
 /// The result of a comparison.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ComparisonResult {
     /// The requests may run.
     Send,
     /// The requests must not run, for this reason.
@@ -60,7 +60,7 @@ impl Comparison {
         now: Moment,
         session: &Session,
         broker: &mut BrokerClient,
-    ) -> Result<Option<Verdict>, NetError> {
+    ) -> Result<Option<ComparisonResult>, NetError> {
         let Some(opened) = session.last_opened() else {
             return Ok(None);
         };
@@ -77,7 +77,7 @@ impl Comparison {
             ));
         }
         let Some(typed) = &self.expected.pool else {
-            return Ok(Some(Verdict::Send));
+            return Ok(Some(ComparisonResult::Send));
         };
         let mut workers = self.pong.iter().flat_map(|pong| &pong.workers);
         let worker = workers.find(|worker| worker.worker == opened.slot.worker);
@@ -90,7 +90,7 @@ impl Comparison {
                 ));
             }
             Some(pool) => {
-                return Ok(Some(Verdict::Refuse(format!(
+                return Ok(Some(ComparisonResult::Refuse(format!(
                     "cannot send requests to pool {typed}: --hit or $ZHIT_HIT names a Hit of pool {pool}; to use this Hit, omit --pool; to \
                      open a new one, omit --hit, and write ZHIT_HIT= before the command"
                 ))));
@@ -110,6 +110,6 @@ impl Comparison {
                 return Ok(None);
             }
         }
-        Ok(Some(Verdict::Send))
+        Ok(Some(ComparisonResult::Send))
     }
 }

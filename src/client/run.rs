@@ -12,7 +12,7 @@ use zhit_core::protocol::message::{EndHit, Message, WorkState};
 use zhit_core::protocol::route::Routing;
 use zhit_core::session::{Leave, Outcome, Session, describe};
 
-use super::comparison::{Comparison, Verdict};
+use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
@@ -196,9 +196,9 @@ impl Client {
         };
         match comparison.turn(clock::now(), &self.driver.session, &mut self.broker)? {
             None => return Ok(()),
-            Some(Verdict::Send) => {}
+            Some(ComparisonResult::Send) => {}
             // The client leaves in order, so that the next one can use the Hit.
-            Some(Verdict::Refuse(why)) => {
+            Some(ComparisonResult::Refuse(why)) => {
                 (self.source, self.replay, self.refusal) =
                     (Source::new(&mut Input::Arguments(Vec::new())), None, Some(why));
             }

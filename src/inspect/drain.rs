@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use zhit_core::Exit;
-use zhit_core::protocol::message::{Order, ServerState, State};
+use zhit_core::protocol::message::{OperatorOrder, ServerState, State};
 use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
 
@@ -134,7 +134,7 @@ fn drain_and_wait(
 
 /// Drains the host, unless a pool would have no slots left.
 fn begin(host: &mut Host<'_, '_>, is_forced: bool) -> Result<(), Failure> {
-    let (drain, resume) = (host.order(Order::Drain)?, host.order(Order::Resume)?);
+    let (drain, resume) = (host.order(OperatorOrder::Drain)?, host.order(OperatorOrder::Resume)?);
     if is_forced {
         return host.send(&drain).map(drop);
     }
@@ -190,7 +190,7 @@ fn end_drain(options: &PingOptions, prober: &mut Prober<'_>) -> Result<bool, Fai
     let name = target(options);
     let mut host = Host::connect(name, "resume", options, prober)?;
     let was_drained = host.state()?.drain.is_some();
-    let order = host.order(Order::Resume)?;
+    let order = host.order(OperatorOrder::Resume)?;
     host.send(&order)?;
     let result = if was_drained {
         "gets new Hits again"

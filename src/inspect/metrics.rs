@@ -16,7 +16,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::INTERVAL;
 use zhit_core::protocol::time::earliest;
 
-use self::http::{HEAD_BYTES_MAX, Page, Request};
+use self::http::{HEAD_BYTES_MAX, HttpEndpoint, Request};
 use super::PingOptions;
 use super::health::Health;
 use super::prober::Prober;
@@ -164,9 +164,9 @@ impl HttpServer<'_> {
         if self.prober.signal().is_some() {
             return None;
         }
-        Some(match &request.page {
-            Page::Metrics => request.metrics(&health.metrics()),
-            Page::Health(pool) => request.health(health.obstacle(pool.as_deref()).as_deref()),
+        Some(match &request.endpoint {
+            HttpEndpoint::Metrics => request.metrics(&health.metrics()),
+            HttpEndpoint::Health(pool) => request.health(health.obstacle(pool.as_deref()).as_deref()),
         })
     }
 

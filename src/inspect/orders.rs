@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::unistd::{User, geteuid};
 use zhit_core::Exit;
-use zhit_core::protocol::message::{HostState, Manage, Managed, Order, Pong};
+use zhit_core::protocol::message::{HostState, Manage, Managed, OperatorOrder, Pong};
 
 use super::PingOptions;
 use super::health::silent_broker;
@@ -147,7 +147,7 @@ impl<'a, 'b> Host<'a, 'b> {
     }
 
     /// An order for this host.
-    pub(super) fn order(&self, order: Order) -> Result<Manage, Failure> {
+    pub(super) fn order(&self, order: OperatorOrder) -> Result<Manage, Failure> {
         Ok(Manage {
             nonce: 0,
             order,

@@ -84,10 +84,10 @@ const DURATION: &str = "zhit_request_duration_seconds";
 
 /// The metrics of a host. `pong` is the answer of its broker, if there was one.
 pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
-    let mut page = Page::default();
+    let mut text = MetricsText::default();
     let mut state = |name, help, value| {
-        page.family(name, "gauge", help);
-        page.sample(name, &[], value);
+        text.family(name, "gauge", help);
+        text.sample(name, &[], value);
     };
     state(
         "zhit_up",
@@ -115,20 +115,20 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
             "Whether zhit drain has taken this host out of use.",
             u64::from(drained_by(pong).is_some()),
         );
-        page.family("zhit_broker_info", "gauge", "The version of the broker.");
-        page.sample("zhit_broker_info", &[("version", &pong.version)], 1);
-        workers(&mut page, &pong.workers);
-        methods(&mut page, &pong.workers);
-        servers(&mut page, &pong.workers);
-        sleepers(&mut page, &pong.workers);
-        pools(&mut page, pong);
-        load(&mut page, pong);
+        text.family("zhit_broker_info", "gauge", "The version of the broker.");
+        text.sample("zhit_broker_info", &[("version", &pong.version)], 1);
+        workers(&mut text, &pong.workers);
+        methods(&mut text, &pong.workers);
+        servers(&mut text, &pong.workers);
+        sleepers(&mut text, &pong.workers);
+        pools(&mut text, pong);
+        load(&mut text, pong);
     }
-    page.0
+    text.0
 }
 
-fn workers(page: &mut Page, workers: &[PongWorker]) {
-    page.family("zhit_slots", "gauge", "Slots by state. Only idle slots get new Hits.");
+fn workers(text: &mut MetricsText, workers: &[PongWorker]) {
+    text.family("zhit_slots", "gauge", "Slots by state. Only idle slots get new Hits.");
     for worker in workers {
         let counts = SlotCounts::of_workers(slice::from_ref(worker));
         for (state, slots) in [
@@ -140,12 +140,12 @@ fn workers(page: &mut Page, workers: &[PongWorker]) {
             ("without_server", counts.without_server),
         ] {
             let [pool, id] = &labels(worker);
-            page.sample("zhit_slots", &[as_str(pool), as_str(id), ("state", state)], slots);
+            text.sample("zhit_slots", &[as_str(pool), as_str(id), ("state", state)], slots);
         }
     }
-    page.family("zhit_slots_hung", "gauge", "Slots that hang.");
+    text.family("zhit_slots_hung", "gauge", "Slots that hang.");
     for worker in workers {
-        page.sample("zhit_slots_hung", &labels(worker).each_ref().map(as_str), worker.hung);
+        text.sample("zhit_slots_hung", &labels(worker).each_ref().map(as_str), worker.hung);
     }
     // Older workers do not count.
     let counting = || {
@@ -154,28 +154,28 @@ fn workers(page: &mut Page, workers: &[PongWorker]) {
             .filter_map(|worker| Some((labels(worker), worker.work.as_ref()?)))
     };
     for (name, help, value) in COUNTERS {
-        page.family(name, "counter", help);
+        text.family(name, "counter", help);
         for (labels, work) in counting() {
-            page.sample(name, &labels.each_ref().map(as_str), value(work));
+            text.sample(name, &labels.each_ref().map(as_str), value(work));
         }
     }
-    page.family(
+    text.family(
         DURATION,
         "histogram",
         "Time from the start of a request to the end of its reply.",
     );
     for (labels, work) in counting() {
-        page.histogram(DURATION, &labels.each_ref().map(as_str), &work.times, work.micros);
+        text.histogram(DURATION, &labels.each_ref().map(as_str), &work.times, work.micros);
     }
 }
 
-fn methods(page: &mut Page, workers: &[PongWorker]) {
+fn methods(text: &mut MetricsText, workers: &[PongWorker]) {
     let mut counter = |name, help, value: &dyn Fn(&MethodWork) -> String| {
-        page.family(name, "counter", help);
+        text.family(name, "counter", help);
         for worker in workers {
             let [pool, id] = &labels(worker);
             for method in worker.work.iter().flat_map(|work| &work.methods) {
-                page.sample(
+                text.sample(
                     name,
                     &[as_str(pool), as_str(id), ("method", &method.name)],
                     value(method),
@@ -190,17 +190,17 @@ fn methods(page: &mut Page, workers: &[PongWorker]) {
     counter("zhit_method_seconds_total", "Time of all calls.", &seconds);
 }
 
-fn servers(page: &mut Page, workers: &[PongWorker]) {
+fn servers(text: &mut MetricsText, workers: &[PongWorker]) {
     for (name, help, value) in SERVER_COUNTERS {
-        page.family(name, "counter", help);
+        text.family(name, "counter", help);
         for worker in workers {
             if let Some(history) = &worker.processes.history {
-                page.sample(name, &labels(worker).each_ref().map(as_str), value(history));
+                text.sample(name, &labels(worker).each_ref().map(as_str), value(history));
             }
         }
     }
     let name = "zhit_server_memory_bytes";
-    page.family(
+    text.family(
         name,
         "gauge",
         "Resident memory of the servers, with the processes that they have started.",
@@ -210,7 +210,7 @@ fn servers(page: &mut Page, workers: &[PongWorker]) {
         .filter(|worker| !worker.processes.list.is_empty() || worker.processes.demand.is_some())
     {
         let sizes = worker.processes.list.iter().map(|process| process.memory_bytes);
-        page.sample(
+        text.sample(
             name,
             &labels(worker).each_ref().map(as_str),
             sizes.fold(0, u64::saturating_add),
@@ -219,16 +219,16 @@ fn servers(page: &mut Page, workers: &[PongWorker]) {
 }
 
 /// Only workers with `--min-processes` have these.
-fn sleepers(page: &mut Page, workers: &[PongWorker]) {
+fn sleepers(text: &mut MetricsText, workers: &[PongWorker]) {
     let on_demand =
         || (workers.iter()).filter_map(|worker| Some((labels(worker), worker.processes.demand.as_deref()?)));
     if on_demand().next().is_none() {
         return;
     }
     let mut gauge = |name, help, value: fn(&Demand) -> u32| {
-        page.family(name, "gauge", help);
+        text.family(name, "gauge", help);
         for (labels, demand) in on_demand() {
-            page.sample(name, &labels.each_ref().map(as_str), value(demand));
+            text.sample(name, &labels.each_ref().map(as_str), value(demand));
         }
     };
     gauge("zhit_servers_running", "Servers that take Hits.", |demand| {
@@ -240,9 +240,9 @@ fn sleepers(page: &mut Page, workers: &[PongWorker]) {
 }
 
 /// The slots that each pool would need now. One host counts each client, so the sum over all hosts is the load of the cluster.
-fn load(page: &mut Page, pong: &Pong) {
+fn load(text: &mut MetricsText, pong: &Pong) {
     let name = "zhit_load";
-    page.family(name, "gauge", "Busy slots, and clients that wait for a slot.");
+    text.family(name, "gauge", "Busy slots, and clients that wait for a slot.");
     let busy = pong.workers.iter().map(|worker| (&worker.pool, worker.busy));
     let waiting = pong.queues.iter().map(|queue| (&queue.pool, queue.waiting));
     let mut pools = BTreeMap::<&str, u64>::new();
@@ -250,12 +250,12 @@ fn load(page: &mut Page, pong: &Pong) {
         *pools.entry(pool).or_default() += u64::from(count);
     }
     for (pool, load) in pools {
-        page.sample(name, &[("pool", pool)], load);
+        text.sample(name, &[("pool", pool)], load);
     }
 }
 
 /// The totals of the broker. Each pool with a worker begins with 0, because Prometheus sees no increase in the first value of a series.
-fn pools(page: &mut Page, pong: &Pong) {
+fn pools(text: &mut MetricsText, pong: &Pong) {
     let zero = PoolTotals::default();
     let served = pong.workers.iter().map(|worker| (&*worker.pool, &zero));
     let counted = pong.pools.iter().map(|totals| match &*totals.pool {
@@ -264,28 +264,28 @@ fn pools(page: &mut Page, pong: &Pong) {
     });
     let pools: BTreeMap<&str, &PoolTotals> = served.chain(counted).collect();
     let name = "zhit_turned_away_total";
-    page.family(name, "counter", "Clients that have got no slot.");
+    text.family(name, "counter", "Clients that have got no slot.");
     for (pool, totals) in &pools {
-        page.sample(name, &[("pool", pool)], totals.turned_away);
+        text.sample(name, &[("pool", pool)], totals.turned_away);
     }
     let name = "zhit_wait_duration_seconds";
-    page.family(name, "histogram", "Time until a client in the queue has got its slot.");
+    text.family(name, "histogram", "Time until a client in the queue has got its slot.");
     for (pool, totals) in &pools {
-        page.histogram(name, &[("pool", pool)], &totals.waits, totals.micros);
+        text.histogram(name, &[("pool", pool)], &totals.waits, totals.micros);
     }
     let name = "zhit_hits_lost_total";
-    page.family(
+    text.family(
         name,
         "counter",
         "Hits that have ended with their server, handler or worker.",
     );
     for worker in &pong.workers {
         if let Some(work) = &worker.work {
-            page.sample(name, &labels(worker).each_ref().map(as_str), work.lost);
+            text.sample(name, &labels(worker).each_ref().map(as_str), work.lost);
         }
     }
     for (pool, totals) in &pools {
-        page.sample(name, &[("pool", pool), ("worker", "ended")], totals.lost);
+        text.sample(name, &[("pool", pool), ("worker", "ended")], totals.lost);
     }
 }
 
@@ -302,9 +302,9 @@ fn as_str((name, value): &Label<String>) -> Label<&str> {
 
 /// The lines so far.
 #[derive(Default)]
-struct Page(String);
+struct MetricsText(String);
 
-impl Page {
+impl MetricsText {
     /// Begins a metric. All its samples must follow.
     fn family(&mut self, name: &str, kind: &str, help: &str) {
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");

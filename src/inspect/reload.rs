@@ -3,7 +3,7 @@
 mod report;
 
 use zhit_core::Exit;
-use zhit_core::protocol::message::{Manage, Order, Outcome, Reloaded};
+use zhit_core::protocol::message::{Manage, OperatorOrder, Outcome, Reloaded};
 use zhit_core::text::human::span;
 
 use self::report::{Report, Skip};
@@ -158,7 +158,7 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
 fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
     let order = Manage {
         is_layout_only: reload.is_layout_only,
-        ..host.order(Order::Reload)?
+        ..host.order(OperatorOrder::Reload)?
     };
     let until = clock::now() + reload.wait;
     let mut bar = Bar::new(Progress::Auto, "reload", clock::now());

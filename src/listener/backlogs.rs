@@ -35,9 +35,9 @@ impl Backlogs {
 
     pub(super) fn set(&mut self, pool: String, ticket: Ticket, standing: Standing) {
         let backlog = self.pools.entry(pool).or_default();
-        let before = backlog.pages().len();
+        let before = backlog.callers().len();
         backlog.set(ticket, standing);
-        self.is_changed |= backlog.pages().len() != before;
+        self.is_changed |= backlog.callers().len() != before;
     }
 
     /// The broker has answered a page of this pool, and lets the listener keep the next ones in its backlog.
@@ -77,18 +77,18 @@ impl Backlogs {
     pub(super) fn on_tick(&mut self, now: Moment, has_postponed: bool) {
         self.pools.retain(|_, backlog| !backlog.is_idle(now));
         // The broker forgets a report that is not repeated.
-        self.is_changed |= has_postponed || self.pages().next().is_some();
+        self.is_changed |= has_postponed || self.callers().next().is_some();
     }
 
-    pub(super) fn pages(&self) -> impl Iterator<Item = Id> {
-        self.pools.values().flat_map(Backlog::pages).map(|(_, id)| id)
+    pub(super) fn callers(&self) -> impl Iterator<Item = Id> {
+        self.pools.values().flat_map(Backlog::callers).map(|(_, id)| id)
     }
 
     /// If a report is due, returns it without its `usage`.
     pub(super) fn take_report(&mut self, now: Moment) -> Option<BacklogReport> {
         self.report_at().filter(|at| *at <= now)?;
         (self.is_changed, self.reported_at) = (false, now);
-        let full = self.pools.iter().filter(|(_, backlog)| backlog.pages().len() > 0);
+        let full = self.pools.iter().filter(|(_, backlog)| backlog.callers().len() > 0);
         Some(BacklogReport {
             full: full.map(|(pool, _)| pool.clone()).take(POOLS_COUNTED_MAX).collect(),
             waits: std::mem::take(&mut self.waits).into_values().collect(),
@@ -107,12 +107,12 @@ impl Backlogs {
 }
 
 /// Describes the pages that wait, each with its pool, its label and the start of its wait.
-pub(super) fn usage(now: Moment, mut pages: Vec<(&str, &str, Moment)>, busy: impl Iterator<Item = SlotId>) -> Usage {
+pub(super) fn usage(now: Moment, mut callers: Vec<(&str, &str, Moment)>, busy: impl Iterator<Item = SlotId>) -> Usage {
     let mut lengths = BTreeMap::<&str, u32>::new();
-    for (pool, ..) in &pages {
+    for (pool, ..) in &callers {
         *lengths.entry(pool).or_default() += 1;
     }
-    pages.sort_by_key(|(.., since)| *since);
+    callers.sort_by_key(|(.., since)| *since);
     let describe = |(pool, label, since): (&str, &str, Moment)| Waiting {
         pool: pool.to_owned(),
         waited_ms: milliseconds(now.since(since)),
@@ -127,7 +127,7 @@ pub(super) fn usage(now: Moment, mut pages: Vec<(&str, &str, Moment)>, busy: imp
     Usage {
         nonce: 0,
         busy: busy.take(BUSY_LISTED_MAX).collect(),
-        waiting: pages.into_iter().take(WAITING_LISTED_MAX).map(describe).collect(),
+        waiting: callers.into_iter().take(WAITING_LISTED_MAX).map(describe).collect(),
         queues: lengths.into_iter().take(POOLS_LISTED_MAX).map(queue).collect(),
     }
 }

@@ -7,16 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
 use zhit_core::backlog::Standing;
-use zhit_core::passed_page::Event;
+use zhit_core::passed_connection::Event;
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::backlogs;
+use super::caller_phase::CallerPhase;
 use super::counts::Hit;
 use super::guest::Guest;
 use super::newcomer::Newcomer;
-use super::page::Page;
 use super::passed::Passed;
 use super::shared::Shared;
 use super::table::{Id, Table};
@@ -24,7 +24,7 @@ use crate::os::clock;
 use crate::term::exit::Failure;
 
 pub(super) struct Clients<'a> {
-    pub(super) table: Table<Page>,
+    pub(super) table: Table<CallerPhase>,
     pub(super) shared: Shared<'a>,
     /// The clients that wait because of a limit, in the order in which they have connected.
     postponed: BTreeSet<Id>,
@@ -51,8 +51,8 @@ impl<'a> Clients<'a> {
 
     /// The clients whose connections were passed to their slots.
     pub(super) fn passed(&self) -> impl Iterator<Item = (Id, &Passed)> {
-        self.table.iter().filter_map(|(id, page)| match page {
-            Page::Passed(passed) => Some((id, &**passed)),
+        self.table.iter().filter_map(|(id, caller)| match caller {
+            CallerPhase::Passed(passed) => Some((id, &**passed)),
             _ => None,
         })
     }
@@ -60,29 +60,29 @@ impl<'a> Clients<'a> {
     /// Whether the connection of this Hit was passed to its slot.
     pub(super) fn is_passed(&self, key: HitKey) -> bool {
         let client = self.shared.hits.client_of(key).and_then(|id| self.table.get(id));
-        matches!(client, Some(Page::Passed(_)))
+        matches!(client, Some(CallerPhase::Passed(_)))
     }
 
     /// Begins to serve a client. Its first byte has often arrived already, and then a slot gets it before it ever enters epoll.
     pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
-        let page = Page::New(Newcomer::new(now, connection, guest, self.shared.options));
-        let (id, next) = (self.table.new_id(), page.turn(now, &mut self.shared));
+        let caller = CallerPhase::New(Newcomer::new(now, connection, guest, self.shared.options));
+        let (id, next) = (self.table.new_id(), caller.turn(now, &mut self.shared));
         self.store(id, (None, None), next);
     }
 
     /// Lets a client go to its next phase.
-    fn change(&mut self, id: Id, step: impl FnOnce(Page, Moment, &mut Shared<'a>) -> Page) {
-        if let Some(page) = self.table.take(id) {
-            let ticket = page.standing().map(|(config, since, _)| (config.pool.clone(), since));
-            let (now, hit) = (clock::now(), page.hit());
-            let next = step(page, now, &mut self.shared);
+    fn change(&mut self, id: Id, step: impl FnOnce(CallerPhase, Moment, &mut Shared<'a>) -> CallerPhase) {
+        if let Some(caller) = self.table.take(id) {
+            let ticket = caller.standing().map(|(config, since, _)| (config.pool.clone(), since));
+            let (now, hit) = (clock::now(), caller.hit());
+            let next = step(caller, now, &mut self.shared);
             self.store(id, (hit, ticket), next);
         }
     }
 
     /// Stores a client after each change, so that no count can miss one. Before the change, it had this Hit, and had waited for this pool
     /// since this time.
-    fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: Page) {
+    fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: CallerPhase) {
         let backlogs = &mut self.shared.backlogs;
         if let Some((config, since, standing)) = next.standing() {
             backlogs.set(config.pool.clone(), (since, id), standing);
@@ -93,18 +93,18 @@ impl<'a> Clients<'a> {
             self.shared.hits.change(id, before, next.hit());
         }
         let unread = match &next {
-            Page::Leaving(leaving) => leaving.unread_bytes(),
+            CallerPhase::Leaving(leaving) => leaving.unread_bytes(),
             _ => 0,
         };
         self.shared.readers.set(id, unread);
         self.shared.backlogs.is_changed |= match &next {
-            Page::New(client) if client.is_postponed() => self.postponed.insert(id),
+            CallerPhase::New(client) if client.is_postponed() => self.postponed.insert(id),
             _ => self.postponed.remove(&id),
         };
         self.table.put(id, next);
         // Only now is the connection out of epoll.
-        if let Some(Page::Passed(passed)) = self.table.get_mut(id)
-            && !passed.page.keeps_copy()
+        if let Some(CallerPhase::Passed(passed)) = self.table.get_mut(id)
+            && !passed.machine.keeps_copy()
         {
             passed.connection = None;
         }
@@ -117,7 +117,7 @@ impl<'a> Clients<'a> {
             {
                 self.turns += 1;
             }
-            self.change(id, Page::turn);
+            self.change(id, CallerPhase::turn);
         }
     }
 
@@ -141,7 +141,7 @@ impl<'a> Clients<'a> {
     pub(super) fn serve_backlogs(&mut self) {
         let now = clock::now();
         while let Some((id, turn)) = self.shared.backlogs.next(now, |pool| self.shared.offers.has(now, pool)) {
-            self.change(id, |page, now, shared| page.leave_backlog(now, turn, shared));
+            self.change(id, |caller, now, shared| caller.leave_backlog(now, turn, shared));
         }
     }
 
@@ -152,7 +152,7 @@ impl<'a> Clients<'a> {
             return;
         }
         for id in self.ids() {
-            if let Some(driver) = self.table.get_mut(id).and_then(Page::driver) {
+            if let Some(driver) = self.table.get_mut(id).and_then(CallerPhase::driver) {
                 let pool = driver.session.config.pool.clone();
                 driver
                     .session
@@ -165,9 +165,9 @@ impl<'a> Clients<'a> {
     /// Tells the broker which pages wait here, if that is due.
     pub(super) fn report_backlogs(&mut self, now: Moment) {
         if let Some(mut report) = self.shared.backlogs.take_report(now) {
-            let ids = self.shared.backlogs.pages().chain(self.postponed.iter().copied());
-            let pages = ids.filter_map(|id| self.table.get(id)?.waits_for(self.shared.options));
-            report.usage = backlogs::usage(now, pages.collect(), self.passed().map(|(_, one)| one.page.slot()));
+            let ids = self.shared.backlogs.callers().chain(self.postponed.iter().copied());
+            let callers = ids.filter_map(|id| self.table.get(id)?.waits_for(self.shared.options));
+            report.usage = backlogs::usage(now, callers.collect(), self.passed().map(|(_, one)| one.machine.slot()));
             self.shared.brokers.report_backlog(report);
         }
     }
@@ -253,7 +253,7 @@ impl<'a> Clients<'a> {
     /// Looks for workers that have ended. Only this process still has the connections of their clients.
     pub(super) fn check_workers(&mut self) {
         for (worker, with_servers) in self.shared.workers.take_ended() {
-            let its = self.passed().filter(|(_, one)| one.page.watched() == Some(worker));
+            let its = self.passed().filter(|(_, one)| one.machine.watched() == Some(worker));
             for id in its.map(|(id, _)| id).collect::<Vec<_>>() {
                 self.on_passed_event(Some(id), Event::WorkerEnded { with_servers });
             }
@@ -270,7 +270,7 @@ impl<'a> Clients<'a> {
             self.shared.brokers.knows_backlog = false;
         }
         for id in self.ids() {
-            if let Some(driver) = self.table.get_mut(id).and_then(Page::driver)
+            if let Some(driver) = self.table.get_mut(id).and_then(CallerPhase::driver)
                 && driver.session.host() == host
             {
                 driver.session.on_route(now);
@@ -293,20 +293,20 @@ impl<'a> Clients<'a> {
         brokers.choose_watched();
         brokers.forget_gone(|host| {
             let is_there = |id: &Id| {
-                let driver = self.table.get_mut(*id).and_then(Page::driver);
+                let driver = self.table.get_mut(*id).and_then(CallerPhase::driver);
                 driver.is_some_and(|driver| driver.session.host() == Some(host))
             };
             kept_hits.has_any_on(host) || ids.iter().any(is_there)
         });
         offers.forget_routes();
         self.shared.backlogs.on_tick(now, !self.postponed.is_empty());
-        let needs_records = self.passed().any(|(_, one)| one.page.needs_records(now));
+        let needs_records = self.passed().any(|(_, one)| one.machine.needs_records(now));
         let records = if needs_records {
             self.shared.workers.slot_records()
         } else {
             Vec::new()
         };
-        let event = |(id, one): (Id, &Passed)| (id, one.page.event_of_tick(now, &records, was_stopped));
+        let event = |(id, one): (Id, &Passed)| (id, one.machine.event_of_tick(now, &records, was_stopped));
         for (id, event) in self.passed().map(event).collect::<Vec<_>>() {
             self.on_passed_event(Some(id), event);
         }
@@ -316,7 +316,7 @@ impl<'a> Clients<'a> {
     pub(super) fn disconnect_stalled(&mut self, now: Moment) {
         while self.shared.readers.is_full() {
             let is_stalled =
-                |id: &Id| matches!(self.table.get(*id), Some(Page::Leaving(leaving)) if leaving.is_stalled(now));
+                |id: &Id| matches!(self.table.get(*id), Some(CallerPhase::Leaving(leaving)) if leaving.is_stalled(now));
             let Some(id) = self.shared.readers.ids().find(is_stalled) else {
                 return;
             };
@@ -327,7 +327,7 @@ impl<'a> Clients<'a> {
     /// Ends all Hits that this process proxies, and disconnects all clients.
     pub(super) fn cut(mut self) {
         for id in self.ids() {
-            self.change(id, Page::cut);
+            self.change(id, CallerPhase::cut);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use tracing::{info, warn};
-use zhit_core::passed_page::may_overtake;
+use zhit_core::passed_connection::may_overtake;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 use zhit_core::protocol::time::Moment;

@@ -57,7 +57,7 @@ enum Phase {
 }
 
 /// The result of a turn.
-pub(super) enum Verdict {
+pub(super) enum Admission {
     Stays,
     Gone,
     Refused(Over),
@@ -93,7 +93,7 @@ impl Newcomer {
         }
     }
 
-    pub(super) fn turn(&mut self, now: Moment, shared: &mut Shared<'_>) -> Verdict {
+    pub(super) fn turn(&mut self, now: Moment, shared: &mut Shared<'_>) -> Admission {
         let options = shared.options;
         let (greeting, until, explain_at) = match &mut self.phase {
             Phase::Silent {
@@ -120,14 +120,14 @@ impl Newcomer {
                 self.admit(now, requested, until, shared)
             }
             Greeted::Wrong(why) => self.refuse(now, Over::new(Exit::Usage, why)),
-            Greeted::Gone => Verdict::Gone,
+            Greeted::Gone => Admission::Gone,
             Greeted::NotYet if shared.first_byte_until.is_some_and(|until| until <= now) => {
-                Verdict::Refused(Over::new(Exit::NoSlot, EXITING))
+                Admission::Refused(Over::new(Exit::NoSlot, EXITING))
             }
             Greeted::NotYet if until.is_some_and(|until| until <= now) => {
                 let silence = format_duration(SILENCE_MAX);
                 let text = format!("you have sent no request for {silence} after you connected; nothing ran");
-                Verdict::Refused(Over::new(Exit::Deadline, text))
+                Admission::Refused(Over::new(Exit::Deadline, text))
             }
             Greeted::NotYet => {
                 if explain_at.take_if(|at| *at <= now).is_some() && flood::may_log_line(now) {
@@ -137,7 +137,7 @@ impl Newcomer {
                          (MariaDB, SMTP), start this listener with --server-speaks-first"
                     );
                 }
-                Verdict::Stays
+                Admission::Stays
             }
         }
     }
@@ -172,14 +172,14 @@ impl Newcomer {
         }
     }
 
-    fn refuse(&self, now: Moment, over: Over) -> Verdict {
+    fn refuse(&self, now: Moment, over: Over) -> Admission {
         log_failure(now, None, &self.guest.origin, &over.text);
-        Verdict::Refused(over)
+        Admission::Refused(over)
     }
 
     /// Begins a Hit as soon as the limits allow it. If the client continues one, the last client must have left it. `until`: how
     /// long to wait for that, and for a slot.
-    fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Verdict {
+    fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Admission {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
         let is_counted = wanted.is_some_and(|key| shared.kept_hits.is_of(key, &self.guest));
         let (busy, why) = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
@@ -203,7 +203,7 @@ impl Newcomer {
                     if is_counted {
                         self.guest.stop_counting();
                     }
-                    Verdict::Begins(config, wanted)
+                    Admission::Begins(config, wanted)
                 }
                 Err((exit, why)) => self.refuse(now, Over::new(exit, why)),
             };
@@ -221,7 +221,7 @@ impl Newcomer {
             self.give_up(shared);
             return self.refuse(now, Over::busy(busy, format!("{why}; nothing ran")));
         }
-        Verdict::Stays
+        Admission::Stays
     }
 
     /// The options of the client's Hit, or why it gets none.

@@ -1,4 +1,4 @@
-//! A client whose connection was passed to its slot. [`PassedPage`] decides what happens to it.
+//! A client whose connection was passed to its slot. [`PassedConnection`] decides what happens to it.
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::net::{Shutdown, shutdown};
 use zhit_core::Exit;
 use zhit_core::frame::Over;
-use zhit_core::passed_page::{Action, Event, Look, PassedPage};
+use zhit_core::passed_connection::{Action, Event, Look, PassedConnection};
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Member, Moment, SocketFraming, TraceId};
@@ -20,8 +20,8 @@ use crate::sockets::handover::{self, Handover};
 use crate::sockets::{Leaving, discard_input};
 
 pub(super) struct Passed {
-    pub(super) page: PassedPage,
-    /// The listener's copy of the connection, while the page [keeps it](PassedPage::keeps_copy).
+    pub(super) machine: PassedConnection,
+    /// The listener's copy of the connection, while the page [keeps it](PassedConnection::keeps_copy).
     pub(super) connection: Option<OwnedFd>,
     /// The options for the next Hit, if the client needs another slot.
     pub(super) config: Config,
@@ -59,7 +59,7 @@ impl Passed {
         options: &ListenOptions,
     ) -> Box<Self> {
         Box::new(Self {
-            page: PassedPage::new(now, opened, worker, options.framing, config.timeout, &options.timing),
+            machine: PassedConnection::new(now, opened, worker, options.framing, config.timeout, &options.timing),
             connection: Some(connection),
             config,
             waited: now.since(since),
@@ -70,19 +70,19 @@ impl Passed {
 
     pub(super) fn on_event(&mut self, now: Moment, event: Event<'_>) -> Option<Action> {
         let look = || look(self.connection.as_ref(), self.framing);
-        self.page.on_event(now, event, look)
+        self.machine.on_event(now, event, look)
     }
 
     /// Whether the client needs this process if its worker dies.
     pub(super) fn can_move(&self) -> bool {
-        self.page.can_move(|| look(self.connection.as_ref(), self.framing))
+        self.machine.can_move(|| look(self.connection.as_ref(), self.framing))
     }
 
     /// Ends the Hit of a worker that does not run. Returns the connection, if the client can read the reason.
     pub(super) fn time_out(self, now: Moment, has_started: bool, host: &str) -> Option<Leaving> {
-        let worker = self.page.slot().worker;
+        let worker = self.machine.slot().worker;
         let why = format!("worker {host}/{worker} does not run, so its requests cannot end: kill -CONT or restart it");
-        log_failure(now, Some(self.page.key()), &self.config.label, &why);
+        log_failure(now, Some(self.machine.key()), &self.config.label, &why);
         let connection = self.connection?;
         // The worker may go on at any moment, and has the connection, too. So look at the mark only afterwards.
         discard_input(&connection);

@@ -3,7 +3,7 @@
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use zhit_core::protocol::message::{Opened, Process};
+use zhit_core::protocol::message::{Opened, ProcessIdentity};
 use zhit_core::protocol::{Member, Moment};
 use zhit_core::session::Config;
 
@@ -23,7 +23,7 @@ use crate::term::exit::Failure;
 pub(super) struct Shared<'a> {
     pub(super) options: &'a ListenOptions,
     /// This process. A Hit ends with it, unless its connection was passed to the slot.
-    pub(super) process: Option<Process>,
+    pub(super) process: Option<ProcessIdentity>,
     pub(super) brokers: SharedBrokers<'a>,
     /// Whether slots of this host can answer this process directly.
     pub(super) hears_slots: bool,

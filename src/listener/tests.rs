@@ -13,9 +13,9 @@ use zhit_core::protocol::message::{AckPoint, Message, Opened};
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
 use zhit_core::session::{Config, Session};
 
+use super::caller_phase::CallerPhase;
 use super::guest::Guest;
-use super::newcomer::{Newcomer, Verdict};
-use super::page::Page;
+use super::newcomer::{Admission, Newcomer};
 use super::shared::Shared;
 use super::*;
 use crate::layout::{Place, ServerAddress};
@@ -130,7 +130,7 @@ fn turns_beside(others: usize) -> usize {
         client
     };
     let mut clients: Vec<UnixStream> = (0..=others).map(|_| connect()).collect();
-    let is_proxied = |(_, connection): &(_, &Page)| matches!(connection, Page::Proxied(_));
+    let is_proxied = |(_, connection): &(_, &CallerPhase)| matches!(connection, CallerPhase::Proxied(_));
     loop {
         listener.turn().unwrap();
         if listener.clients.table.iter().filter(is_proxied).count() > others {
@@ -201,7 +201,8 @@ fn a_slot_learns_who_a_tcp_client_is_whatever_its_label_says() {
     let (mut client, ours) = UnixStream::pair().unwrap();
     client.write_all(&frame::options("label=web2")).unwrap();
     let (now, guest) = (clock::now(), Guest::new("web1", [10, 0, 0, 5].into(), None));
-    let Verdict::Begins(config, None) = Newcomer::new(now, ours.into(), guest, &options).turn(now, &mut shared) else {
+    let Admission::Begins(config, None) = Newcomer::new(now, ours.into(), guest, &options).turn(now, &mut shared)
+    else {
         panic!("no Hit")
     };
     for (takes_origin, origin) in [(true, "web1 at 10.0.0.5"), (false, "")] {

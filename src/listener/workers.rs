@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use zhit_core::passed_page::SlotRecord;
+use zhit_core::passed_connection::SlotRecord;
 use zhit_core::protocol::{Member, WorkerId};
 
 use super::table::cannot_watch;

@@ -21,7 +21,7 @@ use rustix::process::{
 };
 use serde::{Deserialize, Serialize};
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::message::Process;
+use zhit_core::protocol::message::ProcessIdentity;
 
 use super::clock::pause;
 use super::{clock, signals};
@@ -165,9 +165,9 @@ pub(crate) fn number(pid: u32) -> Option<Pid> {
 }
 
 /// Identifies the calling process for other processes of this host; `None`: /proc is not readable.
-pub fn this_process() -> Option<Process> {
+pub fn this_process() -> Option<ProcessIdentity> {
     let pid = std::process::id();
-    Some(Process {
+    Some(ProcessIdentity {
         pid,
         namespace: pid_namespace()?,
         start_ticks: start_ticks(pid)?,
@@ -175,12 +175,12 @@ pub fn this_process() -> Option<Process> {
 }
 
 /// Whether this process has ended. A process in another container cannot be checked, and counts as running.
-pub fn has_ended(process: &Process) -> bool {
+pub fn has_ended(process: &ProcessIdentity) -> bool {
     is_here(process) && !is_running(process.pid, process.start_ticks)
 }
 
 /// Whether the process runs in this container, so that its number means the same here.
-fn is_here(process: &Process) -> bool {
+fn is_here(process: &ProcessIdentity) -> bool {
     pid_namespace() == Some(process.namespace)
 }
 
@@ -276,7 +276,7 @@ impl WatchedProcess {
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    pub fn of(process: &Process) -> io::Result<Self> {
+    pub fn of(process: &ProcessIdentity) -> io::Result<Self> {
         if is_here(process) {
             Self::open_started(process.pid, process.start_ticks)
         } else {
@@ -490,7 +490,7 @@ mod tests {
             this.0 as u32 == 0 || !Container(this.0 + 1).is_this(),
             "an earlier container"
         );
-        let elsewhere = Process {
+        let elsewhere = ProcessIdentity {
             namespace: 1,
             ..this_process().unwrap()
         };

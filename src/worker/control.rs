@@ -18,7 +18,7 @@ use zhit_core::text::human::count;
 use super::broadcast_runner::BroadcastRunner;
 use super::reload::Reloads;
 use super::server::Supervisor;
-use super::shared::{Order, Worker};
+use super::shared::{ShutdownOrder, Worker};
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
@@ -164,7 +164,7 @@ impl Control {
         let had_broadcasts = !self.broadcasts.is_idle();
         self.receive()?;
         self.turn_broadcasts()?;
-        if had_broadcasts && self.broadcasts.is_idle() && self.worker.has_order(Order::Drain) {
+        if had_broadcasts && self.broadcasts.is_idle() && self.worker.has_order(ShutdownOrder::Drain) {
             // An exiting worker waits for this, but checks it only after the wait below.
             self.waker.wake();
         }
@@ -185,7 +185,7 @@ impl Control {
         self.register_if_due(clock::now())?;
         if let Some(foreground) = self.worker.starting()
             && self.heartbeats.broker.is_some()
-            && !self.worker.has_order(Order::Drain)
+            && !self.worker.has_order(ShutdownOrder::Drain)
         {
             if foreground.is_kept() && self.worker.servers.keep_trying() {
                 foreground.report_serving();
@@ -268,7 +268,7 @@ impl Control {
             Message::Manage(manage) => {
                 // After a drain or its end, the answer to this heartbeat has the new state.
                 self.heartbeats.register_at = Moment::ZERO;
-                if manage.order == zhit_core::protocol::message::Order::Reload {
+                if manage.order == zhit_core::protocol::message::OperatorOrder::Reload {
                     self.reload_order = Some(manage);
                     self.waker.wake();
                 }
@@ -377,7 +377,7 @@ impl Control {
             processes: self.servers.describe(),
             work: Some(Box::new(self.worker.total_work())),
             logs: self.worker.journals.access_log.is_some(),
-            draining: self.worker.has_order(Order::Drain),
+            draining: self.worker.has_order(ShutdownOrder::Drain),
             term: self.heartbeats.term().unwrap_or(Term(0)),
             ..self.worker.registration_of(0)
         }
@@ -400,14 +400,14 @@ impl Control {
 
     /// Takes no new Hits, and tells the slots and the broker.
     pub(super) fn drain(&mut self) -> Result<(), NetError> {
-        self.order(Order::Drain);
+        self.order(ShutdownOrder::Drain);
         self.send(&Message::Register(self.heartbeat()))?;
         self.broadcasts.leave(clock::now(), &mut self.actions);
         self.turn_broadcasts()
     }
 
     /// Gives an order to all slots.
-    pub(super) fn order(&self, order: Order) {
+    pub(super) fn order(&self, order: ShutdownOrder) {
         self.worker.order.fetch_max(order as u8, Ordering::Release);
         self.slots.iter().for_each(|(waker, _)| waker.wake());
     }

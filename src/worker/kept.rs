@@ -26,9 +26,9 @@ pub(super) fn replay_command() -> Option<&'static str> {
 
 /// Overwrites the key that allows pickle, as far as this start of a request has it. `python/zhit/_page/callers.py` writes both forms.
 pub(super) fn hide_key(request: &mut [u8]) {
-    let of_page = request.strip_prefix(br#"{"do":"open","key":""#);
+    let of_caller = request.strip_prefix(br#"{"do":"open","key":""#);
     let of_job = || after_string(request.strip_prefix(br#"{"method":""#)?)?.strip_prefix(br#","last":true,"key":""#);
-    if let Some(rest) = of_page.or_else(of_job) {
+    if let Some(rest) = of_caller.or_else(of_job) {
         let start = request.len() - rest.len();
         for byte in request[start..].iter_mut().take_while(|byte| **byte != b'"') {
             *byte = b'0';

@@ -15,7 +15,7 @@ use super::journal::Journals;
 use super::kept;
 use super::program::Program;
 use super::server::Servers;
-use super::shared::{HostDrain, Order, Worker};
+use super::shared::{HostDrain, ShutdownOrder, Worker};
 use super::slot::SlotThread;
 use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
@@ -363,12 +363,12 @@ impl Entry {
             if !is_abandoned && !is_kept && until.is_some_and(|until| clock::now() >= until) {
                 warn!("the grace is over; ending the remaining Hits");
                 is_abandoned = true;
-                control.order(Order::Abandon);
+                control.order(ShutdownOrder::Abandon);
             }
         }
         if !control.have_slots_ended() {
             // Killed: the slots still kill their handlers and remove their scratch directories.
-            control.order(Order::Kill);
+            control.order(ShutdownOrder::Kill);
             let until = clock::now() + KILL_WAIT;
             while clock::now() < until && !control.have_slots_ended() {
                 control.turn(until.since(clock::now()))?;

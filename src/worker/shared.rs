@@ -8,7 +8,7 @@ use std::time::Duration;
 use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
 
-use super::handler::{Process, RequestContext, cannot_start_handler, memory_kills};
+use super::handler::{HandlerProcess, RequestContext, cannot_start_handler, memory_kills};
 use super::journal::Journals;
 use super::program::Program;
 use super::scratch::Scratch;
@@ -22,7 +22,7 @@ use crate::sandbox::Sandbox;
 
 /// An order from the control thread to all slots. Each order includes the ones before it.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Order {
+pub(super) enum ShutdownOrder {
     /// Take no new Hits.
     Drain = 1,
     /// The grace is over: end the Hit.
@@ -47,7 +47,7 @@ pub(super) struct Worker {
     pub(super) program: Program,
     pub(super) sandbox: Option<Arc<Sandbox>>,
     pub(super) journals: Arc<Journals>,
-    /// The highest [`Order`] so far; 0: none. A slot reads it in each turn of its loop.
+    /// The highest [`ShutdownOrder`] so far; 0: none. A slot reads it in each turn of its loop.
     pub(super) order: AtomicU8,
     /// How often a broker has registered the control thread anew. After each time, the slots must register, too.
     pub(super) registrations: AtomicU64,
@@ -164,12 +164,12 @@ impl Worker {
         };
         let scratch = Arc::new(Scratch::new(self.presence.scratch(), control, "probe", &""));
         let context = self.request_context(control, &scratch, options.grace);
-        let shortage = Process::probe(&options.handler, &context, clock::now());
+        let shortage = HandlerProcess::probe(&options.handler, &context, clock::now());
         self.program.on_probe(shortage);
     }
 
     /// Whether the control thread has given this order, or a later one.
-    pub(super) fn has_order(&self, order: Order) -> bool {
+    pub(super) fn has_order(&self, order: ShutdownOrder) -> bool {
         self.order.load(Ordering::Acquire) >= order as u8
     }
 

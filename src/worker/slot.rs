@@ -1,9 +1,10 @@
 //! The thread of a slot. All requests of a Hit run on it, and only it uses the slot's sockets.
 //!
-//! The decisions are in `zhit_core::slot`: `Slot` and `Hit` for the protocol, and `Page` for the connection of a page. The files here
+//! The decisions are in `zhit_core::slot`: `Slot` and `Hit` for the protocol, and `CallerConnection` for the connection of a page. The files here
 //! carry them out.
 
 mod broker_link;
+mod caller_io;
 mod direct;
 mod factory;
 mod hang_check;
@@ -11,7 +12,6 @@ mod hit_handler;
 mod kept_program;
 mod leaving;
 mod listener_link;
-mod page_io;
 mod remains;
 mod runner;
 mod served;

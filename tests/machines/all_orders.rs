@@ -44,12 +44,12 @@ struct Broker {
 
 /// A worker's state file in memory.
 #[derive(Clone)]
-struct Pages {
+struct SharedFile {
     file: WorkerFile,
     hash: u64,
 }
 
-impl Pages {
+impl SharedFile {
     fn new(file: WorkerFile) -> Self {
         let words = file.words();
         let bytes: Vec<u8> = (0..words.count())
@@ -69,7 +69,7 @@ impl Pages {
     }
 }
 
-impl Debug for Pages {
+impl Debug for SharedFile {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         self.hash.fmt(formatter)
     }
@@ -124,7 +124,7 @@ fn hash_of(state: &impl Debug) -> u64 {
 #[derive(Clone, Debug)]
 struct Worker {
     slot: Slot,
-    file: Pages,
+    file: SharedFile,
     alive: bool,
     /// The term of the broker to which the worker is connected.
     connected_to: Term,
@@ -168,7 +168,7 @@ impl Worker {
             ..Register::default()
         };
         Self {
-            file: Pages::new(crate::support::pages::file(me.incarnation, 1)),
+            file: SharedFile::new(crate::support::state_files::file(me.incarnation, 1)),
             slot: Slot::new(me, INTERVAL, LIVENESS),
             alive: true,
             connected_to: Term(0),

@@ -1,12 +1,12 @@
-//! The simulator of hosts that go (rules Q3 to Q6). Pages keep four hosts under load. One or two of them end in order, or vanish. They stay
+//! The simulator of hosts that go (rules Q3 to Q6). Callers keep four hosts under load. One or two of them end in order, or vanish. They stay
 //! in the layout, and messages to them get lost without an error. In the second simulator, they are drained or lose their program instead.
 //! In the third, they have only a failing version left.
 //!
 //! Brokers, slots, sessions and the listener's watch are the program's own state machines.
 
+mod callers;
 mod failing;
 mod hosts;
-mod pages;
 mod world;
 
 use crate::support::seeds::Simulator;
@@ -14,7 +14,7 @@ use crate::support::seeds::Simulator;
 const SIMULATOR: Simulator = Simulator { run: world::run };
 
 #[test]
-fn no_seed_delays_a_page_for_a_host_that_has_gone() {
+fn no_seed_delays_a_caller_for_a_host_that_has_gone() {
     SIMULATOR.run_seeds(48);
 }
 
@@ -23,7 +23,7 @@ const MAINTENANCE: Simulator = Simulator {
 };
 
 #[test]
-fn no_seed_gives_a_page_to_a_host_that_is_drained_or_lacks_its_program() {
+fn no_seed_gives_a_caller_to_a_host_that_is_drained_or_lacks_its_program() {
     MAINTENANCE.run_seeds(48);
 }
 

@@ -4,6 +4,7 @@
 //! The clients, slots and brokers are the program's own state machines.
 
 mod actions;
+mod callers;
 mod credit;
 mod direct;
 mod handler;
@@ -11,7 +12,6 @@ mod hosts;
 mod invariants;
 mod network;
 mod nodes;
-mod pages;
 mod plan;
 mod slow_links;
 mod trace;

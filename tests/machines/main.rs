@@ -11,10 +11,10 @@ extern crate harness;
 
 #[path = "../support"]
 mod support {
-    pub(crate) mod pages;
     pub(crate) mod rng;
     pub(crate) mod samples;
     pub(crate) mod seeds;
+    pub(crate) mod state_files;
 }
 
 mod all_orders;

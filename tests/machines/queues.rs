@@ -1,4 +1,4 @@
-//! The simulator of queues: pages and shell clients keep one or two hosts under steady load, and a judge compares what happens with an
+//! The simulator of queues: callers and shell clients keep one or two hosts under steady load, and a judge compares what happens with an
 //! ideal queue (rules Q1 and Q2). No message is lost, so the bounds are a few message delays. A worker may start late, or freeze.
 //!
 //! Brokers, slots, sessions and backlogs are the program's own state machines.
@@ -54,7 +54,7 @@ mod mutations {
     }
 
     #[test]
-    fn pages_that_are_held_beside_an_idle_slot_are_noticed() {
+    fn callers_that_are_held_beside_an_idle_slot_are_noticed() {
         check(Rule::HoldsBesideRoom, NOT_IDLE);
     }
 
@@ -64,7 +64,7 @@ mod mutations {
     }
 
     #[test]
-    fn pages_that_are_held_beside_other_clients_are_noticed() {
+    fn callers_that_are_held_beside_other_clients_are_noticed() {
         check(Rule::HoldsBesideOthers, IN_ORDER);
     }
 

@@ -35,7 +35,7 @@ fn a_pool_need_not_be_in_the_layout_if_it_runs() {
     let ask = |pool| {
         let start = host.zhit(&["--layout", "-", "broadcast", "--pool", pool, "stats"]);
         start
-            .stdin("cluster: default\npools: {pages: {handler: [cat]}}\n")
+            .stdin("cluster: default\npools: {callers: {handler: [cat]}}\n")
             .run()
     };
     ask("ann").code(0).says("expected 1 = 1 ok");

@@ -48,9 +48,9 @@ fn logged_requests(host: &Host) -> Vec<String> {
     notes.lines().map(str::to_owned).collect()
 }
 
-/// The slot has the page's request, but no program has got a byte of it.
+/// The slot has the caller's request, but no program has got a byte of it.
 #[test]
-fn a_page_whose_worker_dies_before_its_request_begins_gets_another_slot() {
+fn a_caller_whose_worker_dies_before_its_request_begins_gets_another_slot() {
     let (mut host, worker) = host_with_faulty_worker("Started", "kill");
     let listener = listen(&host, "socket", &[]);
     let mut client = Client::connect(&host.room().join("socket"));

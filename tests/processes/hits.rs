@@ -37,16 +37,16 @@ fn operators_see_who_holds_a_slot_and_for_how_long() {
     let running = host.client(&["--label", "page /orders", "x"]).start();
     let is_running = |hits: &Vec<Value>| hits.iter().any(|hit| hit["state"] == "runs");
     let all = eventually("a request", || Some(hits(&host, 2)).filter(is_running));
-    let [kept, page] = ["kept", "page /orders"].map(|label| {
+    let [kept, caller] = ["kept", "page /orders"].map(|label| {
         let hit = all.iter().find(|hit| hit["label"] == label);
         hit.unwrap_or_else(|| panic!("{all:?}"))
     });
     assert!(opened.starts_with(kept["hit"].as_str().expect("a name")), "{opened}");
-    assert!(kept["idle_ms"].is_u64() && page["idle_ms"].is_null(), "{all:?}");
-    assert_eq!(page["client_pid"], running.pid());
-    assert_eq!(page["client_program"], "zhit");
+    assert!(kept["idle_ms"].is_u64() && caller["idle_ms"].is_null(), "{all:?}");
+    assert_eq!(caller["client_pid"], running.pid());
+    assert_eq!(caller["client_program"], "zhit");
     let user = host.run_program("id", &["-un"]).run().code(0).text();
-    assert_eq!(page["client_user"], user.trim_end());
+    assert_eq!(caller["client_user"], user.trim_end());
     let text = host.zhit(&["ping", "--hits"]).run().code(0).text();
     let line = format!("page /orders ({}, zhit {})", user.trim_end(), running.pid());
     assert!(text.contains(&line) && text.contains("  idle  "), "{text}");
@@ -92,13 +92,13 @@ fn close_hit_of_client(wait_of_next: &str) {
 
 /// The server has the connection of this client.
 #[test]
-fn a_page_learns_who_has_ended_its_hit() {
+fn a_caller_learns_who_has_ended_its_hit() {
     let site = Site::new(1, &[], &[]);
-    let mut page = site.connect();
-    page.ask(b"t");
+    let mut caller = site.connect();
+    caller.ask(b"t");
     let hit = id(&hits(&site.host, 1)[0]);
     site.host.client(&["--close", &hit]).run().code(0).quiet();
-    let over = page.over();
+    let over = caller.over();
     assert!(
         over.text.contains(" on alpha closed it; request 1 was answered"),
         "{over:?}"

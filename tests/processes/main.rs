@@ -13,12 +13,12 @@ mod support {
     pub(crate) mod cluster;
     pub(crate) mod host;
     pub(crate) mod manual;
-    pub(crate) mod pages;
     pub(crate) mod relay;
     pub(crate) mod reports;
     pub(crate) mod rng;
     pub(crate) mod samples;
     pub(crate) mod site;
+    pub(crate) mod state_files;
 }
 
 mod binary;

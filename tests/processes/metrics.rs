@@ -33,7 +33,7 @@ pub(crate) fn ask(address: &str, request: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_host_gets_pages_while_one_of_its_workers_is_ready() {
+fn a_host_gets_callers_while_one_of_its_workers_is_ready() {
     let mut host = Host::new();
     let (server, address) = serve(&host);
     let healthz = || ask(&address, "GET /healthz");
@@ -161,27 +161,27 @@ fn each_client_without_a_slot_counts_once() {
     let host = &site.host;
     let count = |count| wait_for_metrics(host, &[&format!("zhit_turned_away_total{{pool=\"default\"}} {count}")]);
     let mut holder = eventually("a page with the only slot", || {
-        let mut page = site.connect();
-        matches!(page.ask(b"t"), Reply::Answer(_)).then_some(page)
+        let mut caller = site.connect();
+        matches!(caller.ask(b"t"), Reply::Answer(_)).then_some(caller)
     });
-    // The first pages may have waited for the start of the server.
+    // The first callers may have waited for the start of the server.
     let totals = eventually("the totals", || Some(host.pong_now()?.pools.pop().unwrap_or_default()));
     let (before, waits) = (totals.turned_away, totals.waits.iter().sum::<u64>());
 
     // At the limit of the listener.
-    let mut page = site.connect();
-    page.send(b"t");
-    assert!(page.over().text.contains("--limit"));
+    let mut caller = site.connect();
+    caller.send(b"t");
+    assert!(caller.over().text.contains("--limit"));
     count(before + 1);
-    // In the queue: a client whose time is over, and a page that gives up.
+    // In the queue: a client whose time is over, and a caller that gives up.
     host.client(&["--wait", "200ms", "t"]).run().code(5);
     count(before + 2);
     let patient = listen(host, "patient", &["--wait", NEVER]);
     let wait = || {
-        let mut page = Client::connect(&host.room().join("patient"));
-        page.send(b"t");
+        let mut caller = Client::connect(&host.room().join("patient"));
+        caller.send(b"t");
         wait_for_metrics(host, &["zhit_clients_waiting 1"]);
-        page
+        caller
     };
     drop(wait());
     count(before + 3);

@@ -101,7 +101,7 @@ fn ask(host: &Host, flags: &[&str]) -> String {
 }
 
 /// Sends a request over a socket with `--framing raw`.
-fn page(host: &Host) -> String {
+fn caller(host: &Host) -> String {
     let mut socket = eventually("the listener", || {
         UnixStream::connect(host.room().join("app.sock")).ok()
     });
@@ -127,10 +127,10 @@ fn a_worker_without_its_program_gets_no_hits_until_the_program_is_back() {
     let site = Site::started();
     let [alpha, beta] = site.hosts();
     let listener = start_in_room(alpha, "listen app.sock --framing raw");
-    assert_eq!(page(alpha), "alpha");
+    assert_eq!(caller(alpha), "alpha");
     fs::remove_file(alpha.room().join("program")).unwrap();
     for _ in 0..5 {
-        assert_eq!([page(alpha), ask(alpha, &[]), ask(beta, &[])], ["beta"; 3]);
+        assert_eq!([caller(alpha), ask(alpha, &[]), ask(beta, &[])], ["beta"; 3]);
     }
     alpha.wait_for("the reason", |pong| !pong.workers[0].trouble.is_empty());
     assert!(
@@ -179,7 +179,7 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
     let site = Site::started();
     let [alpha, beta] = site.hosts();
     let mut listener = start_in_room(alpha, "listen app.sock --framing raw");
-    assert_eq!((page(alpha), rollout(alpha)), ("alpha".to_owned(), "[]".to_owned()));
+    assert_eq!((caller(alpha), rollout(alpha)), ("alpha".to_owned(), "[]".to_owned()));
     site.change("[./program], slots: 2", "[./program, ' 2'], slots: 3");
     let name = format!("listener {}", listener.pid());
     eventually("three outdated processes", || {
@@ -251,12 +251,12 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     let [alpha, beta] = site.hosts();
     let listener = start_in_room(alpha, "listen app.sock --framing raw");
     let session = alpha.client(&["--open", "--label", "basket"]).run().code(0).text();
-    assert_eq!(page(alpha), "alpha");
+    assert_eq!(caller(alpha), "alpha");
     let job = alpha.client(&["--on", "alpha", "--wait", LONG, "wait"]).start();
     alpha.wait_for_file("running");
     let late = beta.zhit(&["drain", "alpha", "--wait", "0s"]).run();
     late.code(3).says("alpha stays drained").says("2 Hits").says("basket");
-    assert_eq!([page(alpha), ask(alpha, &[]), ask(beta, &[])], ["beta"; 3]);
+    assert_eq!([caller(alpha), ask(alpha, &[]), ask(beta, &[])], ["beta"; 3]);
     beta.zhit(&["drain"])
         .run()
         .code(3)

@@ -1,4 +1,4 @@
-//! Rules Q1 and Q2 under steady load. `tests/machines/queues.rs` checks their bounds; this test only counts pages.
+//! Rules Q1 and Q2 under steady load. `tests/machines/queues.rs` checks their bounds; this test only counts callers.
 
 use std::sync::Mutex;
 
@@ -14,11 +14,11 @@ const USERS: [Option<&str>; 16] = {
     users
 };
 
-const PAGES: usize = 192;
+const HITS: usize = 192;
 
-/// Each user comes again after each reply. An ideal queue gives each user as many pages as the others, and each host half of them.
+/// Each user comes again after each reply. An ideal queue gives each user as many callers as the others, and each host half of them.
 #[test(alone, wide("real time"))]
-fn all_users_and_both_hosts_get_their_share_of_the_pages() {
+fn all_users_and_both_hosts_get_their_share_of_the_hits() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     let script = "sleep 0.06; echo $ZHIT_HOST";
     for host in &mut cluster.hosts {
@@ -32,27 +32,27 @@ fn all_users_and_both_hosts_get_their_share_of_the_pages() {
         Some(name) => text(Client::connect(&alpha.room().join(name)).ask(b"x")),
         None => alpha.patient_client(&["x"]).run().code(0).text(),
     };
-    // The user and the host of each page.
-    let pages = Mutex::new(Vec::new());
+    // The user and the host of each caller.
+    let served = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for (user, socket) in USERS.into_iter().enumerate() {
-            let (pages, visit) = (&pages, &visit);
+            let (served, visit) = (&served, &visit);
             scope.spawn(move || {
-                while pages.lock().unwrap().len() < PAGES {
+                while served.lock().unwrap().len() < HITS {
                     let reply = visit(socket);
-                    pages.lock().unwrap().push((user, reply));
+                    served.lock().unwrap().push((user, reply));
                 }
             });
         }
     });
-    let pages = pages.into_inner().unwrap();
-    let of_user = |user| pages.iter().filter(|(one, _)| *one == user).count();
+    let served = served.into_inner().unwrap();
+    let of_user = |user| served.iter().filter(|(one, _)| *one == user).count();
     let of_users: Vec<usize> = (0..USERS.len()).map(of_user).collect();
-    let of_hosts = ["alpha", "beta"].map(|host| pages.iter().filter(|(_, reply)| reply.trim_end() == host).count());
+    let of_hosts = ["alpha", "beta"].map(|host| served.iter().filter(|(_, reply)| reply.trim_end() == host).count());
     let counts = format!("pages of the users: {of_users:?}; of the hosts: {of_hosts:?}");
     println!("{counts}");
-    assert!(of_hosts.iter().all(|count| *count >= PAGES / 3), "{counts}");
-    let share = PAGES / USERS.len();
+    assert!(of_hosts.iter().all(|count| *count >= HITS / 3), "{counts}");
+    let share = HITS / USERS.len();
     assert!(
         of_users.iter().all(|count| (share / 2..=share * 2).contains(count)),
         "{counts}"

@@ -47,12 +47,12 @@ fn connect(host: &Host, name: &str) -> Client {
     Client::connect(&host.room().join(name).join("app.sock"))
 }
 
-fn version(page: &mut Client) -> u32 {
-    text(page.ask(b"N")).split(' ').nth(1).unwrap().parse().unwrap()
+fn version(caller: &mut Client) -> u32 {
+    text(caller.ask(b"N")).split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 #[test]
-fn early_pages_wait_and_ready_comes_when_all_processes_work() {
+fn early_callers_wait_and_ready_comes_when_all_processes_work() {
     let host = Host::new();
     save(
         &host,
@@ -91,18 +91,18 @@ fn early_pages_wait_and_ready_comes_when_all_processes_work() {
 }
 
 #[test]
-fn at_the_end_the_socket_goes_first_and_open_pages_finish() {
+fn at_the_end_the_socket_goes_first_and_open_hits_finish() {
     let host = Host::new();
     save_version(&host, "a", 7);
     let mut serve = serve(&host, "a", &["--grace", NEVER]);
-    let mut page = connect(&host, "a");
-    assert_eq!(version(&mut page), 7);
+    let mut caller = connect(&host, "a");
+    assert_eq!(version(&mut caller), 7);
     serve.signal(Signal::TERM);
     eventually("the removal of the socket", || {
         (!host.room().join("a/app.sock").exists()).then_some(())
     });
-    assert_eq!(version(&mut page), 7);
-    drop(page);
+    assert_eq!(version(&mut caller), 7);
+    drop(caller);
     serve.wait().code(0);
     host.stop();
 }
@@ -177,7 +177,7 @@ fn sighup_reloads_the_server() {
 }
 
 #[test]
-fn the_first_page_after_a_change_gets_the_new_code_and_open_pages_keep_the_old_one() {
+fn the_first_caller_after_a_change_gets_the_new_code_and_open_hits_keep_the_old_one() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let serve = serve(&host, "a", &["--reload", "--processes", "2"]);
@@ -194,7 +194,7 @@ fn the_first_page_after_a_change_gets_the_new_code_and_open_pages_keep_the_old_o
 }
 
 #[test]
-fn broken_code_starts_once_and_pages_get_its_error_until_the_next_change() {
+fn broken_code_starts_once_and_callers_get_its_error_until_the_next_change() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let serve = serve(&host, "a", &["--reload"]);
@@ -261,17 +261,17 @@ fn other_hosts_reach_it_only_if_it_has_a_pool() {
 }
 
 #[test]
-fn open_pages_have_the_grace_of_the_command() {
+fn open_hits_have_the_grace_of_the_command() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let mut serve = command(&host, "a", &["--grace", NEVER]).env("ZHIT_LOG", "info").start();
     serve.wait_for_stderr("ready on");
-    let mut page = connect(&host, "a");
-    page.choose("ttl=1m");
-    page.key();
+    let mut caller = connect(&host, "a");
+    caller.choose("ttl=1m");
+    caller.key();
     serve.signal(Signal::TERM);
     serve.wait_for_stderr("may finish within 1h");
-    assert_eq!(version(&mut page), 1);
+    assert_eq!(version(&mut caller), 1);
     serve.end_by(Signal::INT);
     host.stop();
 }
@@ -287,7 +287,7 @@ fn python_writes_no_cache_that_could_hide_an_edit() {
 }
 
 #[test]
-fn after_the_first_signal_the_worker_is_not_ready_although_pages_go_on() {
+fn after_the_first_signal_the_worker_is_not_ready_although_callers_go_on() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let mut serve = serve(&host, "a", &["--grace", NEVER]);
@@ -329,7 +329,7 @@ fn the_module_of_a_class_is_watched() {
 }
 
 #[test(wide("floods"))]
-fn waiting_pages_leave_the_worker_enough_files_to_replace_its_server() {
+fn waiting_callers_leave_the_worker_enough_files_to_replace_its_server() {
     let host = Host::new();
     save(&host, "a", "echo \"$LISTEN_PIDFDID.\" >$ROOM/inherited");
     let script = r#"ulimit -n 200; exec "$0" serve --listen "$ROOM/a/app.sock" --wait 1h -- sh "$ROOM/a/server""#;
@@ -340,13 +340,13 @@ fn waiting_pages_leave_the_worker_enough_files_to_replace_its_server() {
     let mut first = connect(&host, "a");
     version(&mut first);
     let mut waiting: Vec<Client> = (0..250).map(|_| connect(&host, "a")).collect();
-    for page in &mut waiting {
-        page.send(b"N");
+    for caller in &mut waiting {
+        caller.send(b"N");
     }
     assert!(matches!(first.ask(b"x"), Reply::Over(_)));
     std::thread::scope(|scope| {
-        for mut page in waiting {
-            scope.spawn(move || text(page.reply()));
+        for mut caller in waiting {
+            scope.spawn(move || text(caller.reply()));
         }
     });
     serve.end_by(Signal::TERM).code(0);
@@ -365,11 +365,11 @@ fn a_server_that_runs_elsewhere_may_start_later() {
         let command = host.zhit(&words).arg(&socket).env("ZHIT_LAYOUT", &layout);
         let mut serve = command.env("ZHIT_LOG", "").start();
         serve.wait_for_stderr("with the server at");
-        let mut page = Client::connect(&socket);
-        page.send(b"t");
+        let mut caller = Client::connect(&socket);
+        caller.send(b"t");
         let server = host.run_program(server(), &[other]).start();
-        assert!(text(page.reply()).ends_with("request 1"));
-        drop(page);
+        assert!(text(caller.reply()).ends_with("request 1"));
+        drop(caller);
         serve.end_by(Signal::TERM).code(0);
         server.end_by(Signal::KILL);
     }

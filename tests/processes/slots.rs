@@ -25,7 +25,7 @@ fn threads(ended: &Ended) -> Vec<(u64, u64)> {
 
 /// Rule O3: OPENs are often on their way to a worker that exits.
 #[test(wide("long storms"))]
-fn pages_do_not_notice_that_workers_are_restarted() {
+fn callers_do_not_notice_that_workers_are_restarted() {
     const RESTARTS: usize = 10;
     let mut host = Host::new();
     let worker = ["--slots", "2", "--builtin", "echo"];
@@ -35,14 +35,14 @@ fn pages_do_not_notice_that_workers_are_restarted() {
     host.wait_for_slots(4);
     let listener = listen(&host, "socket", &["--wait", "30s"]);
     let (path, has_ended) = (host.room().join("socket"), AtomicBool::new(false));
-    let pages = || {
-        let page = || Client::connect(&path).ask(b"x");
-        let replies = std::iter::repeat_with(page).take_while(|_| !has_ended.load(Ordering::Relaxed));
+    let callers = || {
+        let caller = || Client::connect(&path).ask(b"x");
+        let replies = std::iter::repeat_with(caller).take_while(|_| !has_ended.load(Ordering::Relaxed));
         let mut errors = replies.filter(|reply| *reply != Reply::Answer(b"x".to_vec()));
         errors.next()
     };
     thread::scope(|scope| {
-        let pages = [(); 4].map(|()| scope.spawn(pages));
+        let callers = [(); 4].map(|()| scope.spawn(callers));
         for _ in 0..RESTARTS {
             host.take_first_worker().end_by(Signal::TERM).code(0);
             host.start_worker(&worker);
@@ -55,8 +55,8 @@ fn pages_do_not_notice_that_workers_are_restarted() {
             });
         }
         has_ended.store(true, Ordering::Relaxed);
-        for pages in pages {
-            assert_eq!(pages.join().expect("the thread does not panic"), None);
+        for callers in callers {
+            assert_eq!(callers.join().expect("the thread does not panic"), None);
         }
     });
     listener.end_by(Signal::TERM).code(0);

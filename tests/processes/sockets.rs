@@ -64,15 +64,15 @@ fn each_connection_is_a_hit_on_one_thread() {
 }
 
 #[test(alone, wide("slow repetitions"))]
-fn two_hundred_pages_share_sixteen_slots() {
+fn two_hundred_callers_share_sixteen_slots() {
     let site = Site::new(16, &[], &[]);
     let path = site.path();
-    let pages: Vec<_> = (0..200)
+    let callers: Vec<_> = (0..200)
         .map(|_| {
             let path = path.clone();
             std::thread::spawn(move || {
-                let mut page = Client::connect(&path);
-                let replies: Vec<String> = (0..5).map(|_| text(page.ask(b"t"))).collect();
+                let mut caller = Client::connect(&path);
+                let replies: Vec<String> = (0..5).map(|_| text(caller.ask(b"t"))).collect();
                 let thread = replies[0].split(" request ").next().map(str::to_owned);
                 let expected: Vec<String> = (1..=5)
                     .map(|count| format!("{} request {count}", thread.as_deref().unwrap_or_default()))
@@ -81,8 +81,8 @@ fn two_hundred_pages_share_sixteen_slots() {
             })
         })
         .collect();
-    for page in pages {
-        page.join().expect("a page");
+    for caller in callers {
+        caller.join().expect("a page");
     }
     let most: u32 = text(site.connect().ask(b"m")).parse().expect("a number");
     assert!((2..=16).contains(&most), "{most} connections at a time");

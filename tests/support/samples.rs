@@ -229,7 +229,7 @@ fn opening() -> Vec<Sample> {
         packet: whole(1, vec![b'z'; INLINE_BYTES_MAX + 1]),
         ..open()
     };
-    let process = Some(Process {
+    let process = Some(ProcessIdentity {
         pid: 815,
         namespace: 4_026_531_836,
         start_ticks: 123_456,
@@ -623,7 +623,7 @@ fn layout_state() -> LayoutState {
 fn orders() -> Vec<Sample> {
     let manage = Manage {
         nonce: 7,
-        order: Order::Reload,
+        order: OperatorOrder::Reload,
         id: u64::MAX,
         host: "alpha".into(),
         by: "root on beta".into(),

@@ -12,7 +12,7 @@ use crate::test;
 pub(crate) fn trials() -> Vec<Test> {
     // Ordinary users may not trace processes that they have not started (/proc/sys/kernel/yama/ptrace_scope).
     vec![
-        test(&["gdb", "root"], a_page_at_a_breakpoint_keeps_its_server),
+        test(&["gdb", "root"], a_caller_at_a_breakpoint_keeps_its_server),
         test(&["gdb", "root"], a_broadcast_names_a_server_that_a_debugger_holds),
         test(&["gdb"], a_server_that_gdb_has_started_shows_where_it_hangs),
     ]
@@ -35,10 +35,10 @@ fn a_server_that_gdb_has_started_shows_where_it_hangs() {
             server(),
         ];
         let mut site = Site::of(Host::serving(1, &worker), &[]);
-        let mut page = site.connect();
-        page.send(b"h");
+        let mut caller = site.connect();
+        caller.send(b"h");
         site.host.worker().wait_for_stderr(": hangs");
-        drop(page);
+        drop(caller);
         site.host.worker().wait_for_stderr(" in call (");
         site.host
             .worker()
@@ -48,8 +48,8 @@ fn a_server_that_gdb_has_started_shows_where_it_hangs() {
     }
 }
 
-/// The page waits longer than its deadline, if it has one, and the grace of the server.
-fn a_page_at_a_breakpoint_keeps_its_server() {
+/// The caller waits longer than its deadline, if it has one, and the grace of the server.
+fn a_caller_at_a_breakpoint_keeps_its_server() {
     for listener in [&["--timeout", AMPLE][..], &[]] {
         stop_at_a_breakpoint(listener);
     }
@@ -72,9 +72,9 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
         (!status.contains("State:\tt")).then_some(())
     });
     // The server calls `own_pid` for this request.
-    let mut page = site.connect();
-    page.send(b"i");
-    assert_eq!(page.progress(), (0, 0, "held by a debugger".to_owned()));
+    let mut caller = site.connect();
+    caller.send(b"i");
+    assert_eq!(caller.progress(), (0, 0, "held by a debugger".to_owned()));
     assert_ne!(text(site.connect().ask(b"i")), pid, "a new Hit gets another server");
     eventually(
         "a request that is older than its deadline and the grace together",
@@ -85,9 +85,9 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
         },
     );
     site.host.make_file("go");
-    assert_eq!(text(page.reply()), pid);
+    assert_eq!(text(caller.reply()), pid);
     gdb.wait().code(0);
-    drop(page);
+    drop(caller);
     site.host
         .worker()
         .wait_for_stderr(&format!("the server (pid {pid}) has ended"));

@@ -1,4 +1,4 @@
-//! One short test of each library for the default run: a page adds 20 and 22 to a total that its server keeps.
+//! One short test of each library for the default run: a caller adds 20 and 22 to a total that its server keeps.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,13 +14,13 @@ use crate::support::host::Host;
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/end_to_end");
 const LIBRARIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries");
 
-/// A page or a server. It is built and run in a folder with copies of the library's files and of [`SOURCES`].
+/// A caller or a server. It is built and run in a folder with copies of the library's files and of [`SOURCES`].
 struct Program {
     library: &'static str,
     /// Prints something that changes with the compiler.
     version: &'static str,
     build: &'static str,
-    /// The command; a page gets the address as a further argument.
+    /// The command; a caller gets the address as a further argument.
     run: &'static str,
 }
 
@@ -30,7 +30,7 @@ const C_SERVER: Program = Program {
     build: "cc server.c -pthread -o server",
     run: "./server",
 };
-const C_PAGE: Program = Program {
+const C_CALLER: Program = Program {
     build: "cc page.c -pthread -o page",
     run: "./page",
     ..C_SERVER
@@ -40,13 +40,13 @@ const CPP_SERVER: Program = Program {
     build: "c++ -std=c++17 server.cpp -pthread -o server",
     ..C_SERVER
 };
-const JAVA_PAGE: Program = Program {
+const JAVA_CALLER: Program = Program {
     library: "java",
     version: "javac -version",
     build: "javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 16 -encoding UTF-8 Zhit.java Page.java",
     run: "java -XX:-UsePerfData -cp . Page",
 };
-const DOTNET_PAGE: Program = Program {
+const DOTNET_CALLER: Program = Program {
     library: "dotnet",
     version: "dotnet --list-sdks",
     build: "DOTNET=dotnet DOTNET_gcServer=0 DOTNET_TieredPGO=0 XDG_CACHE_HOME=$PWD ./compile --cached Zhit.cs Page.cs > path",
@@ -85,10 +85,10 @@ impl Program {
 pub(crate) fn trials() -> Vec<Test> {
     let python = |run| Program::interpreted("python", run);
     let rows = [
-        ("dotnet::end_to_end", "csc", DOTNET_PAGE, C_SERVER),
-        ("c::end_to_end_in_cpp", "c++", C_PAGE, CPP_SERVER),
-        ("java::end_to_end", "javac", JAVA_PAGE, C_SERVER),
-        ("c::end_to_end", "cc", C_PAGE, C_SERVER),
+        ("dotnet::end_to_end", "csc", DOTNET_CALLER, C_SERVER),
+        ("c::end_to_end_in_cpp", "c++", C_CALLER, CPP_SERVER),
+        ("java::end_to_end", "javac", JAVA_CALLER, C_SERVER),
+        ("c::end_to_end", "cc", C_CALLER, C_SERVER),
         (
             "node::end_to_end",
             "node",
@@ -108,12 +108,14 @@ pub(crate) fn trials() -> Vec<Test> {
             python("python3 server.py"),
         ),
     ];
-    rows.map(|(name, need, page, server)| named(format!("libraries::{name}"), &[need], move || adds(&page, &server)))
-        .into()
+    rows.map(|(name, need, caller, server)| {
+        named(format!("libraries::{name}"), &[need], move || adds(&caller, &server))
+    })
+    .into()
 }
 
-fn adds(page: &Program, server: &Program) {
-    let (page_folder, server_folder) = (page.built(), server.built());
+fn adds(caller: &Program, server: &Program) {
+    let (caller_folder, server_folder) = (caller.built(), server.built());
     let serve = format!("cd \"$0\" && exec {}", server.run);
     let host = Host::serving(
         1,
@@ -128,10 +130,10 @@ fn adds(page: &Program, server: &Program) {
     );
     let call = format!(
         "cd \"$0\" && exec zhit listen \"$ROOM/page.sock\" -- {} \"$ROOM/page.sock\"",
-        page.run
+        caller.run
     );
     host.run_program("sh", &["-c", &call])
-        .arg(page_folder)
+        .arg(caller_folder)
         .run()
         .code(0)
         .wrote("20\n42\n");

@@ -83,7 +83,7 @@ const WATCH_NEW_WORKER: &str = "until grep -m1 '1 slot:' shown >&3; do :; done
     zhit worker --slots 2 --builtin echo &
     until grep -m1 '3 slots: 3 idle' shown >&3; do :; done";
 const FOUR_SLOTS: &str = "until zhit ping 2>/dev/null | grep '4 slots'; do :; done; printf 'b\\na\\n' | zhit client";
-/// A server that adds numbers, under both names that the examples use, a page for it, and a layout.
+/// A server that adds numbers, under both names that the examples use, a caller for it, and a layout.
 const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp examples/clients/zhit.py client.py
     echo 'import sys, client\nwith client.Hit(sys.argv[-1] if sys.argv[1:] else \"app.sock\") as hit: hit.ask(b\"20\"); print(hit.ask(b\"22\"))' > page.py
     echo '{cluster: default, pools: {pdf: {handler: {server: [./pdf-server]}, listen: pdf.sock}}}' > new.yaml";
@@ -314,10 +314,10 @@ pub(crate) fn trials() -> Vec<Test> {
 
 /// The programs in an example that may be missing.
 fn needs(line: &str) -> Vec<&'static str> {
-    let has_page = line.starts_with("zhit serve") || line.starts_with("zhit listen");
+    let has_listener = line.starts_with("zhit serve") || line.starts_with("zhit listen");
     ["python3", "jq", "sqlite3"]
         .into_iter()
-        .filter(|program| line.contains(program) || (has_page && *program == "python3"))
+        .filter(|program| line.contains(program) || (has_listener && *program == "python3"))
         .collect()
 }
 

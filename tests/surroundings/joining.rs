@@ -166,11 +166,11 @@ fn waiting_clients_find_a_host_that_is_listed_later_by_its_whole_hostname() {
     listener.wait_for_stderr("is a Hit");
     let client = zhit(web, &["client", "--wait", "60s", "hi"]);
     let client = client.env("ZHIT_KEY", &key).start();
-    let mut page = Client::connect(&socket);
-    page.send(b"first");
+    let mut caller = Client::connect(&socket);
+    caller.send(b"first");
     server.list(&[1]);
-    assert_eq!(text(page.reply()), "first");
-    drop(page);
+    assert_eq!(text(caller.reply()), "first");
+    drop(caller);
     client.wait().code(0).wrote("hi\n");
     listener.end_by(Signal::TERM).code(0);
     worker.end_by(Signal::TERM).code(0);

@@ -473,7 +473,7 @@ fn the_health_of_a_host_follows_its_name() {
 }
 
 /// The network comes up after the worker and the listener have started, and later it is away for a while. The listener has
-/// pages all the time.
+/// callers all the time.
 fn processes_agree_which_host_they_are_when_its_address_comes_and_goes() {
     let network = Network::new(&["alpha", "beta"], "");
     let (alpha, beta) = (&network.hosts[0], &network.hosts[1]);
@@ -491,7 +491,7 @@ fn processes_agree_which_host_they_are_when_its_address_comes_and_goes() {
     listener.wait_for_stderr("each connection is a Hit");
     let client = ["client", "--pool", "b", "--wait", "5s", "hi"];
     let check_service = |when| {
-        assert_eq!(page(&socket), "hi", "{when}");
+        assert_eq!(caller(&socket), "hi", "{when}");
         let ended = beta.zhit(&client).env("ZHIT_HOST", "").run();
         assert_eq!(ended.text(), "hi\n", "{when}");
     };
@@ -512,7 +512,7 @@ fn processes_agree_which_host_they_are_when_its_address_comes_and_goes() {
 }
 
 /// Sends a request to a listener, and returns the reply.
-fn page(socket: &Path) -> String {
+fn caller(socket: &Path) -> String {
     let mut stream = UnixStream::connect(socket).expect("a listener");
     stream.write_all(b"E\0\0\0\x02hi").expect("a request");
     let mut reply = String::new();

@@ -60,8 +60,8 @@ pub(crate) fn trials() -> Vec<Test> {
             })
         })
         .chain([
-            test(&["python3", "php", "node"], pages_in_three_languages_share_a_session),
-            test(&["System.Web", "openssl"], a_page_of_iis_streams_its_body_to_a_method),
+            test(&["python3", "php", "node"], callers_in_three_languages_share_a_session),
+            test(&["System.Web", "openssl"], a_caller_in_iis_streams_its_body_to_a_method),
         ])
         .collect()
 }
@@ -202,8 +202,8 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
     remote.stop();
 }
 
-/// Each page prints the reply and the key of its Hit. They get the directory of the clients, the address, and the options.
-const PAGES: [(&str, &str, &str); 3] = [
+/// Each caller prints the reply and the key of its Hit. They get the directory of the clients, the address, and the options.
+const CALLERS: [(&str, &str, &str); 3] = [
     (
         "python3",
         "-c",
@@ -223,15 +223,15 @@ with Hit(*sys.argv[2:]) as hit: print(hit.ask(b't').decode(), hit.key)",
     ),
 ];
 
-fn pages_in_three_languages_share_a_session() {
+fn callers_in_three_languages_share_a_session() {
     let mut remote = Remote::new(server());
     let address = format!("tcp://127.0.0.1:{}", remote.listen(&[]));
     let (mut options, mut thread) = ("ttl=1m".to_owned(), None);
-    for ((program, flag, script), request) in PAGES.into_iter().zip(1..) {
+    for ((program, flag, script), request) in CALLERS.into_iter().zip(1..) {
         let words = [flag, script, &example("clients"), &address, &options];
-        let page = remote.host.run_program(program, &words).run().code(0).text();
-        let [_, number, _, count, key] = page.split_whitespace().collect::<Vec<_>>()[..] else {
-            panic!("a reply and a key, not {page}")
+        let output = remote.host.run_program(program, &words).run().code(0).text();
+        let [_, number, _, count, key] = output.split_whitespace().collect::<Vec<_>>()[..] else {
+            panic!("a reply and a key, not {output}")
         };
         assert_eq!(count, request.to_string(), "the number of the request in {program}");
         assert_eq!(thread.get_or_insert(number.to_owned()), number);
@@ -247,7 +247,7 @@ fn install(source: &str, directory: &Path) {
     fs::copy(example(source), directory.join(name)).expect("a copy");
 }
 
-fn a_page_of_iis_streams_its_body_to_a_method() {
+fn a_caller_in_iis_streams_its_body_to_a_method() {
     let counter = compile("cc", "examples/iis/server.c", &["-Ilibraries/c"]);
     let mut remote = Remote::new(&counter);
     let working = remote.listen_as("host", &["--wait", "30s"]);
@@ -261,10 +261,10 @@ fn a_page_of_iis_streams_its_body_to_a_method() {
     for name in ["web1.pfx", "ca.pem"] {
         fs::copy(certificate(name), site.join("App_Data").join(name)).expect("a copy");
     }
-    let page = site.join("bin/Page.exe");
-    let page = page.to_str().expect("a path");
+    let caller = site.join("bin/Page.exe");
+    let caller = caller.to_str().expect("a path");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/Page.cs");
-    let out = format!("-out:{page}");
+    let out = format!("-out:{caller}");
     let compiler = remote.host.run_program("mcs", &["-r:System.Web.dll", &out, source]);
     compiler.run().code(0);
 
@@ -272,7 +272,7 @@ fn a_page_of_iis_streams_its_body_to_a_method() {
         let settings = fs::read_to_string(example("iis/web.config")).expect("the settings");
         let settings = settings.replace("tls://alpha:7000,tls://beta:7000", addresses);
         fs::write(site.join("web.config"), settings).expect("the settings are written");
-        let words = [page, site.to_str().expect("a path"), "count.ashx", "one twö\nthree"];
+        let words = [caller, site.to_str().expect("a path"), "count.ashx", "one twö\nthree"];
         // ASP.NET compiles the page into the directory for temporary files.
         let start = remote
             .host

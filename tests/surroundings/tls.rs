@@ -304,20 +304,20 @@ fn sessions_count_for_the_limit_of_a_guest() {
     );
     fs::write(host.room().join("layout.yaml"), layout).expect("a layout");
     let (listener, address) = listener(&host, &["--layout", &file(&host, "layout.yaml")]);
-    let page = |options: &str| {
-        let mut page = Encrypted::connect(&host, &address, "web");
-        page.client.choose(options);
-        page
+    let caller = |options: &str| {
+        let mut caller = Encrypted::connect(&host, &address, "web");
+        caller.client.choose(options);
+        caller
     };
-    let [first, second] = [(); 2].map(|()| page("ttl=1h").client.key());
+    let [first, second] = [(); 2].map(|()| caller("ttl=1h").client.key());
     // The listener notices in this time that the clients have left.
-    let over = page(&format!("wait={AMPLE}")).client.over();
+    let over = caller(&format!("wait={AMPLE}")).client.over();
     assert!(over.code == 5 && over.text.contains("(hits)"), "{over:?}");
-    // A guest at its limit can continue a session. Without a ttl, this page ends it.
-    assert!(text(page(&format!("hit={first}\nwait=1h")).client.ask(b"x")).ends_with("request 1"));
-    page("ttl=1h").client.key();
+    // A guest at its limit can continue a session. Without a ttl, this caller ends it.
+    assert!(text(caller(&format!("hit={first}\nwait=1h")).client.ask(b"x")).ends_with("request 1"));
+    caller("ttl=1h").client.key();
     // The listener also learns that another program has ended a session.
     host.client(&["--close", &second]).run().code(0);
-    page("ttl=1h").client.key();
+    caller("ttl=1h").client.key();
     listener.end_by(Signal::TERM).code(0);
 }

@@ -337,7 +337,7 @@ fn an_old_worker_serves_with_the_new_header(old: &str) {
     site.stop();
 }
 
-/// The first page gets a lease, and most others get an offer.
+/// The first caller gets a lease, and most others get an offer.
 fn listeners_pass_tcp_clients_to_workers_of_the_other_release(old: &str) {
     for (worker, listener) in [(old, NEW), (NEW, old)] {
         let mut host = Host::new();
@@ -349,10 +349,10 @@ fn listeners_pass_tcp_clients_to_workers_of_the_other_release(old: &str) {
         let mut listener = host.client(&["--listen", &address]).start();
         listener.wait_for_stderr("is a Hit");
         for _ in 0..5 {
-            let mut page = Client::connect_to(&address);
-            page.choose("label=/orders");
-            assert!(text(page.ask(b"x")).ends_with("request 1"));
-            assert!(text(page.ask(b"x")).ends_with("request 2"));
+            let mut caller = Client::connect_to(&address);
+            caller.choose("label=/orders");
+            assert!(text(caller.ask(b"x")).ends_with("request 1"));
+            assert!(text(caller.ask(b"x")).ends_with("request 2"));
         }
         listener.end_by(Signal::TERM).code(0);
         host.stop();

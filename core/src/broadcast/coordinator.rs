@@ -16,7 +16,7 @@ use bytes::Bytes;
 use roster::Host;
 
 use super::answers::EXPIRED;
-use super::member::{Books, Member, Verdict};
+use super::member::{Books, BroadcastVerdict, Member};
 use super::{Batch, Mode, Targets};
 use crate::protocol::ids::{self, BroadcastId};
 use crate::protocol::limits::MEMBERS_LISTED_MAX;
@@ -259,11 +259,11 @@ impl Coordinator {
             let verdict = match (status, answer.state) {
                 (Status::Ok, _) => {
                     self.members[place].warning = answer.note;
-                    Verdict::Ok
+                    BroadcastVerdict::Ok
                 }
-                (_, WorkState::Stalled) => Verdict::Hung(answer.note),
-                (_, WorkState::Held) => Verdict::Held(answer.note),
-                _ => Verdict::Failed(status, answer.note),
+                (_, WorkState::Stalled) => BroadcastVerdict::Hung(answer.note),
+                (_, WorkState::Held) => BroadcastVerdict::Held(answer.note),
+                _ => BroadcastVerdict::Failed(status, answer.note),
             };
             self.settle(now, place, verdict, out);
         }
@@ -273,13 +273,13 @@ impl Coordinator {
     fn outstanding(&self, who: (usize, ids::Member)) -> Option<usize> {
         let place = *self.places.get(&who)?;
         let verdict = &self.members[place].verdict;
-        let was_lost = matches!(verdict, Some(Verdict::Unreachable(_)));
+        let was_lost = matches!(verdict, Some(BroadcastVerdict::Unreachable(_)));
         let again = is_off(Rule::B4) || (was_lost && is_off(Rule::CountedTwice));
         (verdict.is_none() || again).then_some(place)
     }
 
     /// The result of a worker that has not answered, from what its broker knows; `None`: wait longer.
-    fn judge(&mut self, now: Moment, place: usize, known: &Condition) -> Option<Verdict> {
+    fn judge(&mut self, now: Moment, place: usize, known: &Condition) -> Option<BroadcastVerdict> {
         let [silent, stopped] = [known.silent_ms, known.loop_stopped_ms].map(|ms| Duration::from_millis(ms.into()));
         let ran = match known.ran {
             Ran::Unknown => "",
@@ -289,9 +289,11 @@ impl Coordinator {
         };
         let ago = span(silent);
         match known.fate {
-            Some(Fate::Died) => Some(Verdict::Dead(format!("its process died {ago} ago{ran}"))),
-            Some(Fate::Left) => Some(Verdict::Left(format!("it exited {ago} ago{ran}"))),
-            Some(Fate::Unknown) => Some(Verdict::Dead("the broker of its host no longer knows it".to_owned())),
+            Some(Fate::Died) => Some(BroadcastVerdict::Dead(format!("its process died {ago} ago{ran}"))),
+            Some(Fate::Left) => Some(BroadcastVerdict::Left(format!("it exited {ago} ago{ran}"))),
+            Some(Fate::Unknown) => Some(BroadcastVerdict::Dead(
+                "the broker of its host no longer knows it".to_owned(),
+            )),
             None => {
                 let member = &mut self.members[place];
                 // The message may be old, if the broker's connection or this process was interrupted.
@@ -304,7 +306,7 @@ impl Coordinator {
         }
     }
 
-    fn settle(&mut self, now: Moment, place: usize, verdict: Verdict, out: &mut Vec<Action>) {
+    fn settle(&mut self, now: Moment, place: usize, verdict: BroadcastVerdict, out: &mut Vec<Action>) {
         self.finish_output(place, out);
         self.books.settle(&verdict);
         let member = &mut self.members[place];

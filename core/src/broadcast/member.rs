@@ -16,7 +16,7 @@ const MISSED_CONFIRMATIONS_MIN: u32 = 4;
 
 /// The result of a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum BroadcastVerdict {
     /// It answered, and its handler succeeded.
     Ok,
     /// It answered that the request failed, with this reason.
@@ -51,7 +51,7 @@ pub struct Member {
     /// When its result was known.
     pub settled_at: Option<Moment>,
     /// Its result; `None`: outstanding.
-    pub verdict: Option<Verdict>,
+    pub verdict: Option<BroadcastVerdict>,
     /// Its reply.
     pub reply: Bytes,
     /// What it reports although it has succeeded, such as the stderr of its command; empty: nothing.
@@ -118,7 +118,12 @@ impl Member {
 
     /// Decides whether a living worker hangs (rule A2) or does not support broadcasts. `silent`: time since its last
     /// heartbeat. `stopped`: how long its loop has stopped; zero: unknown.
-    pub fn judge(&mut self, now: Moment, (silent, stopped): (Duration, Duration), config: &Config) -> Option<Verdict> {
+    pub fn judge(
+        &mut self,
+        now: Moment,
+        (silent, stopped): (Duration, Duration),
+        config: &Config,
+    ) -> Option<BroadcastVerdict> {
         let (patience, interval) = (config.patience, config.interval);
         let waited = now.since(self.first_asked_at?);
         let is_patience_over = waited >= patience;
@@ -127,12 +132,12 @@ impl Member {
         });
         if is_patience_over && stopped >= patience {
             let (stopped, silent) = (span(stopped), span(silent));
-            return Some(Verdict::Hung(format!(
+            return Some(BroadcastVerdict::Hung(format!(
                 "its loop has stopped for {stopped}, last heartbeat {silent} ago, {last_answer}"
             )));
         }
         if is_patience_over && stopped.is_zero() && silent >= patience {
-            return Some(Verdict::Hung(format!(
+            return Some(BroadcastVerdict::Hung(format!(
                 "no heartbeat for {}, {last_answer}",
                 span(silent)
             )));
@@ -140,7 +145,7 @@ impl Member {
         let is_stopped = self.stopped_since.is_some_and(|since| now.since(since) >= patience);
         if is_stopped && self.is_fresh(now, interval) {
             let evidence = "its handler was stopped, or no longer reports progress";
-            return Some(Verdict::Hung(evidence.to_owned()));
+            return Some(BroadcastVerdict::Hung(evidence.to_owned()));
         }
         // The worker is alive, but has not confirmed any of the requests. Perhaps its version does not know broadcasts.
         let is_alive = silent.max(stopped) < 2 * interval;
@@ -152,7 +157,7 @@ impl Member {
         let checks_max = (patience.as_millis() / CHECK_EVERY.as_millis()).max(MISSED_CONFIRMATIONS_MIN.into());
         (is_patience_over && u128::from(self.missed_confirmations) >= checks_max).then(|| {
             let why = format!("no answer for {}; perhaps it does not support broadcasts", span(waited));
-            Verdict::Failed(Status::Refused, why)
+            BroadcastVerdict::Failed(Status::Refused, why)
         })
     }
 
@@ -169,7 +174,7 @@ impl Member {
             && !self.has_unread_output
             && matches!(
                 self.verdict,
-                None | Some(Verdict::Hung(_) | Verdict::Held(_) | Verdict::Unreachable(_))
+                None | Some(BroadcastVerdict::Hung(_) | BroadcastVerdict::Held(_) | BroadcastVerdict::Unreachable(_))
             )
     }
 
@@ -207,16 +212,16 @@ pub struct Books {
 
 impl Books {
     /// Counts the result of one more worker.
-    pub const fn settle(&mut self, verdict: &Verdict) {
+    pub const fn settle(&mut self, verdict: &BroadcastVerdict) {
         *match verdict {
-            Verdict::Ok => &mut self.ok,
-            Verdict::Failed(..) => &mut self.failed,
-            Verdict::Hung(_) => &mut self.hung,
-            Verdict::Held(_) => &mut self.held,
-            Verdict::Dead(_) => &mut self.dead,
-            Verdict::Left(_) => &mut self.left,
-            Verdict::Unreachable(_) => &mut self.unreachable,
-            Verdict::Skipped => &mut self.skipped,
+            BroadcastVerdict::Ok => &mut self.ok,
+            BroadcastVerdict::Failed(..) => &mut self.failed,
+            BroadcastVerdict::Hung(_) => &mut self.hung,
+            BroadcastVerdict::Held(_) => &mut self.held,
+            BroadcastVerdict::Dead(_) => &mut self.dead,
+            BroadcastVerdict::Left(_) => &mut self.left,
+            BroadcastVerdict::Unreachable(_) => &mut self.unreachable,
+            BroadcastVerdict::Skipped => &mut self.skipped,
         } += 1;
         self.outstanding = self.outstanding.saturating_sub(1);
     }

@@ -58,9 +58,9 @@ impl Backlogs {
     /// The pages that have waited longest in each listener.
     pub(super) fn longest(&self, now: Moment) -> impl Iterator<Item = Waiting> {
         self.reports.values().flat_map(move |(at, report)| {
-            report.usage.waiting.iter().map(move |page| Waiting {
-                waited_ms: page.waited_ms.saturating_add(milliseconds(now.since(*at))),
-                ..page.clone()
+            report.usage.waiting.iter().map(move |caller| Waiting {
+                waited_ms: caller.waited_ms.saturating_add(milliseconds(now.since(*at))),
+                ..caller.clone()
             })
         })
     }

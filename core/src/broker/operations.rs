@@ -9,7 +9,9 @@ use super::members::Members;
 use super::registry::Worker;
 use super::{Action, Shared};
 use crate::protocol::limits::{LISTENERS_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
-use crate::protocol::message::{LayoutState, Listens, Manage, Managed, Message, Order, Outcome, Reloaded, Remark};
+use crate::protocol::message::{
+    LayoutState, Listens, Manage, Managed, Message, OperatorOrder, Outcome, Reloaded, Remark,
+};
 use crate::protocol::{Moment, Peer};
 
 /// The layouts of the broker and of this host's listeners. The registry has the layouts of the workers.
@@ -145,12 +147,12 @@ impl Operations {
                 answer(shared, from, &manage, refusal);
             }
             // The sender repeats its order.
-            Order::Reload if shared.is_new() => {}
-            Order::Reload => self.reload(shared, members, from, &manage),
-            Order::Resume if shared.drain.is_none() => answer(shared, from, &manage, String::new()),
-            Order::Drain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
-            Order::Drain if shared.is_new() && members.expected().next().is_some() => {}
-            Order::Drain => match self.too_old_worker(shared) {
+            OperatorOrder::Reload if shared.is_new() => {}
+            OperatorOrder::Reload => self.reload(shared, members, from, &manage),
+            OperatorOrder::Resume if shared.drain.is_none() => answer(shared, from, &manage, String::new()),
+            OperatorOrder::Drain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
+            OperatorOrder::Drain if shared.is_new() && members.expected().next().is_some() => {}
+            OperatorOrder::Drain => match self.too_old_worker(shared) {
                 // Its slots would go on offering themselves to listeners.
                 Some(worker) => {
                     let refusal = format!(
@@ -160,7 +162,7 @@ impl Operations {
                 }
                 None => shared.actions.push(Action::StoreDrain(from, manage)),
             },
-            Order::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
+            OperatorOrder::Resume => shared.actions.push(Action::StoreDrain(from, manage)),
         }
     }
 

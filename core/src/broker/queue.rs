@@ -463,15 +463,15 @@ mod tests {
     }
 
     #[test]
-    fn a_page_does_not_wait_for_a_batch() {
+    fn a_caller_does_not_wait_for_a_batch() {
         let mut queue = Queue::default();
         (1..=100).for_each(|hit| queue.enqueue(open(hit, "batch", 0), false));
         (1..=50).for_each(|hit| assert_eq!(queue.dequeue("").map(|next| number(&next)), Some(hit)));
         // Pages arrive one after another, each when the one before has got its slot.
-        for page in 101..110 {
-            queue.enqueue(open(page, "web", 0), false);
+        for caller in 101..110 {
+            queue.enqueue(open(caller, "web", 0), false);
             let next = [(); 2].map(|()| queue.dequeue("").map(|next| number(&next)));
-            assert!(next.contains(&Some(page)), "{page}: {next:?}");
+            assert!(next.contains(&Some(caller)), "{caller}: {next:?}");
         }
     }
 

@@ -75,13 +75,13 @@ impl Bench {
         assert!(self.fleet.on(self.now, id, Event::Works, &mut Vec::new()));
     }
 
-    fn verdict(&self, symptom: Symptom) -> Verdict {
+    fn verdict(&self, symptom: Symptom) -> Remedy {
         diagnose(&self.fleet, &self.facts, symptom)
     }
 
     /// Reports the event to the fleet, as a worker does, and returns it with the text.
     fn show(&mut self, symptom: Symptom) -> (Option<Event>, Option<(Level, String)>) {
-        let Verdict {
+        let Remedy {
             event,
             if_news,
             otherwise,
@@ -101,7 +101,7 @@ impl Bench {
 
     #[track_caller]
     fn ignores(&self, symptom: Symptom) {
-        assert_eq!(self.verdict(symptom), Verdict::default());
+        assert_eq!(self.verdict(symptom), Remedy::default());
     }
 }
 
@@ -241,9 +241,9 @@ fn a_server_that_accepts_no_connection_is_replaced_and_its_waiting_hits_move() {
     bench.says(waiting(), Some(Event::Hung), FAILED, text);
     bench.ignores(waiting());
     bench.works(2);
-    let moves = Verdict {
+    let moves = Remedy {
         moves_waiting: true,
-        ..Verdict::default()
+        ..Remedy::default()
     };
     assert_eq!(bench.verdict(waiting()), moves);
     assert_eq!(bench.verdict(held(Duration::ZERO, true)), moves);

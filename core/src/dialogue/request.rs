@@ -187,7 +187,7 @@ impl Dialogue {
             return Some(replied((Status::Ok, String::new()), Next::Done));
         }
         let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
-        if (is_cut || self.has_page_left) && !line.has_process_ended() {
+        if (is_cut || self.has_caller_left) && !line.has_process_ended() {
             // The server has ended the Hit as it must.
             return Some(lost("a client has disconnected in the middle of a request".to_owned()));
         }

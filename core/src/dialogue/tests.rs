@@ -353,7 +353,7 @@ fn the_server_gets_each_new_label_once() {
 }
 
 #[test]
-fn a_page_that_has_left_its_loan_is_no_fault_of_the_server() {
+fn a_caller_that_has_left_its_loan_is_no_fault_of_the_server() {
     let mut bench = Bench::new(SocketFraming::Zhit, 0);
     let end = LoanEnd {
         cause: Cause::ClientLeft,

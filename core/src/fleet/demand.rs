@@ -82,8 +82,8 @@ impl Fleet {
     /// This server is about to work. If it is the first of a new version and the pool sleeps, it gets the next Hit without resting.
     /// Otherwise that Hit would wake the old version.
     pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
-        let is_first = self.has_fallback(id) && self.twin.is_starting(id) && !self.latest.has_worked;
-        self.twin.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
+        let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.latest.has_worked;
+        self.canary.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
     }
 
     /// Whether a sleeping position may start a server now.
@@ -95,11 +95,11 @@ impl Fleet {
     /// Wakes the first sleeping position. Returns whether it could.
     fn wake(&mut self, now: Moment, out: &mut Vec<Action>) -> bool {
         let may_wake = self.may_wake();
-        let (twin, version) = (
-            self.fallback.and(Some((&mut self.twin, self.latest))),
+        let (canary, version) = (
+            self.fallback.and(Some((&mut self.canary, self.latest))),
             self.fallback.unwrap_or(self.latest),
         );
-        let mut all = twin
+        let mut all = canary
             .into_iter()
             .chain(self.positions.iter_mut().map(|position| (position, version)));
         let Some((position, version)) = all.find(|(position, _)| may_wake && position.is_asleep) else {
@@ -150,7 +150,7 @@ impl Fleet {
             self.shrink(now, out);
         }
         if self.orders.look_at.is_some_and(|at| at <= now) {
-            let all = self.positions.iter().chain(self.fallback.map(|_| &self.twin));
+            let all = self.positions.iter().chain(self.fallback.map(|_| &self.canary));
             let awake = all.filter(|position| !position.is_asleep);
             let ends = awake.map(|position| Some(position.awake_until).filter(|until| *until > now));
             self.orders.look_at = ends.map(|until| until.unwrap_or(now + after.max(LOOK_PAUSE_MIN))).min();
@@ -177,8 +177,8 @@ impl Fleet {
             }
         }
         let is_quiet = self.positions.iter().all(Position::is_asleep) && self.trial.is_some_and(Trial::is_spotless);
-        if is_quiet && self.twin.awake_until <= now && self.twin.is_idle() {
-            self.twin.sleep(now, out);
+        if is_quiet && self.canary.awake_until <= now && self.canary.is_idle() {
+            self.canary.sleep(now, out);
         }
     }
 
@@ -191,9 +191,9 @@ impl Fleet {
     pub fn demand(&self) -> Option<Demand> {
         let minimum = self.latest.policy.shrinking?.minimum;
         let asleep = self.count(|position| position.is_asleep) as u32;
-        let all = self.positions.iter().chain(self.fallback.map(|_| &self.twin));
+        let all = self.positions.iter().chain(self.fallback.map(|_| &self.canary));
         // A server on trial takes a single Hit.
-        let of_twin = self.twin.open_hits() + self.twin.places().min(1);
+        let of_canary = self.canary.open_hits() + self.canary.places().min(1);
         Some(Demand {
             processes: self.positions.len() as u32,
             running: self.count(Position::runs) as u32,
@@ -204,7 +204,7 @@ impl Fleet {
             wakeable: if self.may_wake() { asleep } else { 0 },
             minimum,
             share: self.latest.policy.slots,
-            places: self.positions.iter().map(Position::hits_without_waking).sum::<u32>() + of_twin,
+            places: self.positions.iter().map(Position::hits_without_waking).sum::<u32>() + of_canary,
             wakes: self.orders.wakes,
         })
     }

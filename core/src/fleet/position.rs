@@ -326,8 +326,8 @@ impl Position {
             (Starting | Resting { .. } | Trying, Failed) => (Some(self.waiting(now, false)), Some(Action::Refuse(id))),
             (Starting, Replaced) => (Some(stopping), Some(Action::Stop(id))),
             (Serving { .. }, Failed) => {
-                let is_fault_of_page = self.policy.belongs_to_hit && server.has_run;
-                let next = self.waiting(now, is_fault_of_page || server.is_steady(now));
+                let is_fault_of_hit = self.policy.belongs_to_hit && server.has_run;
+                let next = self.waiting(now, is_fault_of_hit || server.is_steady(now));
                 (Some(next), Some(Action::Refuse(id)))
             }
             (Resting { .. } | Trying | Serving { .. }, Replaced) => (Some(Finishing { stop_at }), None),

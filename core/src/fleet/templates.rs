@@ -89,7 +89,7 @@ impl Template {
 
 /// A copy that a template still owes.
 #[derive(Clone, Copy, Debug)]
-struct Order {
+struct PendingFork {
     template: TemplateId,
     /// The length of a step of the patience, the number of past steps, and the end of the current one.
     step: Duration,
@@ -108,7 +108,7 @@ pub(super) struct Templates {
     /// The starting servers that have no copy yet, with their version.
     waiting: BTreeMap<ServerId, u64>,
     /// The orders for some of these.
-    orders: BTreeMap<ServerId, Order>,
+    orders: BTreeMap<ServerId, PendingFork>,
 }
 
 impl Templates {
@@ -163,7 +163,7 @@ impl Templates {
     fn order(&mut self, now: Moment, template: TemplateId, id: ServerId, preload: Preload, out: &mut Vec<Action>) {
         if self.orders.len() < ORDERS_MAX && !self.orders.contains_key(&id) {
             let step = preload.patience / PATIENCE_STEPS;
-            let order = Order {
+            let order = PendingFork {
                 template,
                 step,
                 steps: 0,

@@ -126,15 +126,15 @@ impl Trial {
 
     /// What the new version has done to its Hits, such as "lost 2 pages"; `None`: no harm.
     pub(super) fn harm(self) -> Option<String> {
-        let pages = |pages: u32| match pages {
+        let hits = |hits: u32| match hits {
             COUNTED_MAX.. if self.old == Old::Gone => format!("at least {COUNTED_MAX} pages"),
-            _ => count(pages.into(), "page"),
+            _ => count(hits.into(), "page"),
         };
         match (self.lost, self.failed) {
             (0, 0) => None,
-            (0, failed) => Some(format!("failed {}", pages(failed))),
-            (lost, 0) => Some(format!("lost {}", pages(lost))),
-            (lost, failed) => Some(format!("lost {}, failed {}", pages(lost), pages(failed))),
+            (0, failed) => Some(format!("failed {}", hits(failed))),
+            (lost, 0) => Some(format!("lost {}", hits(lost))),
+            (lost, failed) => Some(format!("lost {}, failed {}", hits(lost), hits(failed))),
         }
     }
 }

@@ -112,7 +112,7 @@ impl Fleet {
 
     /// Whether a problem that this server has had still matters.
     pub fn is_unresolved(&self, id: ServerId) -> bool {
-        let (position, is_vacated) = (self.position(id), self.twin.owns(id) && self.fallback.is_none());
+        let (position, is_vacated) = (self.position(id), self.canary.owns(id) && self.fallback.is_none());
         if is_vacated {
             return self.renewed_as(id).is_some() && self.standing() == Standing::CannotStart;
         }

@@ -48,8 +48,8 @@ impl Fleet {
             self.positions
                 .iter_mut()
                 .for_each(|position| position.set_version(fallback));
-            (self.twin.is_asleep, self.twin.is_waking) = (false, false);
-            self.candidate = Some(self.twin.renew(now, self.latest, out));
+            (self.canary.is_asleep, self.canary.is_waking) = (false, false);
+            self.candidate = Some(self.canary.renew(now, self.latest, out));
             self.wake_minimum(now, out);
             self.orders.look_at = Some(now);
         } else {
@@ -76,7 +76,7 @@ impl Fleet {
         };
         self.templates.wanted = Some(self.latest.number);
         (self.turn, self.candidate, self.attempts) = (None, None, attempts);
-        self.twin.leave(now, out);
+        self.canary.leave(now, out);
     }
 
     /// The version whose template can serve during the trial of a version with this policy.
@@ -111,9 +111,9 @@ impl Fleet {
     pub(super) fn pass_trial(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.trial = None;
         if let (Some(_), Some(first)) = (self.fallback.take(), self.candidate.take()) {
-            std::mem::swap(&mut self.positions[0], &mut self.twin);
+            std::mem::swap(&mut self.positions[0], &mut self.canary);
             (self.renewed[0], self.turn) = (Some(first), Some((0, first)));
-            self.twin.leave(now, out);
+            self.canary.leave(now, out);
         }
     }
 
@@ -123,12 +123,12 @@ impl Fleet {
         if let Some(trial) = &mut self.trial {
             trial.old = Old::Servers;
         }
-        self.twin.leave(now, out);
+        self.canary.leave(now, out);
         self.wake_for_version(now);
         self.renew_positions(now, out);
         // The verdict on the new version stays as it is.
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.obstacle = first.and(self.twin.obstacle).filter(|_| !position.is_asleep);
+            position.obstacle = first.and(self.canary.obstacle).filter(|_| !position.is_asleep);
         }
         self.go_on_renewing(now, out);
     }
@@ -136,7 +136,7 @@ impl Fleet {
     /// The first server of the latest version in the position of this one, if this one has that version.
     pub(super) fn renewed_as(&self, id: ServerId) -> Option<ServerId> {
         let first = *self.renewed.get(self.index_of(id))?;
-        let first = if self.twin.owns(id) { self.candidate } else { first };
+        let first = if self.canary.owns(id) { self.candidate } else { first };
         first.filter(|first| id >= *first)
     }
 
@@ -144,7 +144,7 @@ impl Fleet {
     pub(super) fn renewed_positions(&self) -> impl Iterator<Item = &Position> {
         let all = self.positions.iter().zip(&self.renewed);
         let renewed = all.filter_map(|(position, first)| first.and(Some(position)));
-        renewed.chain(self.fallback.map(|_| &self.twin))
+        renewed.chain(self.fallback.map(|_| &self.canary))
     }
 
     /// The positions in which a server of an older version gets the Hits.
@@ -159,7 +159,7 @@ impl Fleet {
 
     /// Whether this server is tried while the old template serves, so that no Hit depends on it.
     pub fn has_fallback(&self, id: ServerId) -> bool {
-        self.fallback.is_some() && self.twin.owns(id)
+        self.fallback.is_some() && self.canary.owns(id)
     }
 
     /// If a server takes Hits, or has done so and sleeps, the fleet no longer gives up. Returns whether that is so.
@@ -199,7 +199,7 @@ impl Fleet {
         }
         self.judge();
         let trial = self.trial.filter(|trial| trial.old != Old::Gone);
-        self.twin.follow_trial(now, self.candidate.zip(trial), out);
+        self.canary.follow_trial(now, self.candidate.zip(trial), out);
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
             position.follow_trial(now, first.zip(trial), out);
         }

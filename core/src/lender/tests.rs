@@ -445,7 +445,7 @@ impl State {
         }
         self.slot = if end.goes_on() {
             Slot::Forwards
-        } else if end.has_page_left() {
+        } else if end.has_caller_left() {
             (self.is_shut, self.is_line_shut) = (true, true);
             Slot::Waits
         } else {

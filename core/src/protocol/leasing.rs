@@ -65,7 +65,7 @@ pub struct Open {
     pub tell: bool,
     /// The Hit ends with this process, if it runs on the slot's host.
     #[cbor(n(12), decode_with = "fields::optional")]
-    pub process: Option<Process>,
+    pub process: Option<ProcessIdentity>,
     /// The pool.
     #[cbor(n(13), decode_with = "fields::name")]
     pub pool: String,
@@ -146,7 +146,7 @@ pub struct Open {
 
 /// Identifies a process, even if its number is used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Process {
+pub struct ProcessIdentity {
     /// Process id.
     #[n(0)]
     pub pid: u32,

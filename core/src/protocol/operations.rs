@@ -14,7 +14,7 @@ pub struct Manage {
     pub nonce: u64,
     /// What to do.
     #[n(1)]
-    pub order: Order,
+    pub order: OperatorOrder,
     /// Random number of the command. A process reloads once for each number.
     #[n(2)]
     pub id: u64,
@@ -41,7 +41,7 @@ pub struct Manage {
 
 wire_enum! {
     /// The order of an operator.
-    pub enum Order {
+    pub enum OperatorOrder {
         /// Broker, workers and listeners read the layout again.
         Reload = 1,
         /// The host takes no new Hits.

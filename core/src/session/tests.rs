@@ -412,7 +412,7 @@ fn ack(attach: Attach, ack: AckPoint) -> Data {
 }
 
 #[test]
-fn a_held_page_joins_the_queue_with_its_first_open() {
+fn a_held_caller_joins_the_queue_with_its_first_open() {
     let hosts = Hosts {
         here: "alpha".to_owned(),
         others: vec!["beta".to_owned()],

@@ -749,7 +749,7 @@ fn a_slot_confirms_the_newest_broker_and_declines_leases_of_earlier_ones() {
     assert_eq!(bench.done(), ["CLOSED (Done)", "DECLINED (StaleTerm)"]);
 }
 
-const OPENER: Process = Process {
+const OPENER: ProcessIdentity = ProcessIdentity {
     pid: 7,
     namespace: 1,
     start_ticks: 9,
@@ -891,7 +891,7 @@ fn a_server_that_speaks_first_waits_for_the_connection_of_its_client() {
         bench.receive(Message::Open(Open {
             server_speaks_first: true,
             tell: is_passed,
-            process: Some(Process {
+            process: Some(ProcessIdentity {
                 pid: 7,
                 start_ticks: 1,
                 namespace: 1,

@@ -48,8 +48,8 @@ pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
         b"{\"piece\":",
         b"{\"note\":",
     ];
-    let is_page = is_call(line) && starts.iter().any(|start| reply.bytes.starts_with(start));
-    (record.over.is_some() && is_page && !is_closed).then(|| Body {
+    let is_method_call = is_call(line) && starts.iter().any(|start| reply.bytes.starts_with(start));
+    (record.over.is_some() && is_method_call && !is_closed).then(|| Body {
         bytes: b"{\"do\":\"close\"}\n".to_vec(),
         ..Body::default()
     })

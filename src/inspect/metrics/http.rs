@@ -18,7 +18,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// A page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Page {
+pub(super) enum HttpEndpoint {
     /// `/metrics`.
     Metrics,
     /// `/healthz`, or `/healthz?pool=NAME`.
@@ -28,7 +28,7 @@ pub(super) enum Page {
 /// A request for a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Request {
-    pub(super) page: Page,
+    pub(super) endpoint: HttpEndpoint,
     /// Whether the client wants the head of the reply only.
     is_head: bool,
 }
@@ -56,10 +56,10 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
     let path = request.path.unwrap_or_default();
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let pools: Vec<&str> = query.split('&').filter_map(|part| part.strip_prefix("pool=")).collect();
-    let page = match (path, &pools[..]) {
-        ("/metrics", _) => Page::Metrics,
-        ("/healthz", []) if !query.split('&').any(is_like_pool) => Page::Health(None),
-        ("/healthz", [pool]) if is_name(pool) => Page::Health(Some((*pool).to_owned())),
+    let endpoint = match (path, &pools[..]) {
+        ("/metrics", _) => HttpEndpoint::Metrics,
+        ("/healthz", []) if !query.split('&').any(is_like_pool) => HttpEndpoint::Health(None),
+        ("/healthz", [pool]) if is_name(pool) => HttpEndpoint::Health(Some((*pool).to_owned())),
         ("/healthz", _) => {
             let text = "cannot check this pool: it is not the name of one pool; ask for /healthz?pool=NAME";
             return Some(Err(refusal("400 Bad Request", "", text)));
@@ -70,8 +70,14 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
         }
     };
     Some(match request.method {
-        Some("GET") => Ok(Request { page, is_head: false }),
-        Some("HEAD") => Ok(Request { page, is_head: true }),
+        Some("GET") => Ok(Request {
+            endpoint,
+            is_head: false,
+        }),
+        Some("HEAD") => Ok(Request {
+            endpoint,
+            is_head: true,
+        }),
         _ => Err(refusal("405 Method Not Allowed", "Allow: GET, HEAD\r\n", "use GET")),
     })
 }
@@ -136,16 +142,22 @@ mod tests {
     }
 
     #[test]
-    fn there_are_two_pages_to_get() {
-        let page = |request: &str| read(request.as_bytes()).map(|read| read.map(|request| request.page));
+    fn there_are_two_endpoints_to_get() {
+        let endpoint = |request: &str| read(request.as_bytes()).map(|read| read.map(|request| request.endpoint));
         assert_eq!(
-            page("GET /metrics?x=1 HTTP/1.1\r\nHost: a\r\n\r\n"),
-            Some(Ok(Page::Metrics))
+            endpoint("GET /metrics?x=1 HTTP/1.1\r\nHost: a\r\n\r\n"),
+            Some(Ok(HttpEndpoint::Metrics))
         );
-        assert_eq!(page("HEAD /healthz HTTP/1.0\r\n\r\n"), Some(Ok(Page::Health(None))));
-        assert_eq!(page("GET /healthz?t=7 HTTP/1.0\r\n\r\n"), Some(Ok(Page::Health(None))));
-        let web = Page::Health(Some("web".to_owned()));
-        assert_eq!(page("GET /healthz?x=1&pool=web HTTP/1.0\r\n\r\n"), Some(Ok(web)));
+        assert_eq!(
+            endpoint("HEAD /healthz HTTP/1.0\r\n\r\n"),
+            Some(Ok(HttpEndpoint::Health(None)))
+        );
+        assert_eq!(
+            endpoint("GET /healthz?t=7 HTTP/1.0\r\n\r\n"),
+            Some(Ok(HttpEndpoint::Health(None)))
+        );
+        let web = HttpEndpoint::Health(Some("web".to_owned()));
+        assert_eq!(endpoint("GET /healthz?x=1&pool=web HTTP/1.0\r\n\r\n"), Some(Ok(web)));
         for query in [
             "pool=",
             "pool=a&pool=b",

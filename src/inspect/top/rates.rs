@@ -11,13 +11,13 @@ use zhit_core::protocol::{Moment, WorkerId};
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// Host, number and process id of a worker.
-type Process = (String, WorkerId, u32);
+type WorkerKey = (String, WorkerId, u32);
 
 /// The totals of each worker in the last seconds.
 #[derive(Debug, Default)]
-pub(super) struct Rates(BTreeMap<Process, VecDeque<(Moment, Work)>>);
+pub(super) struct Rates(BTreeMap<WorkerKey, VecDeque<(Moment, Work)>>);
 
-fn process(host: &str, worker: &PongWorker) -> Process {
+fn process(host: &str, worker: &PongWorker) -> WorkerKey {
     (host.to_owned(), worker.worker, worker.pid)
 }
 

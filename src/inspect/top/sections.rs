@@ -28,7 +28,7 @@ const POOL_COLUMN: usize = 1;
 
 /// The order of the rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum SortOrder {
     /// Problems, full pools and long times first.
     #[default]
     Load,
@@ -57,7 +57,7 @@ pub(super) struct Section {
 
 /// All tables, with the rows that contain the `text`, in any case. If this is the name of a pool or host, the numbers are
 /// about this pool or host alone.
-pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] {
+pub(super) fn sections(facts: &Facts, order: SortOrder, text: &str) -> [Section; 4] {
     let filter = Filter::new(text, facts);
     let unknown = |empty: &str| facts.refusal.clone().unwrap_or_else(|| empty.to_owned());
     let mut all = [
@@ -107,9 +107,9 @@ pub(super) fn sections(facts: &Facts, order: Order, text: &str) -> [Section; 4] 
             section.remove(FAILED);
         }
         match order {
-            Order::Load => {}
-            Order::Time => section.rows.sort_by_key(|row| Reverse(row.times)),
-            Order::Name => section.rows.sort_by(|one, other| one.name.cmp(&other.name)),
+            SortOrder::Load => {}
+            SortOrder::Time => section.rows.sort_by_key(|row| Reverse(row.times)),
+            SortOrder::Name => section.rows.sort_by(|one, other| one.name.cmp(&other.name)),
         }
         if !text.is_empty() {
             section.empty = format!("nothing here matches {text}");

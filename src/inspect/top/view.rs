@@ -5,7 +5,7 @@ use zhit_core::text::human::count;
 
 use super::facts::Facts;
 use super::filter::Filter;
-use super::sections::{Order, Section, sections};
+use super::sections::{Section, SortOrder, sections};
 use crate::term::{Cell, Paint, Piece, Screen, Table, fit, pad, paragraph, share, shell, wrap};
 
 /// From this width on, there is room for the ids of Hits.
@@ -26,7 +26,7 @@ const FILTER_MAX: usize = 40;
 /// What the user has chosen by keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Choices {
-    order: Order,
+    order: SortOrder,
     filter: String,
     /// Whether the user types the filter.
     is_typing: bool,
@@ -60,9 +60,9 @@ impl Choices {
             KeyCode::Char('/') => self.is_typing = true,
             KeyCode::Char('s') => {
                 self.order = match self.order {
-                    Order::Load => Order::Time,
-                    Order::Time => Order::Name,
-                    Order::Name => Order::Load,
+                    SortOrder::Load => SortOrder::Time,
+                    SortOrder::Time => SortOrder::Name,
+                    SortOrder::Name => SortOrder::Load,
                 }
             }
             _ => {}
@@ -76,9 +76,9 @@ impl Choices {
             return format!("filter: {}_   Enter: keep it   Esc: remove it", self.filter);
         }
         let order = match self.order {
-            Order::Load => "by load",
-            Order::Time => "by time",
-            Order::Name => "by name",
+            SortOrder::Load => "by load",
+            SortOrder::Time => "by time",
+            SortOrder::Name => "by name",
         };
         let filter = if self.filter.is_empty() {
             "/ filter".to_owned()

@@ -33,7 +33,7 @@ use zhit_core::slot::Reply;
 use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Circumstances, Reason};
-use super::process::Process;
+use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler, TurnResult};
 use super::sent::SentRequest;
 use crate::layout::{Ends, Handler, Lifecycle};
@@ -49,7 +49,7 @@ const BROKEN_FRAMING: u8 = 76;
 
 /// A co-process.
 pub struct Coprocess {
-    process: Process,
+    process: HandlerProcess,
     /// Start time in clock ticks since boot; 0 if unknown.
     pub started_at: u64,
     framing: Ends,
@@ -140,7 +140,7 @@ impl Coprocess {
             timeout: None,
             ..context.clone()
         };
-        let mut process = Process::start(handler, &context, now)?;
+        let mut process = HandlerProcess::start(handler, &context, now)?;
         hidden.write(&mut process);
         // A process that was started for its Hit writes its start time itself. For others, read it now, because a client waits later.
         let started_at = match context.hit {

@@ -47,7 +47,7 @@ const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write prog
 const SHELL: &str = "/bin/sh";
 
 /// A process with its pipes.
-pub struct Process {
+pub struct HandlerProcess {
     pub(super) name: String,
     leader: Leader,
     guard: Option<Arc<Guard>>,
@@ -86,7 +86,7 @@ struct Stopping {
     give_up_at: Option<Moment>,
 }
 
-impl Process {
+impl HandlerProcess {
     /// Starts the program of `handler`, or returns the reason why that fails.
     pub(super) fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
         let mut command = command_of(handler)?;
@@ -370,7 +370,7 @@ impl Process {
     }
 }
 
-impl RunningHandler for Process {
+impl RunningHandler for HandlerProcess {
     fn wants_input(&self) -> bool {
         self.stdin.wants_more()
     }

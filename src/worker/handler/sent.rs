@@ -8,7 +8,7 @@ use zhit_core::slot::Reply;
 use zhit_core::text::Choice as _;
 
 use super::framing::{self, Decoded, Decoder};
-use super::process::Process;
+use super::process::HandlerProcess;
 use super::scanner::Scanner;
 use crate::layout::{AnyFraming, Ends, Marks};
 use crate::os::random_key;
@@ -86,7 +86,7 @@ impl SentRequest {
     }
 
     /// Writes the request if the process is done with the previous one. Returns whether this call wrote it.
-    pub(super) fn write(&mut self, process: &mut Process) -> bool {
+    pub(super) fn write(&mut self, process: &mut HandlerProcess) -> bool {
         if process.has_unread() || !process.stdin.wants_more() || process.is_stopping() {
             return false;
         }
@@ -102,7 +102,7 @@ impl SentRequest {
     }
 
     /// Whether output can be the reply, because the process has read a part of the request.
-    pub(super) fn was_read_by(&self, process: &Process) -> bool {
+    pub(super) fn was_read_by(&self, process: &HandlerProcess) -> bool {
         let has_read = || process.stdin.unread().is_none_or(|unread| unread < self.frame_bytes);
         self.has_begun || (self.unwritten.is_none() && has_read())
     }
@@ -128,7 +128,7 @@ impl SentRequest {
     }
 
     /// Explains why the process may be waiting for more input instead of replying; `None`: it is not.
-    pub(super) fn hint(&self, process: &Process) -> Option<String> {
+    pub(super) fn hint(&self, process: &HandlerProcess) -> Option<String> {
         if !process.waits_for_input() {
             return None;
         }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::NEWLINE_HINT;
 
-use super::process::Process;
+use super::process::HandlerProcess;
 use super::running::{RunningHandler, TurnResult};
 
 /// The process of one request.
 pub(super) struct SingleRequest {
-    process: Process,
+    process: HandlerProcess,
     adds_newline: bool,
     /// The last byte of the request so far.
     last_byte: Option<u8>,
@@ -22,7 +22,7 @@ pub(super) struct SingleRequest {
 }
 
 impl SingleRequest {
-    pub(super) const fn new(process: Process, adds_newline: bool) -> Self {
+    pub(super) const fn new(process: HandlerProcess, adds_newline: bool) -> Self {
         Self {
             process,
             adds_newline,

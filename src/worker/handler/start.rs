@@ -3,7 +3,7 @@
 use zhit_core::protocol::Moment;
 
 use super::builtin::BuiltinRun;
-use super::process::Process;
+use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler};
 use super::single::SingleRequest;
 use crate::layout::Handler;
@@ -15,7 +15,7 @@ pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Bo
     if let Handler::Builtin(builtin) = handler {
         return Box::new(BuiltinRun::start(*builtin, context, now));
     }
-    match Process::start(handler, context, now) {
+    match HandlerProcess::start(handler, context, now) {
         Ok(process) => Box::new(SingleRequest::new(process, context.adds_newline)),
         Err(note) => not_started(note),
     }

@@ -19,7 +19,7 @@ use zhit_core::protocol::message::Waiting;
 use zhit_core::text::one_line;
 
 use self::line::Line;
-pub(super) use self::line::{Client, Event, Process, Request};
+pub(super) use self::line::{Client, ClientProcess, Event, Request};
 use self::target::Target;
 use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};
@@ -66,7 +66,7 @@ pub(in crate::worker) struct AccessLog {
     /// Number of entries for which the queue had no room.
     missing: Arc<AtomicU64>,
     /// Clients' processes, and when they were read.
-    processes: Mutex<HashMap<u32, (Moment, Process)>>,
+    processes: Mutex<HashMap<u32, (Moment, ClientProcess)>>,
 }
 
 impl AccessLog {
@@ -149,15 +149,15 @@ impl AccessLog {
     }
 
     /// The program and the user of a process.
-    pub(in crate::worker) fn process(&self, now: Moment, pid: u32) -> Process {
+    pub(in crate::worker) fn process(&self, now: Moment, pid: u32) -> ClientProcess {
         if pid == 0 {
-            return Process::default();
+            return ClientProcess::default();
         }
         let mut processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, known)) = processes.get(&pid).filter(|(at, _)| now.since(*at) < PROCESS_MAX_AGE) {
             return known.clone();
         }
-        let process = Process {
+        let process = ClientProcess {
             program: program_name(pid).into(),
             uid: user_of(pid),
         };

@@ -11,7 +11,7 @@ use zhit_core::protocol::{HitId, Moment, SlotId, Status};
 use zhit_core::slot::{End, Hit, Next};
 use zhit_core::text::one_line;
 
-use super::access_log::{Client, Event, Process, Request};
+use super::access_log::{Client, ClientProcess, Event, Request};
 use super::journals::Journals;
 use super::tape::Tape;
 use crate::os::{clock, flood};
@@ -60,7 +60,7 @@ pub(in crate::worker) struct Journal {
     /// Whether a handler runs a request.
     is_running: bool,
     /// Why the Hit has ended for its page during a request. The line of that request comes first.
-    page_reason: String,
+    caller_reason: String,
 }
 
 impl Journal {
@@ -85,7 +85,7 @@ impl Journal {
             unanswered: None,
             logged: Logged::Nothing,
             is_running: false,
-            page_reason: String::new(),
+            caller_reason: String::new(),
             journals: Arc::clone(journals),
         }
     }
@@ -113,7 +113,7 @@ impl Journal {
             trace: hit.lease().trace,
             origin: hit.origin().to_owned(),
             pid: client.pid,
-            process: Process {
+            process: ClientProcess {
                 uid: client.uid.or(process.uid),
                 ..process
             },
@@ -298,9 +298,9 @@ impl Journal {
     }
 
     /// The Hit is over for its page, for this reason; empty: the page has ended it. The handler may still run.
-    pub(in crate::worker) fn on_page_end(&mut self, why: &str) {
+    pub(in crate::worker) fn on_caller_end(&mut self, why: &str) {
         if self.is_running {
-            return why.clone_into(&mut self.page_reason);
+            return why.clone_into(&mut self.caller_reason);
         }
         let event = match (self.unanswered.take(), self.logged, why) {
             (Some((at, mut request)), ..) => {
@@ -326,9 +326,9 @@ impl Journal {
 
     /// The Hit has ended for this reason; empty: its client has ended it.
     pub(in crate::worker) fn end(mut self, why: &str) {
-        let page_reason = std::mem::take(&mut self.page_reason);
+        let caller_reason = std::mem::take(&mut self.caller_reason);
         self.is_running = false;
-        self.on_page_end(if page_reason.is_empty() { why } else { &page_reason });
+        self.on_caller_end(if caller_reason.is_empty() { why } else { &caller_reason });
     }
 
     /// Adds an entry to the access log.

@@ -37,7 +37,7 @@ use zhit_core::protocol::message::Processes;
 
 use self::preload::Templates;
 use self::probes::Prober;
-use self::process::{Process, StartError};
+use self::process::{StartError, SupervisedProcess};
 use self::start_output::StartOutput;
 use self::starting::Launcher;
 use self::unended::UnendedConnections;
@@ -298,7 +298,7 @@ impl Supervisor {
         }
     }
 
-    fn end_process(&mut self, id: ServerId, end: fn(&mut Process, &Servers)) {
+    fn end_process(&mut self, id: ServerId, end: fn(&mut SupervisedProcess, &Servers)) {
         let Some(process) = self.watched.get_mut(&id).and_then(Watched::process_mut) else {
             return;
         };
@@ -309,7 +309,7 @@ impl Supervisor {
         }
     }
 
-    fn process(&self, id: ServerId) -> Option<&Process> {
+    fn process(&self, id: ServerId) -> Option<&SupervisedProcess> {
         self.watched.get(&id)?.process()
     }
 

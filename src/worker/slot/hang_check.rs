@@ -62,12 +62,12 @@ impl HangCheck {
 
     /// Checks a server that has the connection of a page. Returns whether it hangs.
     pub(super) fn of_loan(&mut self, now: Moment, loan: &Loan) -> bool {
-        let request = loan.page.request();
+        let request = loan.lent.request();
         let is_new = self.lent_request.replace(request) != Some(request);
         let state = loan.state();
         let state = self
             .stall
-            .update(now, state, loan.page.progress(), is_new || state == WorkState::Held);
+            .update(now, state, loan.lent.progress(), is_new || state == WorkState::Held);
         self.finish(now, state)
     }
 

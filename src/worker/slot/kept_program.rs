@@ -8,7 +8,7 @@ use zhit_core::protocol::{Moment, SlotId, Status};
 
 use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
 use crate::worker::options::{EXITING_PROGRAMS_MAX, WorkerOptions};
-use crate::worker::shared::{Order, Worker};
+use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// The kept program, if there is one, and its predecessors that are still exiting.
 pub(super) struct KeptProgram {
@@ -97,7 +97,7 @@ impl KeptProgram {
 
     fn circumstances(&self, options: &Arc<WorkerOptions>) -> Circumstances {
         Circumstances {
-            is_exiting: self.worker.has_order(Order::Drain),
+            is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.
             is_outdated: !Arc::ptr_eq(options, &self.worker.latest_options()),
             is_crowded: self.exiting.len() >= EXITING_PROGRAMS_MAX,

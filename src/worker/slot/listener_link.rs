@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zhit_core::protocol::message::{ClosedReason, Opened, Process, Released};
+use zhit_core::protocol::message::{ClosedReason, Opened, ProcessIdentity, Released};
 use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::{Offering, Slot};
 
@@ -59,7 +59,7 @@ impl ListenerLink {
     }
 
     /// Forgets the last process, and returns it if it has opened the next Hit, too.
-    pub(super) fn take_if_it_is(&mut self, opener: &Process) -> Option<WatchedProcess> {
+    pub(super) fn take_if_it_is(&mut self, opener: &ProcessIdentity) -> Option<WatchedProcess> {
         self.process
             .take()
             .filter(|known| known.is(opener.pid, opener.start_ticks))

@@ -10,7 +10,7 @@ use tracing::warn;
 use zhit_core::protocol::message::{Channel, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
-use zhit_core::slot::page::Reserved;
+use zhit_core::slot::connection::Reserved;
 use zhit_core::slot::{Action, End, Hit, Next};
 use zhit_core::state::Step;
 
@@ -31,7 +31,7 @@ use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
-use crate::worker::shared::{Order, Worker};
+use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
 const LAST_GRACE: Duration = Duration::from_millis(500);
@@ -359,7 +359,7 @@ impl Runner {
     pub(super) fn abandon(&mut self) {
         let now = clock::now();
         let kill_at = *self.abandoned_at.get_or_insert(now) + LAST_GRACE;
-        let is_kill = self.worker.has_order(Order::Kill);
+        let is_kill = self.worker.has_order(ShutdownOrder::Kill);
         let grace = if is_kill { Duration::ZERO } else { kill_at.since(now) };
         self.factory.abandon(now, grace);
         if is_kill && let HitHandler::Server(connection) = &mut self.handler {
@@ -373,7 +373,7 @@ impl Runner {
     /// be moved, or if a batch of replies is due.
     pub(super) fn turn(&mut self, hit: &mut Hit, out: &mut Vec<Action>) -> Option<usize> {
         self.remains
-            .turn(clock::now(), self.worker.has_order(Order::Abandon), hit);
+            .turn(clock::now(), self.worker.has_order(ShutdownOrder::Abandon), hit);
         if !hit.is_running_for_client() && self.handler.server().is_some_and(ServerConnection::is_cancel_due) {
             // The rest of the cancelled request will not arrive any more.
             self.stop(false);
@@ -555,7 +555,7 @@ impl Runner {
             state.idle_ms = None;
         }
         if let Some(loan) = loan {
-            loan.page.describe(now, loan.state(), state);
+            loan.lent.describe(now, loan.state(), state);
         }
     }
 

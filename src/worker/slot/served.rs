@@ -90,7 +90,7 @@ impl Served {
             let text = served.cut(now, why, returned.end.cause == Cause::Damage);
             warn!(slot = %hit.as_opened().slot, hit = %hit.key().id(), "{text}");
         }
-        if returned.end.has_page_left() {
+        if returned.end.has_caller_left() {
             served.on_hangup(now);
         }
         served

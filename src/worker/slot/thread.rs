@@ -8,24 +8,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use tracing::debug;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
-use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe, Process, Register};
+use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe, ProcessIdentity, Register};
 use zhit_core::protocol::{Message, Moment, Peer};
-use zhit_core::slot::page::{Page, Reserved, TakeBack};
+use zhit_core::slot::connection::{CallerConnection, Reserved, TakeBack};
 use zhit_core::slot::{Action, End, Hit, Next, Offering, Slot};
 use zhit_core::state::Step;
 
 use super::broker_link::BrokerLink;
+use super::caller_io::{CallerIo, client_of};
 use super::direct::DirectSockets;
 use super::leaving::LeavingClients;
 use super::listener_link::ListenerLink;
-use super::page_io::{PageIo, client_of};
 use super::runner::Runner;
 use super::served::Served;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
 use crate::os::{Waker, WatchedProcess, clock, has_ended, program_name, user_name, user_of};
 use crate::sockets::pump::{self, Pumping};
 use crate::worker::journal::HitClient;
-use crate::worker::shared::{Order, Worker};
+use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// Most bytes that one turn of the loop takes from a handler before it reads messages again (rule A1).
 const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;
@@ -46,7 +46,7 @@ struct Sources {
     /// The socket at which the connections of pages arrive.
     inbox: Option<Key>,
     /// The connection of a served page.
-    page: Option<Key>,
+    caller: Option<Key>,
     waker: Key,
     opener: Option<Key>,
     /// A connection in the inbox waits for a free descriptor. No event tells when there is one.
@@ -69,8 +69,8 @@ pub(in crate::worker) struct SlotThread {
     slot: Slot,
     /// What the state machines have asked for, and is not done yet.
     actions: Vec<Action>,
-    page: Page<PageIo>,
-    io: PageIo,
+    connection: CallerConnection<CallerIo>,
+    io: CallerIo,
     broker: BrokerLink,
     direct: DirectSockets,
     /// The process that opened the Hit, until the Hit ends or the connection of its page arrives.
@@ -93,8 +93,8 @@ impl SlotThread {
         let timing = worker.options.timing;
         Ok(Self {
             actions: Vec::new(),
-            page: Page::None,
-            io: PageIo {
+            connection: CallerConnection::None,
+            io: CallerIo {
                 runner: Runner::new(Arc::clone(&worker), me.slot),
                 listener: ListenerLink::beside(&socket),
                 leaving: LeavingClients::default(),
@@ -126,19 +126,19 @@ impl SlotThread {
             if let Some(open) = self.waiting_open.take() {
                 self.on_open(open)?;
             }
-            self.connect_page()?;
+            self.connect_caller()?;
             // If the loan ends, this thread may have to serve the page, so the loan comes before the page.
             self.turn_loan(None)?;
             // A request travels from the page through the state machine to the handler.
-            self.turn_page()?;
+            self.turn_caller()?;
             self.turn_handler()?;
             // The handler's turn may have shown that no server works. A page must return to its listener before the Hit ends, because
             // the listener forgets a Hit that has ended. Then the handler's second turn ends the Hit as not begun (rule O3).
-            if self.page.move_if_stranded(&mut self.slot, &mut self.io) {
+            if self.connection.move_if_stranded(&mut self.slot, &mut self.io) {
                 self.turn_handler()?;
             }
             // The reply, or the end of the Hit, travels back to the page in the same turn.
-            self.turn_page()?;
+            self.turn_caller()?;
             // Judge silence only now. The steps above have counted the signs of life of handler, page and loan.
             self.check_hang(false);
             self.act(Slot::on_tick)?;
@@ -173,15 +173,15 @@ impl SlotThread {
         if self.broker.turn(now, &self.worker, can_serve)? {
             self.slot.register_again(now);
         }
-        if self.worker.has_order(Order::Drain) {
+        if self.worker.has_order(ShutdownOrder::Drain) {
             self.withdraw_offer()?;
             self.act(Slot::drain)?;
         }
-        if self.worker.has_order(Order::Abandon) {
-            self.page
+        if self.worker.has_order(ShutdownOrder::Abandon) {
+            self.connection
                 .on_worker_exit(now, &mut self.slot, &mut self.io, &mut self.actions);
             self.perform()?;
-            self.turn_page()?;
+            self.turn_caller()?;
             self.act(Slot::abandon)?;
             self.io.runner.abandon();
         }
@@ -211,7 +211,7 @@ impl SlotThread {
             Membership::LeftUntil(until) => until,
         };
         self.membership = Membership::LeftUntil(until);
-        self.io.leaving.is_empty() || now >= until || self.worker.has_order(Order::Abandon)
+        self.io.leaving.is_empty() || now >= until || self.worker.has_order(ShutdownOrder::Abandon)
     }
 
     // The actions.
@@ -242,14 +242,14 @@ impl SlotThread {
                         }
                     }
                     Action::Retire => {
-                        if let Some(loan) = self.page.take_loan() {
+                        if let Some(loan) = self.connection.take_loan() {
                             self.io.drop_loan(loan);
                         }
                         self.io.runner.retire();
                     }
                     Action::Watch(process) => self.watch(process)?,
                     Action::TurnAway => {
-                        self.connect_page()?;
+                        self.connect_caller()?;
                         self.renew_inbox()?;
                     }
                 }
@@ -267,7 +267,7 @@ impl SlotThread {
 
     fn send_direct(&mut self, peer: Peer, message: Message) -> Result<(), NetError> {
         if peer == Peer::SAME_THREAD {
-            if let Some(served) = self.page.served_mut() {
+            if let Some(served) = self.connection.served_mut() {
                 served.on_message(clock::now(), message);
             }
         } else if !self.direct.send(peer, &message)?
@@ -292,7 +292,7 @@ impl SlotThread {
             Step::Ended(_) => self.io.listener.remember(self.opener.take()),
             _ => {}
         }
-        match (self.io.runner.record(step), self.page.served_mut()) {
+        match (self.io.runner.record(step), self.connection.served_mut()) {
             // The page gets the reason in its next turn.
             (Some(journal), Some(served)) if served.journal.is_none() => served.journal = Some(journal),
             (Some(journal), _) => journal.end(self.slot.why_ended()),
@@ -302,7 +302,7 @@ impl SlotThread {
 
     fn start(&mut self, seq: u64, timeout: Option<Duration>) {
         let Some(hit) = self.slot.hit() else { return };
-        if self.page.served_mut().is_none_or(Served::begin) {
+        if self.connection.served_mut().is_none_or(Served::begin) {
             self.io.runner.start(hit, seq, timeout);
         } else {
             let next = Next::Nothing("another process has read the request".to_owned());
@@ -312,7 +312,7 @@ impl SlotThread {
 
     /// Watches the process that opened the Hit, to notice its end at once. This is impossible for processes on other
     /// hosts or in other containers; then only the client's silence ends the Hit.
-    fn watch(&mut self, process: Process) -> Result<(), NetError> {
+    fn watch(&mut self, process: ProcessIdentity) -> Result<(), NetError> {
         self.opener = self
             .io
             .listener
@@ -332,7 +332,7 @@ impl SlotThread {
         // A listener may have passed a connection before it exited.
         self.take_connections()?;
         if !self.direct.is_inbox_stuck() {
-            self.page.on_opener_ended(&mut self.slot, &mut self.actions);
+            self.connection.on_opener_ended(&mut self.slot, &mut self.actions);
         }
         Ok(())
     }
@@ -358,7 +358,7 @@ impl SlotThread {
 
     fn check_hang(&mut self, at_once: bool) {
         if let Some(hit) = self.slot.hit() {
-            let loan = self.page.loan().map(|(loan, _)| loan);
+            let loan = self.connection.loan().map(|(loan, _)| loan);
             self.io.runner.check_hang(at_once, hit, loan, &mut self.actions);
         }
     }
@@ -380,7 +380,7 @@ impl SlotThread {
         let Some(connection) = self.direct.take_connection() else {
             return Ok(false);
         };
-        self.page.on_connection(
+        self.connection.on_connection(
             clock::now(),
             connection,
             &mut self.slot,
@@ -388,14 +388,14 @@ impl SlotThread {
             &mut self.actions,
         );
         self.perform()?;
-        self.connect_page()?;
+        self.connect_caller()?;
         Ok(true)
     }
 
     /// Gives a connection that has arrived to its server, as soon as the slot has one.
-    fn connect_page(&mut self) -> Result<(), NetError> {
+    fn connect_caller(&mut self) -> Result<(), NetError> {
         if self
-            .page
+            .connection
             .connect(clock::now(), &mut self.slot, &mut self.io, &mut self.actions)
         {
             // From now on, the connection shows whether the page lives. The opener is only the listener that accepted it.
@@ -409,28 +409,28 @@ impl SlotThread {
     /// Looks at the loan, if there is one.
     fn turn_loan(&mut self, take_back: Option<TakeBack<'_>>) -> Result<(), NetError> {
         if self
-            .page
+            .connection
             .turn_loan(clock::now(), take_back, &mut self.slot, &mut self.io, &mut self.actions)
         {
             self.act(Slot::flush)?;
-            if self.page.served().is_some_and(Served::has_begun) {
-                self.turn_page()?;
+            if self.connection.served().is_some_and(Served::has_begun) {
+                self.turn_caller()?;
             }
         }
         Ok(())
     }
 
     /// Carries messages between a served page and the slot's state machine until neither has more.
-    fn turn_page(&mut self) -> Result<(), NetError> {
-        while let Some(served) = self.page.served_mut() {
+    fn turn_caller(&mut self) -> Result<(), NetError> {
+        while let Some(served) = self.connection.served_mut() {
             let messages = served.turn(clock::now());
             let (is_over, is_silent) = (served.caller.is_over(), messages.is_empty());
             for message in messages {
                 self.act(|slot, now, out| slot.on_direct(now, Peer::SAME_THREAD, &message, out))?;
             }
-            if let Some(served) = self.page.release_if(|_| is_over) {
+            if let Some(served) = self.connection.release_if(|_| is_over) {
                 self.io.release(served);
-            } else if is_silent && !self.page.served_mut().is_some_and(Served::begin_with_part) {
+            } else if is_silent && !self.connection.served_mut().is_some_and(Served::begin_with_part) {
                 break;
             }
         }
@@ -463,11 +463,11 @@ impl SlotThread {
         if self.slot.hit().is_some_and(|hit| !hit.lease().origin.is_empty()) {
             return HitClient::default();
         }
-        match &self.page {
-            Page::Connecting((connection, _)) => client_of(connection.as_fd()),
-            Page::Served(served) => client_of(served.caller.as_fd()),
-            Page::Lent((loan, _)) => client_of(loan.page.connection().as_fd()),
-            Page::None => HitClient {
+        match &self.connection {
+            CallerConnection::Connecting((connection, _)) => client_of(connection.as_fd()),
+            CallerConnection::Served(served) => client_of(served.caller.as_fd()),
+            CallerConnection::Lent((loan, _)) => client_of(loan.lent.connection().as_fd()),
+            CallerConnection::None => HitClient {
                 pid: self.opener.as_ref().map_or(0, WatchedProcess::pid),
                 ..HitClient::default()
             },
@@ -546,7 +546,7 @@ impl SlotThread {
         };
         if is_new {
             self.io.listener.offering = Offering::No;
-        } else if self.page.is_none() {
+        } else if self.connection.is_none() {
             self.io.runner.cancel_reservation();
         }
         match reserved {
@@ -592,7 +592,7 @@ impl SlotThread {
         let mut state = self.slot.state(now, probe);
         self.io
             .runner
-            .describe(now, self.page.loan().map(|(loan, _)| loan), &mut state);
+            .describe(now, self.connection.loan().map(|(loan, _)| loan), &mut state);
         if self.slot.serving().is_some() {
             let client = self.client();
             state.client_pid = client.pid;
@@ -614,8 +614,8 @@ impl SlotThread {
         let deadlines = [
             self.io.runner.next_deadline(self.slot.hit().map(|hit| &*hit)),
             self.slot.next_deadline(),
-            self.page.served().and_then(Served::next_deadline),
-            self.page.loan().and_then(|(loan, _)| loan.next_deadline()),
+            self.connection.served().and_then(Served::next_deadline),
+            self.connection.loan().and_then(|(loan, _)| loan.next_deadline()),
             self.io.leaving.next_deadline(now),
             self.io.listener.next_deadline(),
         ];
@@ -631,7 +631,7 @@ impl SlotThread {
         let timeout = self.longest_wait(now);
         let (poll, sources) = self.register(now, pumping.is_some());
         let ready = poll.wait(Some(timeout))?;
-        self.note_input(&ready, sources.page);
+        self.note_input(&ready, sources.caller);
         self.end_pump(pumping, ready.is_empty());
         self.dispatch(&ready, &sources)
     }
@@ -640,24 +640,24 @@ impl SlotThread {
     fn register(&mut self, now: Moment, is_pumped: bool) -> (Poll<'_>, Sources) {
         let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let waits_for_room = self.io.listener.take_no_room();
-        let is_inbox_stuck = self.page.is_none() && self.direct.is_inbox_stuck();
+        let is_inbox_stuck = self.connection.is_none() && self.direct.is_inbox_stuck();
         let mut poll = Poll::new();
         if waits_for_room {
             self.io.listener.wait_for_room(&mut poll);
         }
         let broker = self.broker.link.watch(&mut poll, true);
         let router = self.direct.router().map(|router| poll.socket(router, Interest::READ));
-        let (mut inbox, mut page) = (None, None);
-        match &self.page {
-            Page::None => {
+        let (mut inbox, mut caller) = (None, None);
+        match &self.connection {
+            CallerConnection::None => {
                 let interest = Interest::READ.when(!is_inbox_stuck);
                 inbox = self.direct.inbox().map(|inbox| poll.fd(inbox, interest));
             }
-            Page::Served(served) if !is_pumped && !served.caller.has_left() => {
-                page = Some(poll.connection(&served.caller, served.interest()));
+            CallerConnection::Served(served) if !is_pumped && !served.caller.has_left() => {
+                caller = Some(poll.connection(&served.caller, served.interest()));
             }
-            Page::Lent((loan, _)) => loan.wait_for(&mut poll),
-            Page::Connecting(_) | Page::Served(_) => {}
+            CallerConnection::Lent((loan, _)) => loan.wait_for(&mut poll),
+            CallerConnection::Connecting(_) | CallerConnection::Served(_) => {}
         }
         self.io.leaving.wait_for(now, &mut poll);
         let waker = poll.fd(&self.waker, Interest::READ);
@@ -669,7 +669,7 @@ impl SlotThread {
             broker,
             router,
             inbox,
-            page,
+            caller,
             waker,
             opener,
             is_inbox_stuck,
@@ -679,19 +679,19 @@ impl SlotThread {
     }
 
     /// Saves the next turn a read from a socket that has nothing. After a timeout, or without a served page, it reads from both.
-    fn note_input(&mut self, ready: &Ready, page: Option<Key>) {
-        let (mut from_page, mut from_server) = (None, None);
-        if let Some(page) = page
+    fn note_input(&mut self, ready: &Ready, caller: Option<Key>) {
+        let (mut from_caller, mut from_server) = (None, None);
+        if let Some(caller) = caller
             && !ready.is_empty()
         {
-            let has_page_input = ready.readable(page) || ready.failed(page);
-            let is_only_page = has_page_input && ready.count() == 1;
-            from_page = Some(has_page_input);
+            let has_caller_input = ready.readable(caller) || ready.failed(caller);
+            let is_only_caller = has_caller_input && ready.count() == 1;
+            from_caller = Some(has_caller_input);
             // Any other event may be the server's. A needless read costs only time.
-            from_server = Some(!is_only_page);
+            from_server = Some(!is_only_caller);
         }
-        if let Some(served) = self.page.served_mut() {
-            served.caller.on_polled(from_page);
+        if let Some(served) = self.connection.served_mut() {
+            served.caller.on_polled(from_caller);
         }
         if let Some(server) = self.io.runner.server() {
             server.on_polled(from_server);
@@ -711,7 +711,7 @@ impl SlotThread {
         if self.broker.link.has_connected(ready, sources.broker) {
             self.slot.register_again(clock::now());
         }
-        if let (Some(served), Some(key)) = (self.page.served_mut(), sources.page) {
+        if let (Some(served), Some(key)) = (self.connection.served_mut(), sources.caller) {
             if ready.readable(key) {
                 served.begin();
             }
@@ -733,7 +733,7 @@ impl SlotThread {
         if sources.is_inbox_stuck || is_ready(sources.inbox) {
             self.take_connection()?;
             let is_only_event = ready.count() == 1 && !sources.is_inbox_stuck && !sources.waits_for_room;
-            if is_only_event && self.page.loan().is_some() {
+            if is_only_event && self.connection.loan().is_some() {
                 return Ok(Woken::OnlyToLend);
             }
         }
@@ -742,22 +742,24 @@ impl SlotThread {
 
     /// Lets the pump forward the bytes while this thread waits, if page and server are busy.
     fn start_pump(&mut self) -> Option<Pumping> {
-        let page = self.page.served()?.busy_stream()?;
+        let caller = self.connection.served()?.busy_stream()?;
         let server = self.io.runner.quiet_stream()?;
         self.slot.hit().filter(|hit| hit.is_quiet())?;
-        pump::start([page, server], &self.waker)
+        pump::start([caller, server], &self.waker)
     }
 
     /// The wait is over. Takes the connections back from the pump.
     fn end_pump(&mut self, pumping: Option<Pumping>, has_timed_out: bool) {
         let moved = pumping.map(Pumping::end);
-        let Some(served) = self.page.served_mut() else { return };
+        let Some(served) = self.connection.served_mut() else {
+            return;
+        };
         let Some(moved) = moved else {
             return served.on_waited(!has_timed_out);
         };
         served.on_waited(moved.at.is_some() && moved.unsent.iter().all(Bytes::is_empty));
-        if let (Some(at), [to_server, to_page]) = (moved.at, moved.unsent) {
-            served.caller.on_pumped(at, to_page);
+        if let (Some(at), [to_server, to_caller]) = (moved.at, moved.unsent) {
+            served.caller.on_pumped(at, to_caller);
             if let Some(server) = self.io.runner.server() {
                 server.on_pumped(Some(at).filter(|_| moved.bytes[1] > 0), to_server);
             }

@@ -12,7 +12,7 @@ use crate::os::clock;
 use crate::worker::handler::{Coprocess, RequestContext};
 use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
-use crate::worker::shared::{Order, Worker};
+use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// How often the warm co-processes are checked. A co-process that exits at once is replaced only this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -107,7 +107,9 @@ impl WarmPrograms {
     pub(super) fn replenish(&mut self, reused: usize) {
         let options = self.worker.latest_options();
         let warm = match options.handler {
-            Handler::Coprocess { warm: warm @ 1.., .. } if !self.worker.has_order(Order::Drain) => warm as usize,
+            Handler::Coprocess { warm: warm @ 1.., .. } if !self.worker.has_order(ShutdownOrder::Drain) => {
+                warm as usize
+            }
             _ => return self.clear(),
         };
         let now = clock::now();

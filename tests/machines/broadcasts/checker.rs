@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::{Coordinator, Phase};
-use zhit_core::broadcast::member::{Member, Verdict};
+use zhit_core::broadcast::member::{BroadcastVerdict, Member};
 use zhit_core::protocol::{Moment, Status, ids};
 
 use super::host::Host;
@@ -172,7 +172,7 @@ impl Checker {
         let host = host_index(member);
         let verdict = member.verdict.as_ref().expect("the worker has no result");
         let what = format!("{}: {verdict:?}", member.name());
-        if let Verdict::Unreachable(why) = verdict {
+        if let BroadcastVerdict::Unreachable(why) = verdict {
             let is_whole = member.id == ids::Member::default();
             return assert!(self.was_unreachable(host, why, is_whole), "{what}");
         }
@@ -185,19 +185,23 @@ impl Checker {
 
     fn check_worker_verdict(&self, worker: &Worker, member: &Member, what: &str) {
         match member.verdict.as_ref().expect("the worker has no result") {
-            Verdict::Failed(Status::Cancelled, _) => assert!(worker.is_cancelled && !worker.is_running(), "{what}"),
-            Verdict::Failed(Status::Deadline, _) | Verdict::Skipped => assert_eq!(worker.runs, 0, "{what}"),
+            BroadcastVerdict::Failed(Status::Cancelled, _) => {
+                assert!(worker.is_cancelled && !worker.is_running(), "{what}")
+            }
+            BroadcastVerdict::Failed(Status::Deadline, _) | BroadcastVerdict::Skipped => {
+                assert_eq!(worker.runs, 0, "{what}")
+            }
             // `user.rs` checks the reply.
-            Verdict::Ok | Verdict::Failed(..) => assert_eq!(worker.runs, 1, "{what}"),
-            Verdict::Dead(_) => assert!(!worker.alive && !worker.left, "{what}"),
-            Verdict::Left(_) => assert!(worker.left, "{what}"),
-            Verdict::Hung(_) => {
+            BroadcastVerdict::Ok | BroadcastVerdict::Failed(..) => assert_eq!(worker.runs, 1, "{what}"),
+            BroadcastVerdict::Dead(_) => assert!(!worker.alive && !worker.left, "{what}"),
+            BroadcastVerdict::Left(_) => assert!(worker.left, "{what}"),
+            BroadcastVerdict::Hung(_) => {
                 let stops = [worker.paused, worker.stopped];
                 let long = stops.iter().any(|stop| stop.was_long(self.clock.now));
                 assert!(long, "{what}, but the worker was not stopped for long");
             }
-            Verdict::Held(_) => panic!("{what}, but there is no debugger"),
-            Verdict::Unreachable(_) => {}
+            BroadcastVerdict::Held(_) => panic!("{what}, but there is no debugger"),
+            BroadcastVerdict::Unreachable(_) => {}
         }
     }
 

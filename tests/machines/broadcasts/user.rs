@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zhit_core::broadcast::Mode;
 use zhit_core::broadcast::coordinator::{Action, Config, Coordinator};
-use zhit_core::broadcast::member::Verdict;
+use zhit_core::broadcast::member::BroadcastVerdict;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::Channel;
 
@@ -70,8 +70,10 @@ impl User {
             if worker.stdout.has_overflowed {
                 let is_complete = read[0] == worker.written[0];
                 match &member.verdict {
-                    Some(Verdict::Failed(_, note)) if note.contains("dropped") => {}
-                    Some(Verdict::Ok | Verdict::Failed(..)) => assert!(is_complete, "B9: {name} hides a gap"),
+                    Some(BroadcastVerdict::Failed(_, note)) if note.contains("dropped") => {}
+                    Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..)) => {
+                        assert!(is_complete, "B9: {name} hides a gap")
+                    }
                     _ => {}
                 }
                 continue;
@@ -79,7 +81,10 @@ impl User {
             let channels = if config.mode == Mode::Stream { 2 } else { 1 };
             for (read, written) in read.iter().zip(&worker.written).take(channels) {
                 assert!(written.starts_with(read), "B8: {name} wrote something else");
-                let has_answered = matches!(member.verdict, Some(Verdict::Ok | Verdict::Failed(..)));
+                let has_answered = matches!(
+                    member.verdict,
+                    Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..))
+                );
                 assert!(
                     !has_answered || read == written,
                     "B8: the output of {name} is incomplete"

@@ -15,7 +15,7 @@ const GETS_A_CHANCE: &str = "Q6: a failing worker gets a chance to recover";
 
 pub(super) const GRACE: Duration = Duration::from_millis(1500);
 
-/// How long a page may wait beside a failing slot: the longest hold, and the time until the next WANT.
+/// How long a caller may wait beside a failing slot: the longest hold, and the time until the next WANT.
 const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(DELAY_MAX);
 
 /// When each host last got a Hit.
@@ -23,7 +23,7 @@ const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(DELAY_MAX);
 pub(super) struct Judge([Moment; HOSTS.len()]);
 
 impl Judge {
-    /// Judges one step. `waiting_since`: when the oldest page without a slot came.
+    /// Judges one step. `waiting_since`: when the oldest caller without a slot came.
     pub(super) fn turn(&mut self, world: &World, hosts: &[Host], waiting_since: Option<Moment>) -> Verdict {
         let now = world.now;
         let free_since = hosts.iter().filter_map(Host::idle_since).min();
@@ -38,7 +38,7 @@ impl Judge {
         for host in hosts.iter().filter(|host| host.is_failing(now)) {
             let since = waiting_since
                 .zip(host.unused_since())
-                .map(|(page, slot)| page.max(slot));
+                .map(|(caller, slot)| caller.max(slot));
             require(
                 since.is_none_or(|since| now.since(since) <= HOLD_MAX),
                 STAYS_IN_USE,
@@ -48,7 +48,7 @@ impl Judge {
         Ok(())
     }
 
-    /// The pages of the first host ask there first, and one of them comes in each interval.
+    /// The callers of the first host ask there first, and one of them comes in each interval.
     pub(super) fn check_chance(&self, now: Moment) -> Verdict {
         require(now.since(self.0[0]) <= GRACE + INTERVAL, GETS_A_CHANCE, || {
             format!("no Hit since {:?}", self.0[0])

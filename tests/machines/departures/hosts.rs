@@ -99,12 +99,12 @@ impl Host {
         self.broker.is_none()
     }
 
-    /// Since when a slot could serve a page.
+    /// Since when a slot could serve a caller.
     pub(super) fn idle_since(&self) -> Option<Moment> {
         self.unused_since().filter(|_| self.departure.is_none())
     }
 
-    /// Since when a slot has had no page.
+    /// Since when a slot has had no caller.
     pub(super) fn unused_since(&self) -> Option<Moment> {
         self.threads.iter().filter_map(|thread| thread.idle_since).min()
     }

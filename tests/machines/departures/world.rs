@@ -6,9 +6,9 @@ use std::time::Duration;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::{HitKey, Message, Moment, Peer};
 
+use super::callers::Listener;
 use super::failing::Judge;
 use super::hosts::{Departure, Host};
-use super::pages::Listener;
 use crate::support::rng::{Rng, mix};
 use crate::support::seeds::{BrokenPromise, Summary, require};
 
@@ -19,7 +19,7 @@ pub(super) const POOL: &str = "default";
 pub(super) const START: Moment = Moment::from_micros(100_000_000);
 const STEP: Duration = Duration::from_millis(2);
 
-/// How long a page may wait beside an idle slot: enough to ask each host twice, and less than any timer of the protocol.
+/// How long a caller may wait beside an idle slot: enough to ask each host twice, and less than any timer of the protocol.
 pub(super) const DELAY_MAX: Duration = STEP.saturating_mul(40);
 
 /// The other end of a broker's connection.
@@ -121,7 +121,7 @@ fn deliver(world: &mut World, hosts: &mut [Host], listeners: &mut [Listener], is
 
 fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let mut rng = Rng::of([seed, 8, 9]);
-    let (slots, vanishes, has_local_pages) = (
+    let (slots, vanishes, has_local_callers) = (
         rng.within(1..5),
         departure == Departure::Vanishes,
         seed.is_multiple_of(2),
@@ -134,14 +134,14 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
         Departure::IsDrained | Departure::LosesProgram | Departure::Fails
     );
     if stays_up {
-        // The first host has pages of its own.
+        // The first host has callers of its own.
         ends.swap(0, 2);
     }
-    // The listener asks four hosts every second interval, and waits for one more. A broker waits for the silence limit, and its last page
+    // The listener asks four hosts every second interval, and waits for one more. A broker waits for the silence limit, and its last caller
     // for one more interval.
-    let noticed_within = INTERVAL * if has_local_pages { LIVENESS + 1 } else { 3 };
+    let noticed_within = INTERVAL * if has_local_callers { LIVENESS + 1 } else { 3 };
     let judged_from = if vanishes { second_at + noticed_within } else { first_at };
-    // Only an overload makes pages wait for longer than a hold.
+    // Only an overload makes callers wait for longer than a hold.
     let is_overloaded = departure == Departure::Fails && seed % 8 == 3;
     let users = if is_overloaded {
         slots * 30
@@ -152,7 +152,7 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
     let mut hosts: Vec<Host> = (0..HOSTS.len()).map(|host| Host::new(host, slots as u32)).collect();
     let mut listeners = [
         Listener::new(0, users),
-        Listener::new(1, u64::from(has_local_pages) * (slots + 1)),
+        Listener::new(1, u64::from(has_local_callers) * (slots + 1)),
     ];
     let (mut world, mut hash) = (
         World {
@@ -179,19 +179,19 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
         }
         let waiting = listeners.iter().flat_map(Listener::waiting).min();
         judge.turn(&world, &hosts, waiting.map(|(came_at, _)| came_at))?;
-        if let Some(((came_at, page), idle_since)) = waiting.zip(hosts.iter().filter_map(Host::idle_since).min()) {
+        if let Some(((came_at, caller), idle_since)) = waiting.zip(hosts.iter().filter_map(Host::idle_since).min()) {
             require(
                 now.since(came_at.max(idle_since).max(judged_from)) <= DELAY_MAX,
                 NO_DELAY,
                 || {
                     format!(
-                        "{page:?} waits from {came_at:?} to {now:?}; a slot is idle since {idle_since:?}; hosts end at {ends:?}"
+                        "{caller:?} waits from {came_at:?} to {now:?}; a slot is idle since {idle_since:?}; hosts end at {ends:?}"
                     )
                 },
             )?;
         }
     }
-    if has_local_pages && hosts[0].is_failing(world.now) {
+    if has_local_callers && hosts[0].is_failing(world.now) {
         judge.check_chance(world.now)?;
     }
     let twice = world.runs.iter().find(|(_, runs)| **runs > 1);

@@ -358,7 +358,7 @@ impl World {
                     self.with_slot(slot, Slot::abandon)?;
                 }
             }
-            Event::ClientStarts(index) if self.clients[index].plan.is_page => self.page_comes(index)?,
+            Event::ClientStarts(index) if self.clients[index].plan.is_caller => self.caller_comes(index)?,
             Event::ClientStarts(index) => {
                 self.clients[index].address = self.connect(Node::Client(index));
                 self.clients[index].start(self.now);

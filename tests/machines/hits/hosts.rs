@@ -43,7 +43,7 @@ fn every_way_to_use_a_hit_gives_a_true_account() {
 }
 
 #[test]
-fn pages_leave_an_unplugged_host() {
+fn callers_leave_an_unplugged_host() {
     UNPLUGGED.run_seeds(300);
 }
 

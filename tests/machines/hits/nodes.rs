@@ -10,16 +10,16 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Message, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
 use zhit_core::session::{Config, Leave, Outcome, Session};
-use zhit_core::slot::page::Page;
+use zhit_core::slot::connection::CallerConnection;
 use zhit_core::slot::{Offering, Slot};
 use zhit_core::state::{LeaseRecord, WorkerState};
 
+use super::callers::Connections;
 use super::handler::Handler;
 use super::invariants::{Body, Books};
-use super::pages::Connections;
 use super::plan::{ClientPlan, WorkerPlan};
-use crate::support::pages;
 use crate::support::seeds::{Verdict, require};
+use crate::support::state_files;
 
 /// When the state machine wants its next tick.
 #[derive(Clone, Copy, Debug, Default)]
@@ -75,7 +75,7 @@ impl WorkerNode {
     }
 
     pub(crate) fn create_state_file(&mut self) {
-        self.file = Some(pages::file(self.incarnation, self.plan.slots));
+        self.file = Some(state_files::file(self.incarnation, self.plan.slots));
     }
 
     pub(crate) const fn member(&self) -> Member {
@@ -134,7 +134,7 @@ pub(crate) struct SlotNode {
     pub(crate) step_at: Option<Moment>,
     /// Clients whose connections a listener has passed, and that the slot has not taken.
     pub(crate) inbox: Vec<usize>,
-    pub(crate) page: Page<Connections>,
+    pub(crate) connection: CallerConnection<Connections>,
     pub(crate) offering: Offering,
     /// The offered Hit for which the slot's socket accepts a connection.
     pub(crate) offered: Option<HitKey>,
@@ -164,7 +164,7 @@ impl SlotNode {
             handler: None,
             step_at: None,
             inbox: Vec::new(),
-            page: Page::None,
+            connection: CallerConnection::None,
             offering: Offering::No,
             offered: None,
             has_declined: false,
@@ -252,7 +252,7 @@ impl ClientNode {
                 Leave::Close
             },
             routing: self.plan.routing,
-            listener: u64::from(self.plan.is_page),
+            listener: u64::from(self.plan.is_caller),
             ..Config::default()
         };
         self.machine = Some(if self.plan.attaches {
@@ -268,7 +268,7 @@ impl ClientNode {
             return Ok(());
         };
         // A listener reads nothing from its client before a slot has the connection.
-        if !self.plan.is_page || self.slot.is_some() {
+        if !self.plan.is_caller || self.slot.is_some() {
             self.write(now, &mut machine, books);
         }
         let read = self.read(now, &mut machine, books);

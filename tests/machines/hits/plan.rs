@@ -62,7 +62,7 @@ pub(crate) struct ClientPlan {
     /// The client exits without closing the Hit, so another client can take it over.
     pub(crate) detaches: bool,
     /// The client uses a listener, which passes its connection to the slot.
-    pub(crate) is_page: bool,
+    pub(crate) is_caller: bool,
     pub(crate) pool: usize,
     pub(crate) starts_at: Moment,
     pub(crate) wait: Duration,
@@ -179,7 +179,7 @@ const BUSY_FAULTS: [fn(&mut Plan, &mut Rng); 7] = [
     Plan::kill_workers,
     Plan::kill_brokers_after_leases,
     Plan::end_workers_at_leases,
-    Plan::send_pages,
+    Plan::send_callers,
 ];
 
 impl Plan {
@@ -412,8 +412,8 @@ impl Plan {
         self.clients = clients;
     }
 
-    /// Pages of a listener follow each other, while other clients ask for the same few slots (rule O7).
-    fn send_pages(&mut self, rng: &mut Rng) {
+    /// Callers of a listener follow each other, while other clients ask for the same few slots (rule O7).
+    fn send_callers(&mut self, rng: &mut Rng) {
         self.network.in_order = true;
         self.workers.truncate(1);
         self.workers[0].slots = rng.within(1..5) as u32;
@@ -431,7 +431,7 @@ impl Plan {
                 chunk_pause: Duration::ZERO,
                 request_pause: Duration::ZERO,
                 slow_reads: None,
-                is_page: rng.chance(70.0),
+                is_caller: rng.chance(70.0),
                 routing: Routing::Broker,
                 ..template.clone()
             });
@@ -672,7 +672,7 @@ fn plan_client(rng: &mut Rng, bodies: Bodies, hit: usize, pools: usize) -> Clien
         hit,
         attaches: false,
         detaches: false,
-        is_page: false,
+        is_caller: false,
         pool: rng.within(0..pools as u64) as usize,
         starts_at,
         wait,

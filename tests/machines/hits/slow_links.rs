@@ -57,7 +57,7 @@ fn plan(seed: u64) -> Plan {
         hit,
         attaches: false,
         detaches: false,
-        is_page: false,
+        is_caller: false,
         pool: 0,
         starts_at: Moment::ZERO + Duration::from_millis(1 + hit as u64),
         wait: Duration::from_secs(10),

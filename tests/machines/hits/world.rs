@@ -12,12 +12,12 @@ use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{DirId, HitKey, Message, Moment, Peer, Term};
 use zhit_core::session::{Lost, NoSlot, Outcome};
 
+use super::callers::Listener;
 use super::credit::Credit;
 use super::direct::DirectConnection;
 use super::invariants::Books;
 use super::network::Links;
 use super::nodes::{Alarm, BrokerNode, ClientNode, SlotNode, WorkerNode};
-use super::pages::Listener;
 use super::plan::{Freeze, Node, PATIENCE, Plan, Process};
 use super::trace::{Trace, hit_index, message_hash, message_text};
 use crate::support::rng::{Rng, mix};
@@ -71,7 +71,7 @@ pub(crate) enum Event {
     ClientsPassed(usize),
     /// The slot may have waited long enough for a client.
     OfferEnds(usize),
-    /// The turn of a held page may have come.
+    /// The turn of a held caller may have come.
     ListenerWakes,
     /// A message between a slot and the client on its thread.
     InThread {

@@ -1,4 +1,4 @@
-//! Shell clients, and the sessions of pages. Each client sends one request.
+//! Shell clients, and the sessions of callers. Each client sends one request.
 
 use bytes::Bytes;
 use zhit_core::protocol::route::{Route, Routing};
@@ -60,7 +60,7 @@ impl World {
             self.judge.on_client_came(host, self.ticket(client));
             self.note(client, if listener.is_some() { "pages" } else { "shell clients" });
             match listener {
-                Some(listener) => return self.on_page_came(listener, client),
+                Some(listener) => return self.on_caller_came(listener, client),
                 None => self.open_session(client),
             }
         }
@@ -118,7 +118,7 @@ impl World {
             session.on_message(now, Route::Broker, message, &mut out);
         }
         let is_passed = user.listener.is_some() && session.is_open() && session.host().is_none();
-        // A listener reads the request only after the page has got a slot.
+        // A listener reads the request only after the caller has got a slot.
         if (user.listener.is_none() || session.is_open()) && !is_passed && !session.is_complete() {
             session.write(now, Bytes::from_static(b"x"), true);
             session.complete();

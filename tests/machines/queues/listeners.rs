@@ -1,4 +1,4 @@
-//! The loop of a listener. Its [`Backlog`] decides whether a page takes an offer, enters the backlog, or asks the broker.
+//! The loop of a listener. Its [`Backlog`] decides whether a caller takes an offer, enters the backlog, or asks the broker.
 
 use zhit_core::backlog::{Backlog, Standing, Turn};
 use zhit_core::protocol::limits::OFFER_MAX;
@@ -25,14 +25,14 @@ impl Listener {
 }
 
 impl World {
-    pub(super) fn on_page_came(&mut self, listener: usize, page: usize) -> Verdict {
-        let (ticket, node) = (self.ticket(page), &mut self.listeners[listener]);
+    pub(super) fn on_caller_came(&mut self, listener: usize, caller: usize) -> Verdict {
+        let (ticket, node) = (self.ticket(caller), &mut self.listeners[listener]);
         let has_offer = node.has_offer(self.now);
         if let Some(turn) = node.backlog.arrival(self.now, has_offer) {
-            self.take_turn(listener, page, turn)?;
+            self.take_turn(listener, caller, turn)?;
         } else {
             node.backlog.set(ticket, Standing::InBacklog);
-            self.note(page, "pages held");
+            self.note(caller, "pages held");
         }
         self.serve_backlog(listener)
     }
@@ -53,12 +53,12 @@ impl World {
                 self.send(Node::Listener(listener), from, Message::Recall(recall));
             }
             message => {
-                if let Some(&page) = self.hits.get(&message.head().hit) {
+                if let Some(&caller) = self.hits.get(&message.head().hit) {
                     let is_permit = matches!(&message, Message::Placement(placement) if placement.has_permit);
-                    if is_permit && self.clients[page].session.is_some() {
+                    if is_permit && self.clients[caller].session.is_some() {
                         node.backlog.on_permit(self.now);
                     }
-                    self.turn_session(page, Some((from, message)))?;
+                    self.turn_session(caller, Some((from, message)))?;
                 }
             }
         }
@@ -69,11 +69,11 @@ impl World {
         loop {
             let node = &mut self.listeners[listener];
             let has_offer = node.has_offer(self.now);
-            let Some(((came_at, page), turn)) = node.backlog.next(self.now, has_offer) else {
+            let Some(((came_at, caller), turn)) = node.backlog.next(self.now, has_offer) else {
                 break;
             };
-            self.clients[page].held_ms = Some(milliseconds(self.now.since(came_at)));
-            self.take_turn(listener, page, turn)?;
+            self.clients[caller].held_ms = Some(milliseconds(self.now.since(came_at)));
+            self.take_turn(listener, caller, turn)?;
         }
         if let Some(at) = self.listeners[listener].backlog.next_deadline() {
             self.wake(Node::Listener(listener), at);
@@ -81,34 +81,34 @@ impl World {
         Ok(())
     }
 
-    fn take_turn(&mut self, listener: usize, page: usize, turn: Turn) -> Verdict {
+    fn take_turn(&mut self, listener: usize, caller: usize, turn: Turn) -> Verdict {
         while turn == Turn::Offer
             && let Some((_, offer)) = self.listeners[listener].offers.pop()
         {
-            if self.pass(listener, page, offer.slot, offer.hit) {
-                self.after_session(listener, page);
+            if self.pass(listener, caller, offer.slot, offer.hit) {
+                self.after_session(listener, caller);
                 return Ok(());
             }
         }
-        self.open_session(page);
-        self.turn_session(page, None)
+        self.open_session(caller);
+        self.turn_session(caller, None)
     }
 
-    /// Passes a page to its slot if that is on this host, and tells the backlog where the page stands.
-    pub(super) fn after_session(&mut self, listener: usize, page: usize) {
-        let standing = match &self.clients[page].session {
+    /// Passes a caller to its slot if that is on this host, and tells the backlog where the caller stands.
+    pub(super) fn after_session(&mut self, listener: usize, caller: usize) {
+        let standing = match &self.clients[caller].session {
             Some(session) if !session.is_open() => Standing::Asking {
                 was_queued: session.was_queued(),
             },
             Some(session) if session.host().is_none() => {
                 let (slot, key) = (*session.slot().expect("an open Hit has a slot").1, session.key());
                 self.listeners[listener].offers.retain(|(_, offer)| offer.slot != slot);
-                self.pass(listener, page, slot, key);
+                self.pass(listener, caller, slot, key);
                 Standing::Gone
             }
             _ => Standing::Gone,
         };
-        let ticket = self.ticket(page);
+        let ticket = self.ticket(caller);
         self.listeners[listener].backlog.set(ticket, standing);
     }
 }

@@ -1,4 +1,4 @@
-//! The threads of workers. A handler only takes time. A page whose connection was passed is a loan: it sends no messages.
+//! The threads of workers. A handler only takes time. A caller whose connection was passed is a loan: it sends no messages.
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::Register;
@@ -12,13 +12,13 @@ pub(super) struct SlotNode {
     machine: Slot,
     pub(super) worker: usize,
     offering: Offering,
-    /// The listener of the last page.
+    /// The listener of the last caller.
     listener: usize,
     /// The Hit for which the slot's socket accepts a connection without a lease.
     offered: Option<HitKey>,
     /// A connection that a listener has passed: its Hit, its client, and the milliseconds that it was held for an offer.
     inbox: Option<(HitKey, usize, u32)>,
-    /// When the handler ends, and the page that it serves.
+    /// When the handler ends, and the caller that it serves.
     work: Option<(Moment, Option<usize>)>,
 }
 
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// Passes the connection of a page to a slot. Returns false if the slot neither offers nor serves this Hit.
+    /// Passes the connection of a caller to a slot. Returns false if the slot neither offers nor serves this Hit.
     pub(super) fn pass(&mut self, listener: usize, client: usize, id: SlotId, key: HitKey) -> bool {
         let slot = self.slots.iter().position(|slot| slot.machine.id() == id);
         let slot = slot.expect("a slot of the plan");
@@ -124,7 +124,7 @@ impl World {
 
     pub(super) fn turn_slot(&mut self, slot: usize, event: Event) {
         let (now, mut out) = (self.now, Vec::new());
-        self.take_page(slot, &mut out);
+        self.take_caller(slot, &mut out);
         let node = &mut self.slots[slot];
         let served = node.machine.serving();
         if let Event::Message(_, message) = event {
@@ -156,7 +156,7 @@ impl World {
         );
     }
 
-    fn take_page(&mut self, slot: usize, out: &mut Vec<Action>) {
+    fn take_caller(&mut self, slot: usize, out: &mut Vec<Action>) {
         let node = &mut self.slots[slot];
         let Some((key, client, waited_ms)) = node.inbox.take() else {
             return;
@@ -172,13 +172,13 @@ impl World {
 
     fn end_work(&mut self, slot: usize, out: &mut Vec<Action>) {
         let (now, node) = (self.now, &mut self.slots[slot]);
-        let Some((_, page)) = node.work.take_if(|(at, _)| *at <= now) else {
+        let Some((_, caller)) = node.work.take_if(|(at, _)| *at <= now) else {
             return;
         };
         let hit = node.machine.hit().expect("a handler has a Hit");
-        if let Some(page) = page {
+        if let Some(caller) = caller {
             hit.finish();
-            self.come_again(page);
+            self.come_again(caller);
         } else {
             hit.next_input();
             hit.on_end(now, End::replied((Status::Ok, String::new())), out);

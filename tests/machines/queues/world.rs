@@ -23,7 +23,7 @@ pub(super) enum Node {
     Worker(usize),
     Slot(usize),
     Listener(usize),
-    /// The process of a shell client. A page has only its alarm here; its listener sends and receives for it.
+    /// The process of a shell client. A caller has only its alarm here; its listener sends and receives for it.
     Client(usize),
 }
 

@@ -8,7 +8,7 @@ use zhit_core::state::Step;
 
 use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
 use crate::support::host::{Host, NEVER, Process, eventually, signal};
-use crate::support::pages;
+use crate::support::state_files;
 
 /// A host with this many workers, which have started the broker. The first worker runs `script` for each request.
 fn host_with_workers(workers: usize, script: &str) -> Host {
@@ -198,7 +198,7 @@ fn the_files_of_a_thousand_dead_workers_do_not_block_the_next_broker() {
     const MISSING_PID: u32 = 1 << 22;
     let mut host = Host::new();
     let dir = host.open_dir();
-    let file = pages::file(Incarnation(1), BUSY_SLOTS);
+    let file = state_files::file(Incarnation(1), BUSY_SLOTS);
     // The words for the boot of the machine and for the worker's process.
     file.words().store(4, dir.boot().expect("the number of this boot"));
     file.words().store(5, MISSING_PID.into());

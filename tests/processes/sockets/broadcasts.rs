@@ -160,7 +160,7 @@ fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
 }
 
 #[test]
-fn a_page_can_ask_all_servers_and_a_broadcast_cannot() {
+fn a_caller_can_ask_all_servers_and_a_broadcast_cannot() {
     let mut host = Host::new();
     for slots in 1..=2 {
         host.start_worker(&["--broadcast-to-server", "--server", "--", server()]);

@@ -46,19 +46,19 @@ fn processes_take_turns_with_a_hit() {
     for flags in [&[][..], &["-std=c99"]] {
         let host = Host::new();
         let (socket, client) = client(&host, &program(flags));
-        let mut page = client.hold_stdin().start();
-        let mut input = page.stdin.take().expect("a pipe");
+        let mut caller = client.hold_stdin().start();
+        let mut input = caller.stdin.take().expect("a pipe");
         let mut server = Client::on(socket.accept().expect("a client").0);
         assert_eq!(text(server.reply()), "child");
         writeln!(input).expect("the page reads");
-        page.wait_for_line("126 0 cannot send the request: another thread or process waits");
+        caller.wait_for_line("126 0 cannot send the request: another thread or process waits");
         server.send(b"for the child");
-        page.wait_for_line("0 1 for the child");
+        caller.wait_for_line("0 1 for the child");
         writeln!(input).expect("the page reads");
         assert_eq!(text(server.reply()), "parent");
         server.send(b"for the parent");
         drop(input);
-        assert!(page.wait().code(0).text().ends_with("0 2 for the parent\n"));
+        assert!(caller.wait().code(0).text().ends_with("0 2 for the parent\n"));
     }
 }
 
@@ -66,11 +66,11 @@ fn processes_take_turns_with_a_hit() {
 fn a_reply_stays_while_another_thread_asks() {
     let host = Host::new();
     let (socket, client) = client(&host, &program(&[]));
-    let page = client.arg("threads").start();
+    let caller = client.arg("threads").start();
     let mut server = Client::on(socket.accept().expect("a client").0);
     for _ in 0..3 {
         let request = text(server.reply());
         server.send(request.as_bytes());
     }
-    page.wait().code(0).wrote("0 2 second\n0 3 third!\nfirst!\n");
+    caller.wait().code(0).wrote("0 2 second\n0 3 third!\nfirst!\n");
 }

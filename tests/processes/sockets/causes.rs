@@ -26,18 +26,18 @@ fn a_report_does_not_deny_a_crash_below_a_wrapper() {
     }
 }
 
-/// This page gets no message from the slot, but the answer of the broker. So does a page whose message from the slot is lost.
+/// This caller gets no message from the slot, but the answer of the broker. So does a caller whose message from the slot is lost.
 #[test]
-fn the_next_page_of_a_session_on_another_host_learns_the_cause() {
+fn the_next_caller_of_a_session_on_another_host_learns_the_cause() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     cluster.hosts[0].start_broker(&[]);
     cluster.hosts[1].start_worker(&["--server", "--", server()]);
     cluster.hosts[1].wait_for_slots(1);
     let listener = listen(&cluster.hosts[0], "socket", &[]);
     let connect = |options: &str| {
-        let mut page = Client::connect(&cluster.hosts[0].room().join("socket"));
-        page.choose(options);
-        page
+        let mut caller = Client::connect(&cluster.hosts[0].room().join("socket"));
+        caller.choose(options);
+        caller
     };
     let mut slow = connect("wait=1m\nttl=1m\ntimeout=100ms");
     let key = slow.key();

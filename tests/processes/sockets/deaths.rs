@@ -42,7 +42,7 @@ fn the_clients_of_a_dead_server_learn_what_ran() {
     site.stop();
 }
 
-/// A page whose server does not come to its request, because the library does not finish its start. Also returns the server.
+/// A caller whose server does not come to its request, because the library does not finish its start. Also returns the server.
 fn with_library_that_starts(site: &Site) -> (Client, Pid) {
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     site.host.wait_for_slots(1);
@@ -71,7 +71,7 @@ fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
     site.stop();
 }
 
-/// The slot has acknowledged the request, and its worker cannot start another server. Pages of other hosts take the same way.
+/// The slot has acknowledged the request, and its worker cannot start another server. Callers of other hosts take the same way.
 #[test]
 fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
     let once = r#"mkdir "$ROOM/once" && exec "$0""#;
@@ -92,7 +92,7 @@ fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
 }
 
 #[test(wide("slow repetitions"))]
-fn a_page_outlives_a_worker_whose_library_has_not_started() {
+fn a_caller_outlives_a_worker_whose_library_has_not_started() {
     // The first worker may need seconds to exit, because it reads the stacks of its server.
     let mut site = Site::new(1, &[], &["--wait", NEVER]);
     for signal in [Signal::KILL, Signal::TERM] {
@@ -108,7 +108,7 @@ fn a_page_outlives_a_worker_whose_library_has_not_started() {
 }
 
 #[test]
-fn a_page_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started() {
+fn a_caller_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started() {
     let mut site = Site::new(1, &[], &[]);
     let (mut client, server_pid) = with_library_that_starts(&site);
     kill_process(server_pid, Signal::KILL).expect("a running server");
@@ -199,7 +199,7 @@ fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
 
 /// The server has got the connection, and is stopped before it reads. Then all processes of the host die, except the listener.
 #[test]
-fn a_page_that_no_process_has_read_outlives_its_host() {
+fn a_caller_that_no_process_has_read_outlives_its_host() {
     let mut site = Site::new(1, &[], &[]);
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     site.host.wait_for_slots(1);
@@ -215,29 +215,29 @@ fn a_page_that_no_process_has_read_outlives_its_host() {
     site.stop();
 }
 
-/// These pages have only sent their options. The kernel does not tell this server that its worker has died, like a server that runs as
+/// These callers have only sent their options. The kernel does not tell this server that its worker has died, like a server that runs as
 /// another user.
 #[test]
-fn a_page_that_has_not_asked_outlives_its_worker() {
+fn a_caller_that_has_not_asked_outlives_its_worker() {
     let unsignalled = ["--server", "--", "setpriv", "--pdeathsig", "clear", server()];
     for handler in [&unsignalled[..], &["--builtin", "hello"]] {
-        let (mut site, client) = with_silent_page(handler);
+        let (mut site, client) = with_silent_caller(handler);
         site.host.take_worker().end_by(Signal::KILL);
         answer_on_next_worker(site, client, handler);
     }
 }
 
 #[test]
-fn a_page_that_has_not_asked_outlives_the_grace_of_its_worker() {
+fn a_caller_that_has_not_asked_outlives_the_grace_of_its_worker() {
     for handler in [&["--server", "--", server()][..], &["--builtin", "hello"]] {
-        let (mut site, client) = with_silent_page(&[&["--grace", "100ms"], handler].concat());
+        let (mut site, client) = with_silent_caller(&[&["--grace", "100ms"], handler].concat());
         site.host.take_worker().end_by(Signal::TERM).code(0);
         answer_on_next_worker(site, client, handler);
     }
 }
 
-/// The slot of this page has got its connection, and the page has asked nothing.
-fn with_silent_page(worker: &[&str]) -> (Site, Client) {
+/// The slot of this caller has got its connection, and the caller has asked nothing.
+fn with_silent_caller(worker: &[&str]) -> (Site, Client) {
     let site = Site::of(Host::serving(1, worker), &[]);
     let mut client = site.connect();
     client.choose("label=silent");

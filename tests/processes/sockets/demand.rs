@@ -1,4 +1,4 @@
-//! Servers sleep, and wake for pages (`--min-processes`).
+//! Servers sleep, and wake for callers (`--min-processes`).
 
 use std::path::Path;
 
@@ -63,19 +63,19 @@ fn starts(host: &Host) -> u64 {
     histories.map(|history| history.starts).sum()
 }
 
-/// Opens a page, and returns the process that serves it.
-fn page(mut client: Client) -> (Client, String) {
+/// Connects a caller, and returns the process that serves it.
+fn caller(mut client: Client) -> (Client, String) {
     let pid = text(client.ask(b"i"));
     (client, pid)
 }
 
 #[test]
-fn a_server_wakes_for_a_page_and_exits_after_it() {
+fn a_server_wakes_for_a_caller_and_exits_after_it() {
     let mut host = Host::new();
     host.start_worker(&flags("1", "0"));
     wait_for_sleep(&host, 1);
     let site = Site::of(host, &["--wait", NEVER]);
-    let (open, pid) = page(site.connect());
+    let (open, pid) = caller(site.connect());
     wait_for_sleep(&site.host, 0);
     drop(open);
     wait_for_sleep(&site.host, 1);
@@ -84,7 +84,7 @@ fn a_server_wakes_for_a_page_and_exits_after_it() {
 }
 
 #[test(wide("real time"))]
-fn one_page_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
+fn one_caller_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
     let mut host = Host::new();
     (0..3).for_each(|_| _ = host.start_worker(&flags("2", "0")));
     wait_for_sleep(&host, 6);
@@ -99,7 +99,7 @@ fn one_page_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
         "{metrics}"
     );
     assert_eq!(starts(&site.host), 3);
-    let (open, pid) = page(site.connect());
+    let (open, pid) = caller(site.connect());
     wait_for_sleep(&site.host, 5);
     drop(open);
     wait_for_sleep(&site.host, 6);
@@ -111,12 +111,12 @@ fn one_page_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
 }
 
 #[test(wide("real time"))]
-fn a_page_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
+fn a_caller_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
     let mut host = Host::new();
     host.start_worker(&flags("3", "1"));
     host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
     let site = Site::of(host, &[]);
-    let (mut open, pid) = page(site.connect());
+    let (mut open, pid) = caller(site.connect());
     for obstacle in ["slow", "full"] {
         site.host.make_file(obstacle);
         let mut next = site.connect();
@@ -164,14 +164,14 @@ fn another_host_wakes_a_server_only_if_this_one_is_full() {
     let all_sleep = || cluster.hosts.iter().for_each(|host| wait_for_sleep(host, 1));
     all_sleep();
     let listener = listen(&cluster.hosts[0], "socket", &[]);
-    for (pages, all_starts) in [(1, 4), (2, 6), (3, 9)] {
+    for (callers, all_starts) in [(1, 4), (2, 6), (3, 9)] {
         let connect = || Client::connect(&cluster.hosts[0].room().join("socket"));
-        drop((0..pages).map(|_| page(connect())).collect::<Vec<_>>());
+        drop((0..callers).map(|_| caller(connect())).collect::<Vec<_>>());
         all_sleep();
         assert_eq!(
             cluster.hosts.iter().map(starts).sum::<u64>(),
             all_starts,
-            "{pages} pages"
+            "{callers} pages"
         );
     }
     listener.end_by(Signal::TERM).code(0);

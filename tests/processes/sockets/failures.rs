@@ -65,7 +65,7 @@ fn the_log_names_each_client_of_a_server_that_dies() {
     for client in &mut clients {
         assert!(text(client.ask(b"t")).ends_with("request 1"));
     }
-    // Pages often exit before the listener reads the news.
+    // Callers often exit before the listener reads the news.
     site.listener.signal(Signal::STOP);
     clients[0].send(b"x");
     for client in &mut clients {
@@ -84,12 +84,12 @@ fn the_log_names_each_client_of_a_server_that_dies() {
 #[test]
 fn the_log_has_the_text_of_a_failure_that_did_not_pass_the_worker() {
     let mut site = Site::new(1, &[], &[]);
-    let mut page = site.connect();
-    assert!(text(page.ask(b"n")).contains("0 failed"), "the connection is lent");
-    assert!(matches!(page.ask(b"f"), Reply::Failed(70000, _)));
+    let mut caller = site.connect();
+    assert!(text(caller.ask(b"n")).contains("0 failed"), "the connection is lent");
+    assert!(matches!(caller.ask(b"f"), Reply::Failed(70000, _)));
     site.host
         .worker()
         .wait_for_stderr("request 2 has failed: code 70000: as you asked");
-    drop(page);
+    drop(caller);
     site.stop();
 }

@@ -68,16 +68,16 @@ fn play(stream: &mut UnixStream, conversation: &str) -> BTreeSet<char> {
 }
 
 /// The types in the page's table of frames.
-fn types_of(page: &str) -> BTreeSet<char> {
+fn types_of(manual: &str) -> BTreeSet<char> {
     let of_row = |line: &str| {
         let (name, _) = line.strip_prefix("| `")?.split_once("` |")?;
         name.parse().ok().filter(char::is_ascii_uppercase)
     };
-    page.lines().filter_map(of_row).collect()
+    manual.lines().filter_map(of_row).collect()
 }
 
 /// Starts a server of `zhit.h` as a worker does. Checks the frame that it sends first, and returns its type.
-fn play_ready(page: &str) -> char {
+fn play_ready(manual: &str) -> char {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("server");
     let listener = UnixListener::bind(&path).expect("a socket");
@@ -91,23 +91,23 @@ fn play_ready(page: &str) -> char {
     server.kill().expect("a process");
     server.wait().expect("a child");
     let bytes: Vec<_> = frame.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert!(page.contains(&format!("`{}`", bytes.join(" "))), "{bytes:?}");
+    assert!(manual.contains(&format!("`{}`", bytes.join(" "))), "{bytes:?}");
     frame[0].into()
 }
 
-/// A page with a label and a trace waits for the first worker. Checks the frames that it and its server get, and returns their types.
+/// A caller with a label and a trace waits for the first worker. Checks the frames that it and its server get, and returns their types.
 fn play_label_and_wait() -> [char; 2] {
     let mut host = Host::new();
     let path = host.room().join("server");
     let server = UnixListener::bind(&path).expect("a socket");
     host.start_broker(&[]);
     let listener = listen(&host, "pages", &["--wait", "40s"]);
-    let mut page = connect(&host.room().join("pages"));
+    let mut caller = connect(&host.room().join("pages"));
     let request = format!("H\0\0\0\x2flabel=/a\ntrace={}E\0\0\0\x011", "7".repeat(32));
-    page.write_all(request.as_bytes()).expect("a listener");
+    caller.write_all(request.as_bytes()).expect("a listener");
     host.wait_for("a page that waits", |pong| pong.queued == 1);
     host.start_worker(&["--slots", "1", "--connect", path.to_str().expect("a path")]);
-    let (head, waited) = (read(&mut page, 5), read(&mut page, 8));
+    let (head, waited) = (read(&mut caller, 5), read(&mut caller, 8));
     assert_eq!(head, b"W\0\0\0\x08");
     assert!(waited.starts_with(&[0; 5]) && waited != [0; 8], "{waited:?}");
     // The worker closes a connection without a byte if it only checks the server.
@@ -118,8 +118,8 @@ fn play_label_and_wait() -> [char; 2] {
     let (mut line, bytes) = server.incoming().flatten().find_map(has_request).expect("a worker");
     assert_eq!(&bytes, b"N\0\0\0\x02/aE\0\0\0\x011");
     line.write_all(b"E\0\0\0\0").expect("a worker");
-    assert_eq!(read(&mut page, 5), b"E\0\0\0\0");
-    drop((page, line));
+    assert_eq!(read(&mut caller, 5), b"E\0\0\0\0");
+    drop((caller, line));
     listener.end_by(rustix::process::Signal::TERM).code(0);
     host.stop();
     ['N', 'W']
@@ -127,8 +127,8 @@ fn play_label_and_wait() -> [char; 2] {
 
 #[test]
 fn frames_have_the_bytes_that_the_documentation_shows() {
-    let page = fs::read_to_string(PAGE).expect("the page");
-    let blocks = page.split("```").filter_map(|block| block.split_once('\n'));
+    let manual = fs::read_to_string(PAGE).expect("the page");
+    let blocks = manual.split("```").filter_map(|block| block.split_once('\n'));
     let mut blocks = blocks.filter(|(_, text)| text.starts_with("client  45 "));
     let (_, shown) = blocks.next().expect("a conversation on the page");
     let server = compile("cc", "tests/processes/sockets/frames.c", &[]);
@@ -198,8 +198,8 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
         .code(0);
 
     types.extend(play_label_and_wait());
-    types.insert(play_ready(&page));
-    assert_eq!(types, types_of(&page), "every type of the table");
+    types.insert(play_ready(&manual));
+    assert_eq!(types, types_of(&manual), "every type of the table");
     any_pool.end_by(rustix::process::Signal::TERM).code(0);
     site.stop();
 }

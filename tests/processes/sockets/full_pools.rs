@@ -1,4 +1,4 @@
-//! Pages of a full pool wait in their listener, and take the offers of its slots (rule O7).
+//! Callers of a full pool wait in their listener, and take the offers of its slots (rule O7).
 
 use rustix::process::Signal;
 use zhit_core::protocol::message::Pong;
@@ -9,10 +9,10 @@ use crate::support::site::{Client, Site, listen, server, text};
 
 const PATIENT: [&str; 2] = ["--wait", "1h"];
 
-fn page(site: &Site) -> Client {
-    let mut page = site.connect();
-    page.send(b"t");
-    page
+fn caller(site: &Site) -> Client {
+    let mut caller = site.connect();
+    caller.send(b"t");
+    caller
 }
 
 fn wait_for_waiting(site: &Site, count: usize) {
@@ -20,67 +20,67 @@ fn wait_for_waiting(site: &Site, count: usize) {
         .wait_for("the waiting pages", |pong| pong.queued as usize == count);
 }
 
-/// A page that has the only slot, and so many that wait. Only the first of them asks the broker.
+/// A caller that has the only slot, and so many that wait. Only the first of them asks the broker.
 fn fill(site: &Site, count: usize) -> Vec<Client> {
     let mut first = site.connect();
     text(first.ask(b"t"));
     first.send(b"t");
-    let mut pages = vec![first, page(site)];
+    let mut callers = vec![first, caller(site)];
     wait_for_waiting(site, 1);
     // The listener has read its permit.
     wait_until_asleep(&[site.listener.pid()]);
-    pages.extend((1..count).map(|_| page(site)));
+    callers.extend((1..count).map(|_| caller(site)));
     wait_for_waiting(site, count);
-    pages
+    callers
 }
 
-/// With one slot, a page that overtakes another one would keep this waiting.
-fn finish_in_order(pages: impl IntoIterator<Item = Client>) {
-    pages.into_iter().for_each(|mut page| _ = text(page.reply()));
+/// With one slot, a caller that overtakes another one would keep this waiting.
+fn finish_in_order(callers: impl IntoIterator<Item = Client>) {
+    callers.into_iter().for_each(|mut caller| _ = text(caller.reply()));
 }
 
-fn place_with_slot(pages: &[Client]) -> usize {
-    eventually("a page with the slot", || pages.iter().position(Client::has_input))
+fn place_with_slot(callers: &[Client]) -> usize {
+    eventually("a page with the slot", || callers.iter().position(Client::has_input))
 }
 
-/// Finishes the one of these pages that gets the slot, and returns its place among them. The broker learns how long a page has waited in
-/// whole milliseconds, and a little late. So two pages that came at almost the same time can change places when they ask it (rule Q2).
-fn finish_next(pages: &mut Vec<Client>) -> usize {
-    let place = place_with_slot(pages);
-    text(pages.remove(place).reply());
+/// Finishes the one of these callers that gets the slot, and returns its place among them. The broker learns how long a caller has waited in
+/// whole milliseconds, and a little late. So two callers that came at almost the same time can change places when they ask it (rule Q2).
+fn finish_next(callers: &mut Vec<Client>) -> usize {
+    let place = place_with_slot(callers);
+    text(callers.remove(place).reply());
     place
 }
 
-/// Finishes these pages in the order in which they get the slot. Returns the place of each among those that were left.
-fn finish_all(mut pages: Vec<Client>) -> Vec<usize> {
-    (0..pages.len()).map(|_| finish_next(&mut pages)).collect()
+/// Finishes these callers in the order in which they get the slot. Returns the place of each among those that were left.
+fn finish_all(mut callers: Vec<Client>) -> Vec<usize> {
+    (0..callers.len()).map(|_| finish_next(&mut callers)).collect()
 }
 
-/// If the machine stalls, the listener's permit runs out. Then the broker decides the order, and gives each page a lease.
+/// If the machine stalls, the listener's permit runs out. Then the broker decides the order, and gives each caller a lease.
 #[test]
-fn a_page_without_a_lease_overtakes_no_other() {
+fn a_caller_without_a_lease_overtakes_no_other() {
     let site = Site::new(1, &[], &PATIENT);
-    let mut pages = fill(&site, 8);
+    let mut callers = fill(&site, 8);
     let mut before = leases(&site);
-    while !pages.is_empty() {
-        let place = place_with_slot(&pages);
+    while !callers.is_empty() {
+        let place = place_with_slot(&callers);
         let now = leases(&site);
         assert!(
             place == 0 || now > before,
             "a page has overtaken {place} in the listener"
         );
         before = now;
-        text(pages.remove(place).reply());
+        text(callers.remove(place).reply());
     }
     site.stop();
 }
 
-/// All pages must be served within the second for which the listener has its permit.
+/// All callers must be served within the second for which the listener has its permit.
 #[test(alone, wide("real time"))]
-fn pages_are_served_in_their_order_and_most_need_no_lease() {
+fn callers_are_served_in_their_order_and_most_need_no_lease() {
     let site = Site::new(1, &[], &PATIENT);
-    let (pages, before) = (fill(&site, 20), leases(&site));
-    assert_eq!(finish_all(pages), [0; 21], "how many pages each one has overtaken");
+    let (callers, before) = (fill(&site, 20), leases(&site));
+    assert_eq!(finish_all(callers), [0; 21], "how many pages each one has overtaken");
     wait_for_waiting(&site, 0);
     let leased = leases(&site) - before;
     assert!(leased <= 5, "{leased} leases");
@@ -90,25 +90,25 @@ fn pages_are_served_in_their_order_and_most_need_no_lease() {
 }
 
 #[test]
-fn another_client_waits_for_at_most_two_later_pages() {
+fn another_client_waits_for_at_most_two_later_callers() {
     let site = Site::new(1, &[], &PATIENT);
     let other = listen(&site.host, "other.sock", &PATIENT);
     for is_shell in [true, false] {
         let earlier = fill(&site, 3);
         let shell = is_shell.then(|| site.host.patient_client(&["t"]).start());
         let mut foreign = (!is_shell).then(|| Client::connect(&site.host.room().join("other.sock")));
-        if let Some(page) = &mut foreign {
-            page.send(b"t");
-            page.shut_down_writing();
+        if let Some(caller) = &mut foreign {
+            caller.send(b"t");
+            caller.shut_down_writing();
         }
         wait_for_waiting(&site, 4);
-        let mut later: Vec<_> = (0..6).map(|_| page(&site)).collect();
+        let mut later: Vec<_> = (0..6).map(|_| caller(&site)).collect();
         wait_for_waiting(&site, 10);
         finish_all(earlier);
         finish_next(&mut later);
         finish_next(&mut later);
         shell.map(|shell| shell.wait().code(0));
-        foreign.map(|mut page| text(page.reply()));
+        foreign.map(|mut caller| text(caller.reply()));
         finish_all(later);
         wait_for_waiting(&site, 0);
     }
@@ -117,22 +117,22 @@ fn another_client_waits_for_at_most_two_later_pages() {
 }
 
 #[test]
-fn waiting_pages_use_the_slots_of_a_new_worker() {
+fn waiting_callers_use_the_slots_of_a_new_worker() {
     let mut site = Site::new(1, &[], &PATIENT);
-    let mut pages = fill(&site, 12);
+    let mut callers = fill(&site, 12);
     site.host.start_worker(&["--slots", "12", "--server", "--", server()]);
-    for page in &mut pages {
-        text(page.reply());
+    for caller in &mut callers {
+        text(caller.reply());
     }
-    drop(pages);
+    drop(callers);
     site.stop();
 }
 
 #[test]
-fn a_page_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away() {
+fn a_caller_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away() {
     let site = Site::new(1, &[], &PATIENT);
-    let mut pages = fill(&site, 3);
-    drop(pages.pop());
+    let mut callers = fill(&site, 3);
+    drop(callers.pop());
     let mut impatient = site.connect();
     impatient.choose(&format!("wait={AMPLE}"));
     impatient.send(b"t");
@@ -141,13 +141,13 @@ fn a_page_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away()
     site.host.wait_for("two pages without a slot", |pong| {
         pong.queued == 2 && pong.pools.iter().any(|pool| pool.turned_away == 2)
     });
-    finish_in_order(pages);
+    finish_in_order(callers);
     drop(impatient);
     site.stop();
 }
 
 #[test]
-fn pages_behind_the_limit_count_as_waiting() {
+fn callers_behind_the_limit_count_as_waiting() {
     let site = Site::new(4, &[], &["--wait", "1h", "--limit", "1"]);
     finish_in_order(fill(&site, 3));
     wait_for_waiting(&site, 0);

@@ -12,7 +12,7 @@ use crate::support::site::{Reply, Site, compile, server, text};
 
 /// The kernel still takes connections for a stopped server.
 #[test(wide("real time"))]
-fn pages_avoid_a_stopped_server_until_it_answers_again() {
+fn callers_avoid_a_stopped_server_until_it_answers_again() {
     let mut host = Host::serving(2, &["--server", "--", server()]);
     let path = host.room().join("other");
     let path = path.to_str().expect("a path");
@@ -28,12 +28,12 @@ fn pages_avoid_a_stopped_server_until_it_answers_again() {
     let mut site = Site::of(host, &["--timeout", AMPLE]);
     // A single one could be a slow call.
     for _ in 0..2 {
-        // The pages stay open. Otherwise each one could take the offer of the working slot.
+        // The callers stay connected. Otherwise each one could take the offer of the working slot.
         let mut open = Vec::new();
         eventually("a page at the stopped server", || {
-            let mut page = site.connect();
-            let is_late = matches!(page.ask(b"t"), Reply::Failed(124, _));
-            open.push(page);
+            let mut caller = site.connect();
+            let is_late = matches!(caller.ask(b"t"), Reply::Failed(124, _));
+            open.push(caller);
             is_late.then_some(())
         });
     }

@@ -148,20 +148,20 @@ fn a_listener_does_not_replace_a_file() {
 }
 
 #[test]
-fn the_log_names_each_page_of_a_burst_that_got_no_slot() {
+fn the_log_names_each_caller_of_a_burst_that_got_no_slot() {
     let mut site = Site::new(1, &[], &[]);
     let mut first = site.connect();
     first.ask(b"t");
     let labels: Vec<_> = (0..40).map(|number| format!("/order/{number}")).collect();
     let ask = |label: &String| {
-        let mut page = site.connect();
-        page.choose(&format!("wait={AMPLE}\nlabel={label}"));
-        page.send(b"t");
-        page
+        let mut caller = site.connect();
+        caller.choose(&format!("wait={AMPLE}\nlabel={label}"));
+        caller.send(b"t");
+        caller
     };
-    let pages: Vec<_> = labels.iter().map(ask).collect();
-    for (mut page, label) in pages.into_iter().zip(&labels) {
-        assert_eq!(page.over().code, 5);
+    let callers: Vec<_> = labels.iter().map(ask).collect();
+    for (mut caller, label) in callers.into_iter().zip(&labels) {
+        assert_eq!(caller.over().code, 5);
         site.listener.wait_for_stderr(&format!("{label}: no slot"));
     }
     drop(first);
@@ -171,12 +171,12 @@ fn the_log_names_each_page_of_a_burst_that_got_no_slot() {
 #[test]
 fn a_listener_without_a_broker_names_the_one_that_runs_with_other_settings() {
     let mut site = Site::of(Host::serving(1, &[]), &["--cluster", "mistyped", "--wait", "100ms"]);
-    let mut page = site.connect();
-    page.send(b"t");
-    assert_eq!(page.over().code, 4);
+    let mut caller = site.connect();
+    caller.send(b"t");
+    assert_eq!(caller.over().code, 4);
     site.listener
         .wait_for_stderr("zhit runs here with other settings; to use them: ");
-    drop(page);
+    drop(caller);
     site.stop();
 }
 

@@ -15,7 +15,7 @@ const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
 
 /// The stopped worker still has the connection, so closing it does not remove it from epoll.
 #[test(wide("real time"))]
-fn a_listener_sleeps_after_it_has_ended_the_page_of_a_stopped_worker() {
+fn a_listener_sleeps_after_it_has_ended_the_hit_of_a_stopped_worker() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = Site::new(1, &quick, &listener);
@@ -24,7 +24,7 @@ fn a_listener_sleeps_after_it_has_ended_the_page_of_a_stopped_worker() {
         site.connect().ask(b"t");
         site.host.wait_for_slots(1);
         site.host.worker().signal(Signal::STOP);
-        // If the offer was over, the page has got no slot.
+        // If the offer was over, the caller has got no slot.
         matches!(site.connect().ask(b"t"), Reply::Over(over) if over.code == 124).then_some(())
     });
     assert_sleeping(&[site.listener.pid()]);
@@ -34,15 +34,15 @@ fn a_listener_sleeps_after_it_has_ended_the_page_of_a_stopped_worker() {
 
 /// The slot gives up on a slow listener, but its Hit lasts until the server has closed the unused connection.
 #[test(wide("real time"))]
-fn a_page_that_arrives_while_its_expired_hit_ends_gets_another_one() {
+fn a_caller_that_arrives_while_its_expired_hit_ends_gets_another_one() {
     let mut site = Site::new(1, &["--grace", NEVER], &[]);
     let server = eventually("the server's pid", || {
         let pid = site.host.pong_now()?.workers.first()?.processes.list.first()?.pid;
         (pid != 0).then_some(pid)
     });
     site.host.worker().signal(Signal::STOP);
-    let mut page = site.connect();
-    page.send(b"t");
+    let mut caller = site.connect();
+    caller.send(b"t");
     site.host.wait_for("the lease", |pong| pong.workers[0].busy == 1);
     site.listener.signal(Signal::STOP);
     signal(server, Signal::STOP);
@@ -55,8 +55,8 @@ fn a_page_that_arrives_while_its_expired_hit_ends_gets_another_one() {
     site.listener.signal(Signal::CONT);
     wait_until_asleep(&[site.listener.pid(), site.host.worker().pid()]);
     signal(server, Signal::CONT);
-    text(page.reply());
-    drop(page);
+    text(caller.reply());
+    drop(caller);
     site.stop();
 }
 
@@ -69,14 +69,14 @@ fn keys_that_end_in_zeros_are_only_unknown_hits() {
     host.wait_for("a broker", |_| true);
     let site = Site::of(host, &[]);
     let ask = |digit: &str| {
-        let mut page = site.connect();
-        page.choose(&format!("wait=1h\nhit=alpha/{}{}", digit.repeat(16), "0".repeat(16)));
-        page.send(b"x");
-        page
+        let mut caller = site.connect();
+        caller.choose(&format!("wait=1h\nhit=alpha/{}{}", digit.repeat(16), "0".repeat(16)));
+        caller.send(b"x");
+        caller
     };
-    let pages = ["1", "2"].map(ask);
+    let callers = ["1", "2"].map(ask);
     wait_until_asleep(&[site.listener.pid()]);
-    drop(pages);
+    drop(callers);
     assert_sleeping(&[site.listener.pid()]);
     site.stop();
 }
@@ -88,8 +88,8 @@ fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
     host.start_broker(&quick);
     host.start_worker(&[&quick[..], &WHOAMI].concat());
     let mut site = Site::of(host, &["--interval", "100ms", "--limit", "1"]);
-    let mut page = site.connect();
-    text(page.ask(b"x"));
+    let mut caller = site.connect();
+    text(caller.ask(b"x"));
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 2000);
     // Otherwise the worker would start the next broker.
     site.host.worker().signal(Signal::STOP);
@@ -100,7 +100,7 @@ fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
     site.host
         .wait_for("the Hit", |pong| pong.workers.iter().any(|worker| worker.busy == 1));
     site.host.take_worker().end_by(Signal::KILL);
-    drop(page);
+    drop(caller);
     site.host.start_worker(&[&quick[..], &WHOAMI].concat());
     assert!(text(site.connect().ask(b"x")).ends_with("request 1"));
     site.stop();
@@ -161,13 +161,13 @@ fn a_session_ends_if_its_client_has_not_got_the_key() {
 #[test]
 fn the_log_warns_of_a_ttl_that_is_cut_to_a_day() {
     let mut site = Site::of(Host::serving(1, &WHOAMI), &[]);
-    let mut page = site.connect();
-    page.choose("ttl=7d\nlabel=/cart");
-    let key = page.key();
-    assert!(text(page.ask(b"x")).ends_with("request 1"));
+    let mut caller = site.connect();
+    caller.choose("ttl=7d\nlabel=/cart");
+    let key = caller.key();
+    assert!(text(caller.ask(b"x")).ends_with("request 1"));
     site.listener
         .wait_for_stderr("/cart: cannot keep a session for 7days: it ends after 24h");
-    drop(page);
+    drop(caller);
     site.host.client(&["--close", &key]).run().code(0);
     site.stop();
 }

@@ -1,4 +1,4 @@
-//! `--kill-memory`: a page that uses too much memory loses only itself. `memory.c` describes the requests.
+//! `--kill-memory`: a caller that uses too much memory loses only itself. `memory.c` describes the requests.
 
 use std::fs;
 
@@ -32,16 +32,16 @@ fn wait_for_kills(host: &Host, kills: u64) {
 }
 
 #[test]
-fn each_kind_of_bomb_loses_only_its_page() {
+fn each_kind_of_bomb_loses_only_its_hit() {
     let site = site_on(Host::new(), &["--processes", "2"]);
     let mut innocent = site.connect();
     let before = text(innocent.ask(b"i"));
     assert!(before.ends_with(" 67108864"), "ZHIT_MEMORY_LIMIT: {before}");
     for bomb in [b"b", b"s", b"c", b"w"] {
-        let mut page = site.connect();
-        let pid = text(page.ask(b"i")).replace(" 67108864", "");
-        page.send(bomb);
-        let over = page.over();
+        let mut caller = site.connect();
+        let pid = text(caller.ask(b"i")).replace(" 67108864", "");
+        caller.send(bomb);
+        let over = caller.over();
         let start = format!("during Image.open, the server (pid {pid}) was killed, because its memory (");
         assert!(over.text.contains(&start) && over.text.contains(EXCEEDED), "{over:?}");
         assert_eq!((over.code, over.answered, over.maybe), (6, 1, 2));
@@ -60,9 +60,9 @@ fn each_kind_of_bomb_loses_only_its_page() {
     site.stop();
 }
 
-/// Each page leaks 16 MiB, so the third one takes its process above `--max-memory`.
+/// Each caller leaks 16 MiB, so the third one takes its process above `--max-memory`.
 #[test]
-fn no_page_begins_above_max_memory() {
+fn no_hit_begins_above_max_memory() {
     let site = site_on(Host::new(), &["--processes", "1", "--max-memory", "46MiB"]);
     let pids: Vec<String> = (0..12).map(|_| text(site.connect().ask(b"l"))).collect();
     let most = pids.chunk_by(PartialEq::eq).map(<[_]>::len).max();
@@ -86,7 +86,7 @@ fn a_local_client_limits_its_handler() {
 }
 
 #[test]
-fn operators_see_a_kill_and_can_replay_its_page() {
+fn operators_see_a_kill_and_can_replay_its_hit() {
     let host = Host::new();
     let (log, records) = (host.room().join("log"), host.room().join("records"));
     let [log_path, records_path] = [&log, &records].map(|path| path.to_str().expect("a path"));
@@ -119,15 +119,15 @@ fn operators_see_a_kill_and_can_replay_its_page() {
 }
 
 #[test]
-fn forks_and_mapped_files_kill_no_page() {
+fn forks_and_mapped_files_kill_no_caller() {
     let site = site_on(Host::new(), &["--processes", "1"]);
-    let mut page = site.connect();
-    let pid = text(page.ask(b"i")).replace(" 67108864", "");
-    page.send(b"f");
-    let reply = page.reply();
+    let mut caller = site.connect();
+    let pid = text(caller.ask(b"i")).replace(" 67108864", "");
+    caller.send(b"f");
+    let reply = caller.reply();
     let _ = fs::remove_file(format!("/dev/shm/zhit-mapped-{pid}"));
     assert!(text(reply).starts_with(&pid));
-    drop(page);
+    drop(caller);
     site.stop();
 }
 

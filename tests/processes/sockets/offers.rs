@@ -20,8 +20,8 @@ pub(super) fn leases(site: &Site) -> usize {
     file.expect("a broker").leases().0.len()
 }
 
-/// Makes pages until one gets its slot without a lease. Returns its client, whose Hit is still open.
-fn page_without_lease(site: &Site) -> Client {
+/// Connects callers until one gets its slot without a lease. Returns its client, whose Hit is still open.
+fn caller_without_lease(site: &Site) -> Client {
     eventually("a page without a lease", || {
         let before = leases(site);
         let mut client = site.connect();
@@ -31,15 +31,15 @@ fn page_without_lease(site: &Site) -> Client {
 }
 
 #[test]
-fn a_slot_that_waits_for_a_page_counts_as_idle_and_serves_others() {
+fn a_slot_that_waits_for_a_caller_counts_as_idle_and_serves_others() {
     let site = Site::new(1, &[], &[]);
     for _ in 0..3 {
-        let mut client = page_without_lease(&site);
+        let mut client = caller_without_lease(&site);
         site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
         assert!(text(client.ask(b"t")).ends_with("request 2"));
         drop(client);
         site.host.wait_for_slots(1);
-        drop(page_without_lease(&site));
+        drop(caller_without_lease(&site));
         site.host.client(&["t"]).run().code(0);
     }
     site.stop();
@@ -47,7 +47,7 @@ fn a_slot_that_waits_for_a_page_counts_as_idle_and_serves_others() {
 
 /// The worker notices this by connections that the server does not accept.
 #[test]
-fn a_page_at_an_offered_slot_outlives_a_stopped_server() {
+fn a_caller_at_an_offered_slot_outlives_a_stopped_server() {
     let site = Site::new(1, &short_patience(AMPLE), &[]);
     let server: u32 = text(site.connect().ask(b"i")).parse().expect("a number");
     site.host.wait_for_slots(1);
@@ -60,7 +60,7 @@ fn a_page_at_an_offered_slot_outlives_a_stopped_server() {
 
 /// Slots of the busy worker have offered themselves last.
 #[test(wide("real time"))]
-fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
+fn a_caller_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
     let mut site = Site::new(4, &[], &[]);
     let first = site.host.worker().pid();
     let flags = ["--slots", "4", "--server", "--", server()];
@@ -69,7 +69,7 @@ fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
     for _ in 0..5 {
         site.host.wait_for_slots(8);
         let mut burst: Vec<_> = (0..8).map(|_| site.connect()).collect();
-        let servers: Vec<_> = burst.iter_mut().map(|page| text(page.ask(b"i"))).collect();
+        let servers: Vec<_> = burst.iter_mut().map(|caller| text(caller.ask(b"i"))).collect();
         let mut burst: Vec<_> = servers.into_iter().zip(burst).collect();
         site.host.wait_for("eight busy slots", |pong| {
             pong.workers.iter().all(|worker| worker.busy == 4)
@@ -93,9 +93,9 @@ fn a_page_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
 }
 
 #[test]
-fn the_listener_learns_that_a_page_without_a_lease_is_lost() {
+fn the_listener_learns_that_a_caller_without_a_lease_is_lost() {
     let mut site = Site::new(1, &[], &["--limit", "1"]);
-    let mut client = page_without_lease(&site);
+    let mut client = caller_without_lease(&site);
     site.host.take_worker().end_by(Signal::KILL);
     assert_eq!(client.reply(), Reply::End);
     site.listener.wait_for_stderr("the Hit was lost");
@@ -106,9 +106,9 @@ fn the_listener_learns_that_a_page_without_a_lease_is_lost() {
 
 /// The listener still knows the offer of a slot that has ended. The next worker has the same number.
 #[test]
-fn a_page_for_the_slot_of_a_replaced_worker_gets_another_one() {
+fn a_caller_for_the_slot_of_a_replaced_worker_gets_another_one() {
     let mut site = Site::new(1, &[], &[]);
-    let client = page_without_lease(&site);
+    let client = caller_without_lease(&site);
     // The listener reads the slot's next offer when the worker was replaced.
     site.listener.signal(Signal::STOP);
     drop(client);
@@ -123,10 +123,10 @@ fn a_page_for_the_slot_of_a_replaced_worker_gets_another_one() {
     site.stop();
 }
 
-/// Kills the worker while it has a page that it has not begun, and waits until the next worker has served the page. Before, the worker is
+/// Kills the worker while it has a caller that it has not begun, and waits until the next worker has served the caller. Before, the worker is
 /// stopped for some intervals of the listener. `before`: what happens to the listener before that.
-fn replace_worker_of_page(site: &mut Site, before: impl FnOnce(&mut Process)) {
-    drop(page_without_lease(site));
+fn replace_worker_of_caller(site: &mut Site, before: impl FnOnce(&mut Process)) {
+    drop(caller_without_lease(site));
     site.host.wait_for_slots(1);
     let mut worker = site.host.take_worker();
     worker.signal(Signal::STOP);
@@ -146,10 +146,10 @@ fn replace_worker_of_page(site: &mut Site, before: impl FnOnce(&mut Process)) {
 
 /// Each dead worker leaves a state file, and the next one has the same number.
 #[test(wide("slow repetitions"))]
-fn a_page_that_a_dead_worker_has_not_begun_gets_another_slot() {
+fn a_caller_that_a_dead_worker_has_not_begun_gets_another_slot() {
     let mut site = Site::new(1, &[], &SHORT_INTERVAL);
     for _ in 0..5 {
-        replace_worker_of_page(&mut site, |_| {});
+        replace_worker_of_caller(&mut site, |_| {});
     }
     site.stop();
 }
@@ -157,7 +157,7 @@ fn a_page_that_a_dead_worker_has_not_begun_gets_another_slot() {
 #[test]
 fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     let mut site = Site::new(1, &[], &SHORT_INTERVAL);
-    replace_worker_of_page(&mut site, |_| {});
+    replace_worker_of_caller(&mut site, |_| {});
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::KILL);
     site.host.start_worker(&["--server", "--", server()]);
@@ -174,29 +174,29 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     let before = limit(Some(free + 1));
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     limit(before.current);
-    replace_worker_of_page(&mut site, |_| {});
+    replace_worker_of_caller(&mut site, |_| {});
     site.stop();
 }
 
 /// The process and its number stay the same, but the worker has a new state file.
 #[test]
-fn a_page_outlives_a_worker_that_has_registered_anew() {
+fn a_caller_outlives_a_worker_that_has_registered_anew() {
     let mut site = Site::new(1, &[], &SHORT_INTERVAL);
-    drop(page_without_lease(&site));
+    drop(caller_without_lease(&site));
     let dir = site.host.open_dir();
     let member = Workers::with_file(&dir).expect("the workers")[0];
     fs::remove_file(dir.path().join("host.lock")).expect("a lock file");
     remove_state_file(&dir, member).expect("a state file");
     site.host.take_broker().wait().code(2);
     site.host.worker().wait_for_stderr("registering anew");
-    replace_worker_of_page(&mut site, |_| {});
+    replace_worker_of_caller(&mut site, |_| {});
     site.stop();
 }
 
 #[test]
-fn a_listener_that_exits_waits_for_pages_that_have_not_begun() {
+fn a_listener_that_exits_waits_for_callers_that_have_not_begun() {
     let mut site = Site::new(1, &[], &SHORT_INTERVAL);
-    replace_worker_of_page(&mut site, |listener| {
+    replace_worker_of_caller(&mut site, |listener| {
         listener.signal(Signal::TERM);
         listener.wait_for_stderr("may finish within");
     });
@@ -228,13 +228,13 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
 
 /// The connection waits in the worker, which does not run.
 #[test(wide("real time"))]
-fn a_page_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
+fn a_caller_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = Site::new(1, &quick, &listener);
     // A younger broker does not say that it does not know a Hit.
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 4000);
-    drop(page_without_lease(&site));
+    drop(caller_without_lease(&site));
     site.host.worker().signal(Signal::STOP);
     assert!(!matches!(site.connect().ask(b"t"), Reply::Answer(_)));
     site.host.worker().signal(Signal::CONT);
@@ -249,21 +249,21 @@ fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = Site::new(1, &quick, &listener);
-    let mut page = eventually("a page at the stopped worker", || {
+    let mut caller = eventually("a page at the stopped worker", || {
         site.host.worker().signal(Signal::CONT);
-        drop(page_without_lease(&site));
+        drop(caller_without_lease(&site));
         // A slot offers itself only after it has ended its Hit.
         site.host.wait_for_slots(1);
         site.host.worker().signal(Signal::STOP);
-        let mut page = site.connect();
-        page.write_raw(b"D\0\0\0\x06never ");
-        // If the offer was over, the page has got no slot.
-        (page.over().code == 124).then_some(page)
+        let mut caller = site.connect();
+        caller.write_raw(b"D\0\0\0\x06never ");
+        // If the offer was over, the caller has got no slot.
+        (caller.over().code == 124).then_some(caller)
     });
-    assert!(!page.write_raw(b"E\0\0\0\x08r0 tail\n"), "the page can still write");
+    assert!(!caller.write_raw(b"E\0\0\0\x08r0 tail\n"), "the page can still write");
     site.host.worker().signal(Signal::CONT);
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     assert!(!site.host.room().join("notes").exists());
-    drop(page);
+    drop(caller);
     site.stop();
 }

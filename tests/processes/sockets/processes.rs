@@ -19,11 +19,11 @@ fn site_with(slots: u32, flags: &[&str]) -> Site {
     Site::of(host, &[])
 }
 
-/// An open page, and its process.
-fn page(site: &Site) -> (Client, String) {
-    let mut page = site.connect();
-    let pid = text(page.ask(b"i"));
-    (page, pid)
+/// A connected caller, and its process.
+fn caller(site: &Site) -> (Client, String) {
+    let mut caller = site.connect();
+    let pid = text(caller.ask(b"i"));
+    (caller, pid)
 }
 
 fn wait_for_end(pid: &str) {
@@ -41,17 +41,17 @@ fn serving(pong: &Pong) -> BTreeSet<String> {
 #[test]
 fn hits_go_to_the_least_busy_process_which_knows_its_number_and_slots() {
     let site = site_with(4, &["--processes", "2"]);
-    let mut pages = [(); 4].map(|()| page(&site).0);
-    let told = pages.each_mut().map(|page| text(page.ask(b"N")));
+    let mut callers = [(); 4].map(|()| caller(&site).0);
+    let told = callers.each_mut().map(|caller| text(caller.ask(b"N")));
     assert_eq!(told, [1, 2, 1, 2].map(|number| format!("process {number} with 2")));
-    drop(pages);
+    drop(callers);
     site.stop();
 }
 
 #[test]
 fn ping_shows_each_process_and_a_broadcast_asks_each() {
     let site = site_with(3, &["--processes", "3", "--broadcast-to-server"]);
-    let (open, pid) = page(&site);
+    let (open, pid) = caller(&site);
     site.host
         .wait_for("a busy process", |pong| pong.workers[0].processes.list[0].busy == 1);
     let json = site.host.zhit(&["ping", "--format", "json"]).run().code(0).text();
@@ -70,11 +70,11 @@ fn ping_shows_each_process_and_a_broadcast_asks_each() {
 }
 
 #[test]
-fn a_process_that_retires_finishes_its_page_and_gets_no_other() {
+fn a_process_that_retires_finishes_its_hit_and_gets_no_other() {
     let mut site = site_with(2, &["--processes", "1"]);
-    let (mut open, pid) = page(&site);
+    let (mut open, pid) = caller(&site);
     assert_eq!(text(open.ask(b"R")), "0");
-    assert_ne!(page(&site).1, pid);
+    assert_ne!(caller(&site).1, pid);
     assert_eq!(text(open.ask(b"i")), pid);
     drop(open);
     wait_for_end(&pid);
@@ -84,19 +84,19 @@ fn a_process_that_retires_finishes_its_page_and_gets_no_other() {
 }
 
 #[test]
-fn a_crash_costs_one_page() {
-    crash_beside_a_page(1);
+fn a_crash_costs_one_hit() {
+    crash_beside_a_caller(1);
 }
 
 /// With pauses, these crashes would exceed the time limit of the test.
 #[test(wide("slow repetitions"))]
-fn a_crash_costs_one_page_and_causes_no_pause() {
-    crash_beside_a_page(50);
+fn a_crash_costs_one_hit_and_causes_no_pause() {
+    crash_beside_a_caller(50);
 }
 
-fn crash_beside_a_page(crashes: u32) {
+fn crash_beside_a_caller(crashes: u32) {
     let mut site = site_with(2, &["--processes", "2"]);
-    let (mut other, pid) = page(&site);
+    let (mut other, pid) = caller(&site);
     for _ in 0..crashes {
         assert!(matches!(site.connect().ask(b"x"), Reply::Over(_)));
     }
@@ -110,7 +110,7 @@ fn crash_beside_a_page(crashes: u32) {
 #[test]
 fn a_process_is_killed_alone_after_its_deadline() {
     let mut site = site_with(2, &["--processes", "2"]);
-    let (mut other, other_pid) = page(&site);
+    let (mut other, other_pid) = caller(&site);
     let mut late = site.connect();
     late.choose(&format!("timeout={AMPLE}"));
     let pid = text(late.ask(b"i"));
@@ -120,7 +120,7 @@ fn a_process_is_killed_alone_after_its_deadline() {
     site.host
         .worker()
         .wait_for_stderr("was killed, because it did not end its Hit in time");
-    assert_ne!(page(&site).1, pid);
+    assert_ne!(caller(&site).1, pid);
     assert_eq!(text(other.ask(b"i")), other_pid);
     drop((late, other));
     site.stop();
@@ -140,10 +140,10 @@ fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
 
 /// The grace is over long before the call ends.
 #[test]
-fn a_call_whose_page_has_left_may_run_until_its_deadline() {
+fn a_call_whose_caller_has_left_may_run_until_its_deadline() {
     let host = Host::serving(1, &["--grace", "10ms", "--processes", "1", "--server", "--", server()]);
     let site = Site::of(host, &["--timeout", NEVER]);
-    let (mut leaving, pid) = page(&site);
+    let (mut leaving, pid) = caller(&site);
     leaving.send(b"g");
     eventually("a running call", || {
         let hits = site.host.zhit(&["ping", "--hits"]).run().text();
@@ -152,12 +152,12 @@ fn a_call_whose_page_has_left_may_run_until_its_deadline() {
     drop(leaving);
     site.host.client(&["--wait", AMPLE, "i"]).run().code(5);
     site.host.make_file("go");
-    assert_eq!(page(&site).1, pid);
+    assert_eq!(caller(&site).1, pid);
     site.stop();
 }
 
 #[test(wide("real time"))]
-fn a_hanging_call_whose_page_has_left_is_killed_at_its_deadline() {
+fn a_hanging_call_whose_caller_has_left_is_killed_at_its_deadline() {
     let mut site = site_with(1, &["--processes", "1"]);
     let mut leaving = site.connect();
     leaving.choose(&format!("timeout={AMPLE}"));
@@ -170,9 +170,9 @@ fn a_hanging_call_whose_page_has_left_is_killed_at_its_deadline() {
 }
 
 #[test]
-fn with_one_hit_for_each_process_no_two_pages_share_one() {
+fn with_one_hit_for_each_process_no_two_callers_share_one() {
     let site = site_with(2, &["--processes", "2", "--max-hits", "1"]);
-    let pids: BTreeSet<_> = (0..20).map(|_| page(&site).1).collect();
+    let pids: BTreeSet<_> = (0..20).map(|_| caller(&site).1).collect();
     assert_eq!(pids.len(), 20);
     site.host.wait_for("two new processes", |pong| {
         serving(pong).len() == 2 && serving(pong).is_disjoint(&pids)
@@ -186,7 +186,7 @@ fn a_reload_replaces_all_processes_after_one_trial() {
     let old = serving(&site.host.pong_now().unwrap());
     site.host.worker().signal(Signal::HUP);
     eventually("a page on the new version", || {
-        (!old.contains(&page(&site).1)).then_some(())
+        (!old.contains(&caller(&site).1)).then_some(())
     });
     site.host.wait_for("three new processes", |pong| {
         serving(pong).len() == 3 && serving(pong).is_disjoint(&old)
@@ -200,7 +200,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
     // With a loan, and through the worker.
     for route in [&[][..], &["--record", records.path().to_str().unwrap()]] {
         let mut site = site_with(2, route);
-        let old = page(&site).1;
+        let old = caller(&site).1;
         site.host.worker().signal(Signal::HUP);
         eventually("a trial that fails", || {
             assert!(matches!(site.connect().ask(b"f"), Reply::Failed(..)));
@@ -208,7 +208,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
             let is_tried = pong.workers[0].processes.list.get(1)?.hits > 0;
             is_tried.then_some(())
         });
-        assert_eq!(page(&site).1, old);
+        assert_eq!(caller(&site).1, old);
         let screen = eventually("the trouble", || {
             Some(site.host.zhit(&["ping"]).run().text()).filter(|screen| screen.contains("has failed 1 page"))
         });
@@ -228,18 +228,18 @@ fn a_new_version_that_only_fails_is_a_trouble_also_without_an_old_server() {
         trouble.contains("served none, and no old server is left").then_some(())
     });
     site.host.zhit(&["ping"]).run().code(3);
-    page(&site);
+    caller(&site);
     site.host
         .wait_for("no trouble", |pong| pong.workers[0].trouble.is_empty());
     site.stop();
 }
 
 #[test(wide("real time"))]
-fn a_new_version_that_has_lost_three_pages_is_refused_until_the_next_reload() {
+fn a_new_version_that_has_lost_three_hits_is_refused_until_the_next_reload() {
     let script = r#"[ ! -e "$ROOM/broken" ] || export BROKEN=1; exec "$0""#;
     let flags = ["--grace", "300ms", "--server", "--", "sh", "-c", script, server()];
     let mut site = Site::of(Host::serving(2, &flags), &[]);
-    let old = page(&site).1;
+    let old = caller(&site).1;
     site.host.make_file("broken");
     site.host.worker().signal(Signal::HUP);
     let mut lost = 0;
@@ -249,11 +249,11 @@ fn a_new_version_that_has_lost_three_pages_is_refused_until_the_next_reload() {
         trouble.contains("refused until the next reload").then_some(())
     });
     assert_eq!(lost, 3);
-    assert_eq!(page(&site).1, old);
+    assert_eq!(caller(&site).1, old);
     site.host.zhit(&["ping"]).run().code(3);
     fs::remove_file(site.host.room().join("broken")).unwrap();
     site.host.worker().signal(Signal::HUP);
-    eventually("the next version", || (page(&site).1 != old).then_some(()));
+    eventually("the next version", || (caller(&site).1 != old).then_some(()));
     site.host
         .wait_for("no trouble", |pong| pong.workers[0].trouble.is_empty());
     site.stop();
@@ -267,7 +267,7 @@ fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
     let why = "a new server already has more than --max-memory";
     site.host.worker().wait_for_stderr(why);
     site.host.wait_for(why, |pong| pong.workers[0].trouble.contains(why));
-    page(&site);
+    caller(&site);
     site.stop();
 }
 
@@ -278,7 +278,7 @@ fn the_memory_of_a_helper_counts_after_it_has_left_the_tree() {
         r#"((until [ -e "$ROOM/go" ]; do sleep 0.01; done; head -c 50M /dev/zero; sleep 1000) | tail &); exec "$0""#;
     let flags = ["--max-memory", "40MiB", "--server", "--", "sh", "-c", script, server()];
     let mut site = Site::of(Host::serving(1, &flags), &[]);
-    page(&site);
+    caller(&site);
     site.host.make_file("go");
     site.host.worker().wait_for_stderr("has grown to");
     site.stop();
@@ -287,13 +287,13 @@ fn the_memory_of_a_helper_counts_after_it_has_left_the_tree() {
 #[test]
 fn a_process_that_has_grown_is_replaced_after_its_hit() {
     let mut site = site_with(1, &["--max-memory", "40MiB"]);
-    let (mut large, pid) = page(&site);
+    let (mut large, pid) = caller(&site);
     text(large.ask(b"M50"));
     site.host.worker().wait_for_stderr("has grown to");
     assert_eq!(text(large.ask(b"i")), pid);
     drop(large);
     wait_for_end(&pid);
-    assert_ne!(page(&site).1, pid);
+    assert_ne!(caller(&site).1, pid);
     site.stop();
 }
 
@@ -312,17 +312,17 @@ fn a_stop_waits_for_the_group_of_a_wrapper() {
 }
 
 #[test(wide("real time"))]
-fn one_slow_call_on_a_quiet_site_blocks_no_other_page() {
+fn one_slow_call_on_a_quiet_site_blocks_no_other_caller() {
     let site = Site::with_short_grace(4, &[], &[]);
     let mut slow = site.connect();
     slow.choose(&format!("timeout={AMPLE}"));
     assert!(matches!(slow.ask(b"h"), Reply::Failed(124, _)));
-    let mut pages = [(); 3].map(|()| site.connect());
-    for page in &mut pages {
-        page.choose("wait=0s");
-        text(page.ask(b"i"));
+    let mut callers = [(); 3].map(|()| site.connect());
+    for caller in &mut callers {
+        caller.choose("wait=0s");
+        text(caller.ask(b"i"));
     }
-    drop((slow, pages));
+    drop((slow, callers));
     let mut site = site;
     let log = site.host.take_worker().end_by(Signal::TERM).stderr;
     assert!(!log.contains("counts as hung: it has answered no request"), "{log}");
@@ -332,7 +332,7 @@ fn one_slow_call_on_a_quiet_site_blocks_no_other_page() {
 #[test]
 fn a_second_signal_reports_no_hang() {
     let mut site = site_with(1, &[]);
-    let (open, _) = page(&site);
+    let (open, _) = caller(&site);
     let mut worker = site.host.take_worker();
     worker.signal(Signal::INT);
     worker.wait_for_stderr("exiting");
@@ -372,7 +372,7 @@ fn ping_says_when_a_release_has_reached_only_some_processes() {
     site.host.make_file("broken2");
     site.host.worker().signal(Signal::HUP);
     eventually("two releases", || {
-        page(&site);
+        caller(&site);
         screen(&site).contains("2 releases are serving").then_some(())
     });
     let json = site.host.zhit(&["ping", "--format", "json"]).run().text();
@@ -382,7 +382,7 @@ fn ping_says_when_a_release_has_reached_only_some_processes() {
     );
     fs::remove_file(site.host.room().join("broken2")).unwrap();
     eventually("one release", || {
-        page(&site);
+        caller(&site);
         (!screen(&site).contains("releases")).then_some(())
     });
     site.stop();

@@ -138,7 +138,7 @@ fn a_hit_whose_end_hangs_counts_as_failed() {
 }
 
 #[test]
-fn pages_go_on_if_records_cannot_be_written() {
+fn callers_go_on_if_records_cannot_be_written() {
     let (mut host, records) = host("--record");
     fs::remove_dir(&records).expect("an empty directory");
     fs::write(&records, "").expect("a file");

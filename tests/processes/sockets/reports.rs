@@ -20,12 +20,12 @@ fn a_server_can_forbid_its_core_file() {
 }
 
 #[test(wide("real time"))]
-fn a_crash_after_the_last_request_is_traced_to_its_page() {
+fn a_crash_after_the_last_request_is_traced_to_its_caller() {
     let mut site = site("1", "");
     let pid = text(site.connect().ask(b"i"));
-    let mut page = site.connect();
-    page.ask(b"K");
-    drop(page);
+    let mut caller = site.connect();
+    caller.ask(b"K");
+    drop(caller);
     let ended = format!("the server (pid {pid}) has ended (signal 6); see the report");
     site.host.worker().wait_for_stderr(&ended);
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
@@ -38,19 +38,19 @@ fn a_crash_after_the_last_request_is_traced_to_its_page() {
 
 /// A thread that hangs in one request gets the next ones only later.
 #[test(wide("real time"))]
-fn a_hung_request_is_named_although_the_page_has_gone_on() {
+fn a_hung_request_is_named_although_the_caller_has_gone_on() {
     let host = Host::serving(1, &["--grace", "5s", "--server", "--", server()]);
     let site = Site::of(host, &["--timeout", AMPLE]);
-    let mut page = site.connect();
-    assert!(text(page.ask(b"t")).ends_with("request 1"));
-    assert!(matches!(page.ask(b"h"), Reply::Failed(124, _)));
-    assert!(matches!(page.ask(b"t"), Reply::Failed(124, _)));
+    let mut caller = site.connect();
+    assert!(text(caller.ask(b"t")).ends_with("request 1"));
+    assert!(matches!(caller.ask(b"h"), Reply::Failed(124, _)));
+    assert!(matches!(caller.ask(b"t"), Reply::Failed(124, _)));
     let slot = eventually("the hung request", || {
         let ended = site.host.zhit(&["ping", "--format", "json", "alpha/w1/1"]).run();
         Some(ended.text()).filter(|text| text.contains(r#""state":"runs""#))
     });
     assert!(slot.contains(r#""seq":2,"#), "{slot}");
-    let over = page.over();
+    let over = caller.over();
     let report = wait_for_text(&report_in(&over.text), "hangs\n");
     assert!(report.contains("Slot w1/1 runs request 2 of Hit"), "{report}");
     assert!(!report.contains("crashed here"), "{report}");
@@ -64,7 +64,7 @@ fn a_hung_request_is_named_although_the_page_has_gone_on() {
 
 /// The report about a killed process comes after its slot has gone on.
 #[test(wide("real time"))]
-fn a_hung_page_is_named_although_its_slot_has_the_next_page() {
+fn a_hung_hit_is_named_although_its_slot_has_the_next_hit() {
     let script = r#"ulimit -S -c 0; exec "$0""#;
     let host = Host::serving(1, &["--processes", "1", "--server", "--", "sh", "-c", script, server()]);
     let pid = host.client(&["i"]).run().code(0).text();
@@ -90,10 +90,10 @@ fn a_hung_page_is_named_although_its_slot_has_the_next_page() {
 #[test]
 fn the_report_about_a_server_that_exits_has_its_last_output() {
     let site = site("1", "");
-    let mut page = site.connect();
-    page.ask(b"lof the licence");
-    page.send(b"x");
-    let over = page.over();
+    let mut caller = site.connect();
+    caller.ask(b"lof the licence");
+    caller.send(b"x");
+    let over = caller.over();
     assert!(over.text.contains("has ended (exit 3)"), "{over:?}");
     let report = wait_for_text(&report_in(&over.text), "There are no stacks");
     assert!(report.contains("Slot w1/1 runs request 2 of Hit"), "{report}");
@@ -102,12 +102,12 @@ fn the_report_about_a_server_that_exits_has_its_last_output() {
 }
 
 #[test]
-fn a_hang_after_the_last_request_is_traced_to_its_page() {
+fn a_hang_after_the_last_request_is_traced_to_its_caller() {
     let mut site = site("1", "");
-    let mut page = site.connect();
-    let pid = text(page.ask(b"i"));
-    page.ask(b"H");
-    drop(page);
+    let mut caller = site.connect();
+    let pid = text(caller.ask(b"i"));
+    caller.ask(b"H");
+    drop(caller);
     site.host.worker().wait_for_stderr("see the report");
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
     wait_for_text(&report, "Slot w1/1 ends after request 2 of Hit");
@@ -118,11 +118,11 @@ fn a_hang_after_the_last_request_is_traced_to_its_page() {
 #[test]
 fn the_log_has_the_start_of_a_report_that_cannot_be_written() {
     let mut site = site("1", "");
-    let mut page = site.connect();
-    let pid = text(page.ask(b"i"));
+    let mut caller = site.connect();
+    let pid = text(caller.ask(b"i"));
     let report = format!("crashes/w1-{pid}.zhit.txt");
     fs::create_dir_all(site.host.runtime_dir().join(&report)).expect("a directory");
-    page.send(b"k");
+    caller.send(b"k");
     site.host.worker().wait_for_stderr(&format!("{report}: Is a directory"));
     site.host.worker().wait_for_stderr("Slot w1/1 runs request 2 of Hit");
     stop(site);

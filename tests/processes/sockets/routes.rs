@@ -1,4 +1,4 @@
-//! A page gets the same results on each route of its requests ("The routes of a request" in src/walkthrough.md).
+//! A caller gets the same results on each route of its requests ("The routes of a request" in src/walkthrough.md).
 
 use std::cell::Cell;
 
@@ -23,12 +23,12 @@ fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut Site, &dyn Fn
         let mut site = Site::of(host, listener);
         let session = Cell::new(None);
         let connect = |site: &Site| {
-            let mut page = site.connect();
+            let mut caller = site.connect();
             if is_session {
-                page.choose(&format!("ttl={ttl}"));
-                session.set(Some(page.key()));
+                caller.choose(&format!("ttl={ttl}"));
+                session.set(Some(caller.key()));
             }
-            page
+            caller
         };
         check(&mut site, &connect);
         if let Some(key) = session.take().filter(|_| ttl == NEVER) {
@@ -42,12 +42,12 @@ fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut Site, &dyn Fn
 #[test]
 fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
     on_each_route(NEVER, &[], |site, connect| {
-        let mut page = connect(site);
+        let mut caller = connect(site);
         for request in [1, 3, 5] {
-            page.send(&[b"c".as_slice(), &vec![b'.'; 1_000_000]].concat());
-            page.cancel(request);
-            assert!(matches!(page.reply(), Reply::Failed(..)));
-            assert!(text(page.ask(b"t")).ends_with(&format!("request {}", request + 1)));
+            caller.send(&[b"c".as_slice(), &vec![b'.'; 1_000_000]].concat());
+            caller.cancel(request);
+            assert!(matches!(caller.reply(), Reply::Failed(..)));
+            assert!(text(caller.ask(b"t")).ends_with(&format!("request {}", request + 1)));
         }
     });
 }
@@ -55,21 +55,21 @@ fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
 #[test]
 fn a_failure_has_its_code_and_text() {
     on_each_route(NEVER, &[], |site, connect| {
-        let mut page = connect(site);
+        let mut caller = connect(site);
         for (code, length, expected) in [
             (7, 3005, (7, "x".repeat(3005))),
             (0x8000_4005_u32, 3, (0x8000_4005, "xxx".to_owned())),
             (u32::MAX, 9000, (u32::MAX, "x".repeat(FAILURE_TEXT_BYTES_MAX))),
             (0, 0, (1, "the request has failed".to_owned())),
         ] {
-            let reply = page.ask(format!("F{code} {length}").as_bytes());
+            let reply = caller.ask(format!("F{code} {length}").as_bytes());
             assert_eq!(reply, Reply::Failed(expected.0, expected.1));
         }
     });
 }
 
 #[test(wide("real time"))]
-fn a_page_that_does_not_read_its_reply_loses_its_slot_after_the_idle_time() {
+fn a_caller_that_does_not_read_its_reply_loses_its_slot_after_the_idle_time() {
     on_each_route("1s", &["--idle", "1s", "--wait", "1m"], |site, connect| {
         let mut stuck = connect(site);
         stuck.send(b"b50000000");
@@ -97,15 +97,15 @@ fn an_idle_session_is_told_that_it_is_kept() {
 }
 
 #[test]
-fn a_page_that_leaves_in_a_request_is_not_blamed_on_the_server() {
+fn a_caller_that_leaves_in_a_request_is_not_blamed_on_the_server() {
     let mut site = Site::new(1, &[], &[]);
-    let mut page = site.connect();
-    page.choose("ttl=1m");
-    page.key();
+    let mut caller = site.connect();
+    caller.choose("ttl=1m");
+    caller.key();
     // The server returns this part when its buffer is full.
-    assert!(page.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
-    assert!(page.next().is_some(), "the server has begun the request");
-    drop(page);
+    assert!(caller.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
+    assert!(caller.next().is_some(), "the server has begun the request");
+    drop(caller);
     let worker = site.host.worker();
     worker.wait_for_stderr("the Hit has ended: a client has disconnected in the middle of a request");
     site.host.wait_for_slots(1);
@@ -113,14 +113,14 @@ fn a_page_that_leaves_in_a_request_is_not_blamed_on_the_server() {
 }
 
 #[test]
-fn a_page_without_a_request_has_its_deadline_at_a_stopped_worker() {
+fn a_caller_without_a_request_has_its_deadline_at_a_stopped_worker() {
     let mut site = Site::of(Host::serving(1, &["--builtin", "echo"]), &["--patience", "1s"]);
-    let mut page = site.connect();
-    page.choose("timeout=1s");
+    let mut caller = site.connect();
+    caller.choose("timeout=1s");
     site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
     wait_until_asleep(&[site.listener.pid(), site.host.broker().pid(), site.host.worker().pid()]);
     site.host.worker().signal(Signal::STOP);
-    let Reply::Over(over) = page.ask(b"x") else {
+    let Reply::Over(over) = caller.ask(b"x") else {
         panic!("no end")
     };
     assert_eq!((over.code, over.answered), (124, 0), "{over:?}");
@@ -145,13 +145,13 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     let address = addresses(&["listener"]).remove(0);
     let mut listener = host.client(&["--listen", &address]).start();
     listener.wait_for_stderr("is a Hit");
-    // The second page takes an offer, and the listener relays the third.
+    // The second caller takes an offer, and the listener relays the third.
     for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1h")] {
-        let mut page = Client::connect_to(&address);
-        page.choose(options);
-        let session = options.contains("ttl").then(|| page.key());
-        assert_eq!(text(page.ask(b"x")), "x");
-        drop(page);
+        let mut caller = Client::connect_to(&address);
+        caller.choose(options);
+        let session = options.contains("ttl").then(|| caller.key());
+        assert_eq!(text(caller.ask(b"x")), "x");
+        drop(caller);
         if let Some(key) = session {
             host.client(&["--close", &key]).run().code(0);
         }
@@ -172,7 +172,7 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
 }
 
 #[test]
-fn a_page_that_leaves_in_a_request_has_one_line_in_the_access_log() {
+fn a_caller_that_leaves_in_a_request_has_one_line_in_the_access_log() {
     let mut host = Host::new();
     let log = host.room().join("access");
     let worker = [
@@ -187,10 +187,10 @@ fn a_page_that_leaves_in_a_request_has_one_line_in_the_access_log() {
     host.start_worker(&worker);
     host.wait_for_slots(1);
     let site = Site::of(host, &["--wait", "1m"]);
-    let mut page = site.connect();
-    assert!(page.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
-    assert!(page.next().is_some(), "the server has begun the request");
-    drop(page);
+    let mut caller = site.connect();
+    assert!(caller.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
+    assert!(caller.next().is_some(), "the server has begun the request");
+    drop(caller);
     text(site.connect().ask(b"t"));
     let lines = eventually("the line of the next page", || {
         std::fs::read_to_string(&log)
@@ -202,12 +202,12 @@ fn a_page_that_leaves_in_a_request_has_one_line_in_the_access_log() {
 }
 
 #[test]
-fn an_idle_page_learns_that_its_worker_was_asked_to_end() {
+fn an_idle_caller_learns_that_its_worker_was_asked_to_end() {
     let mut site = Site::with_short_grace(1, &[], &[]);
-    let mut page = site.connect();
-    text(page.ask(b"t"));
+    let mut caller = site.connect();
+    text(caller.ask(b"t"));
     site.host.take_worker().end_by(Signal::TERM).code(0);
-    let over = page.over();
+    let over = caller.over();
     assert!(over.text.contains("its worker was asked to end"), "{over:?}");
     site.stop();
 }
@@ -215,18 +215,18 @@ fn an_idle_page_learns_that_its_worker_was_asked_to_end() {
 #[test]
 fn each_request_reports_its_progress_although_it_is_the_same() {
     on_each_route(NEVER, &[], |site, connect| {
-        let mut page = connect(site);
+        let mut caller = connect(site);
         for request in 1..=2 {
-            page.send(b"p");
-            assert_eq!(page.progress(), (3, 10, "half".to_owned()));
-            page.cancel(request);
-            assert!(matches!(page.reply(), Reply::Failed(..)));
+            caller.send(b"p");
+            assert_eq!(caller.progress(), (3, 10, "half".to_owned()));
+            caller.cancel(request);
+            assert!(matches!(caller.reply(), Reply::Failed(..)));
         }
     });
 }
 
 #[test]
-fn the_last_page_ends_its_session_although_it_leaves_at_once() {
+fn the_last_caller_ends_its_session_although_it_leaves_at_once() {
     let site = Site::new(1, &[], &[]);
     let address = addresses(&["listener"]).remove(0);
     let mut listener = site.host.client(&["--listen", &address]).start();

@@ -12,16 +12,16 @@ fn a_server_in_a_sandbox_gets_only_allowed_files_and_no_loan() {
         plain.host.make_file(name);
         plain.host.room().join(name).display().to_string()
     });
-    // Returns the error number for each file, and whether the server has the page's own connection.
+    // Returns the error number for each file, and whether the server has the caller's own connection.
     let probe = |site: &Site| {
-        let mut page = site.connect();
+        let mut caller = site.connect();
         let open = |path| {
-            text(page.ask(format!("o{path}").as_bytes()))
+            text(caller.ask(format!("o{path}").as_bytes()))
                 .parse::<i32>()
                 .expect("a number")
         };
         let errors = [&allowed, &secret].map(open);
-        (errors, !text(page.ask(b"L")).is_empty())
+        (errors, !text(caller.ask(b"L")).is_empty())
     };
     assert_eq!(probe(&plain), ([0, 0], true));
     let has_landlock = text(plain.connect().ask(b"V")) != "-1";

@@ -18,8 +18,8 @@ fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
     let before = text(other.ask(b"i"));
     // A single one could be a slow call.
     let mut stuck = [site.connect(), site.connect()];
-    for page in &mut stuck {
-        page.send(b"h");
+    for caller in &mut stuck {
+        caller.send(b"h");
     }
     eventually("two calls that hang", || {
         let hits = site.host.zhit(&["ping", "--hits"]).run().text();
@@ -119,7 +119,7 @@ fn a_workers_log_has_the_output_of_its_server() {
     site.stop();
 }
 
-/// Otherwise the author of a library would not learn why a page was lost.
+/// Otherwise the author of a library would not learn why a caller was lost.
 #[test]
 fn a_crash_is_in_the_log_even_if_that_has_only_problems() {
     let mut host = Host::new();
@@ -137,7 +137,7 @@ fn a_crash_is_in_the_log_even_if_that_has_only_problems() {
     host.stop();
 }
 
-/// So a debugger shows which thread serves a page.
+/// So a debugger shows which thread serves a caller.
 #[test]
 fn the_thread_of_a_hit_has_the_name_of_its_slot() {
     let site = Site::new(1, &[], &[]);

@@ -1,9 +1,9 @@
-//! A page that continues a session counts its own requests.
+//! A caller that continues a session counts its own requests.
 
 use crate::support::site::{Client, Reply, Site, text};
 
-/// Returns the second page of a session whose first page has sent three requests.
-fn second_page(site: &Site) -> Client {
+/// Returns the second caller of a session whose first caller has sent three requests.
+fn second_caller(site: &Site) -> Client {
     let mut first = site.connect();
     first.choose("ttl=1h");
     let key = first.key();
@@ -17,28 +17,28 @@ fn second_page(site: &Site) -> Client {
 }
 
 #[test]
-fn the_end_of_a_hit_has_the_numbers_of_the_page() {
+fn the_end_of_a_hit_has_the_numbers_of_the_caller() {
     let site = Site::new(1, &[], &[]);
-    let mut page = second_page(&site);
-    assert!(text(page.ask(b"t")).ends_with("request 4"));
-    page.send(b"x");
-    let over = page.over();
+    let mut caller = second_caller(&site);
+    assert!(text(caller.ask(b"t")).ends_with("request 4"));
+    caller.send(b"x");
+    let over = caller.over();
     assert_eq!((over.answered, over.maybe), (1, 2));
     assert!(
         over.text.contains("request 1 was answered; request 2 may have run"),
         "{over:?}"
     );
-    drop(page);
+    drop(caller);
     site.stop();
 }
 
 #[test]
-fn a_page_cancels_by_its_own_numbers() {
+fn a_caller_cancels_by_its_own_numbers() {
     let site = Site::new(1, &[], &[]);
-    let mut page = second_page(&site);
-    page.send(b"c");
-    page.cancel(1);
-    assert_eq!(page.reply(), Reply::Failed(1, "cancelled".to_owned()));
-    drop(page);
+    let mut caller = second_caller(&site);
+    caller.send(b"c");
+    caller.cancel(1);
+    assert_eq!(caller.reply(), Reply::Failed(1, "cancelled".to_owned()));
+    drop(caller);
     site.stop();
 }

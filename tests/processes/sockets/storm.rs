@@ -1,14 +1,14 @@
-//! Pages ask, cancel, miss deadlines, continue sessions and disconnect at any byte, over Unix sockets, TCP and TLS. Meanwhile servers,
+//! Callers ask, cancel, miss deadlines, continue sessions and disconnect at any byte, over Unix sockets, TCP and TLS. Meanwhile servers,
 //! workers, listeners and brokers are killed or stopped at random, and servers
-//! exceed their memory. Every page must learn the truth: no request runs twice or in part, and
-//! none runs that the page believes never ran.
+//! exceed their memory. Every caller must learn the truth: no request runs twice or in part, and
+//! none runs that the caller believes never ran.
 
+mod caller;
 mod cheats;
 mod crowd;
 mod faults;
 mod kinds;
 mod operator;
-mod page;
 mod plan;
 mod processes;
 mod request;
@@ -27,18 +27,18 @@ use crowd::Crowd;
 use faults::Faults;
 use processes::{Processes, SLOTS, Server};
 
-/// After its planned faults, the storm goes on until each kind of page and of fault has happened. It gives up after this many pages.
-const OVERTIME_PAGES: u64 = 10_000;
+/// After its planned faults, the storm goes on until each kind of caller and of fault has happened. It gives up after this many callers.
+const OVERTIME_CALLERS: u64 = 10_000;
 
 /// The shortest run without faults.
 const CALM: Duration = Duration::from_secs(2);
 
-/// A new version gets its first page after a second.
+/// A new version gets its first caller after a second.
 const RELOAD_EVERY: Duration = Duration::from_millis(1500);
 
 const ON_DEMAND: [&str; 6] = ["--processes", "8", "--min-processes", "0", "--shrink-after", "50ms"];
 
-/// Decides the plans of the pages and the order of the faults, but not how they interleave.
+/// Decides the plans of the callers and the order of the faults, but not how they interleave.
 static SEED: LazyLock<u64> = LazyLock::new(|| {
     let seed =
         std::env::var("ZHIT_STORM_SEED").map_or(0, |seed| seed.parse().expect("ZHIT_STORM_SEED is not a number"));
@@ -46,7 +46,7 @@ static SEED: LazyLock<u64> = LazyLock::new(|| {
     seed
 });
 
-/// How many pages are served at the same time, and how many faults disturb them.
+/// How many callers are served at the same time, and how many faults disturb them.
 fn scale() -> (u64, u64) {
     if std::env::var_os("ZHIT_STORM").is_some_and(|scale| scale == "full") {
         (50, 1000)
@@ -56,29 +56,29 @@ fn scale() -> (u64, u64) {
 }
 
 #[test(alone, wide("long storms"))]
-fn pages_learn_the_truth_when_processes_are_killed_or_stopped() {
+fn callers_learn_the_truth_when_processes_are_killed_or_stopped() {
     storm(SLOTS, &["--max-hits", "60"]);
 }
 
 #[test(alone, wide("long storms"))]
-fn pages_learn_the_truth_when_each_slot_is_a_process() {
+fn callers_learn_the_truth_when_each_slot_is_a_process() {
     storm(8, &["--processes", "8", "--max-hits", "15"]);
 }
 
 #[test(alone, wide("long storms"))]
-fn pages_learn_the_truth_when_servers_sleep_and_wake() {
+fn callers_learn_the_truth_when_servers_sleep_and_wake() {
     storm(8, &ON_DEMAND);
 }
 
 #[test(alone, wide("a sandbox"))]
-fn pages_learn_the_truth_in_a_sandbox() {
+fn callers_learn_the_truth_in_a_sandbox() {
     storm(SLOTS, &["--sandbox", "--max-hits", "60"]);
 }
 
 fn storm(slots: u32, flags: &[&str]) {
     let (clients, planned_faults) = scale();
     let mut servers = Server::all();
-    // A second worker for C, so that pages can move to another worker.
+    // A second worker for C, so that callers can move to another worker.
     servers.push(servers[0].clone());
     let limits = ["--grace", "1s", "--kill-memory", "96MiB"];
     let (mut all, addresses) = Processes::start(&servers, slots, &[&limits, flags].concat(), "honest");
@@ -94,9 +94,9 @@ fn storm(slots: u32, flags: &[&str]) {
         while faults.count < planned_faults && !progress.is_over() {
             faults.cause_next(&mut all);
         }
-        let pages_max = progress.kinds().pages + OVERTIME_PAGES;
+        let callers_max = progress.kinds().callers + OVERTIME_CALLERS;
         let is_complete = |faults: &Faults| faults.missing.is_empty() && progress.kinds().missing().is_empty();
-        while !is_complete(&faults) && !progress.is_over() && progress.kinds().pages < pages_max {
+        while !is_complete(&faults) && !progress.is_over() && progress.kinds().callers < callers_max {
             faults.cause_next(&mut all);
         }
         let missing = &faults.missing;
@@ -107,7 +107,7 @@ fn storm(slots: u32, flags: &[&str]) {
     });
     let records = records.unwrap();
     let ends = records.iter().filter_map(|record| record.requests.last());
-    let killed = ends.filter(|(_, end)| matches!(end, page::End::Over(over) if over.text.contains("--kill-memory")));
+    let killed = ends.filter(|(_, end)| matches!(end, caller::End::Over(over) if over.text.contains("--kill-memory")));
     eprintln!(
         "{} of {} pages were lost to --kill-memory",
         killed.count(),
@@ -125,12 +125,12 @@ fn storm(slots: u32, flags: &[&str]) {
 
 /// The storm accepts any loss that is reported truthfully. So only this test notices if zhit loses Hits needlessly.
 #[test(alone, wide("long storms"))]
-fn pages_keep_their_hits_when_no_process_fails() {
+fn callers_keep_their_hits_when_no_process_fails() {
     calm(SLOTS, &[], None);
 }
 
 #[test(alone, wide("long storms"))]
-fn pages_keep_their_hits_when_servers_sleep_wake_and_reload() {
+fn callers_keep_their_hits_when_servers_sleep_wake_and_reload() {
     // On a busy machine, a server could miss the usual time after a deadline. Then its Hit would be lost.
     let flags = [&ON_DEMAND[..], &["--kill-after", NEVER]].concat();
     calm(8, &flags, Some(RELOAD_EVERY));
@@ -149,8 +149,8 @@ fn calm(slots: u32, flags: &[&str], reload_every: Option<Duration>) {
     let until = clock::now() + CALM + reload_every.unwrap_or_default() * 2;
     let mut reloaded_at = clock::now();
     let records = crowd.run(scale().0, |progress| {
-        let pages = || progress.kinds().pages.min(OVERTIME_PAGES);
-        while_changing("each kind of page", pages, || {
+        let callers = || progress.kinds().callers.min(OVERTIME_CALLERS);
+        while_changing("each kind of page", callers, || {
             if reload_every.is_some_and(|pause| clock::now() >= reloaded_at + pause) {
                 reloaded_at = clock::now();
                 all.workers

@@ -32,7 +32,7 @@ fn answer(mut connection: impl std::io::Read + std::io::Write) {
 }
 
 #[test]
-fn pages_avoid_workers_whose_server_does_not_work() {
+fn callers_avoid_workers_whose_server_does_not_work() {
     let mut host = Host::serving(2, &["--server", "--", server()]);
     host.start_worker(&["--slots", "2", "--server", "--", "false"]);
     host.start_worker(&["--slots", "2", "--connect", "/nowhere/socket"]);
@@ -80,7 +80,7 @@ fn stop_server(pid: &str) -> Pid {
 
 /// The next server of the same worker may need a minute to start.
 #[test]
-fn a_page_that_a_dead_server_has_not_taken_moves_to_another_worker() {
+fn a_caller_that_a_dead_server_has_not_taken_moves_to_another_worker() {
     // With `--record`, the requests pass the slot, which has read the first one when the server dies.
     for records in [false, true] {
         let mut host = Host::new();
@@ -113,7 +113,7 @@ fn a_page_that_a_dead_server_has_not_taken_moves_to_another_worker() {
 
 /// With `--record`, the requests pass the worker, which cannot end them.
 #[test(wide("real time"))]
-fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
+fn a_caller_of_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
     let mut host = Host::new();
     let room = host.room();
@@ -122,11 +122,11 @@ fn a_page_of_a_stopped_worker_ends_at_its_deadline() {
     host.start_worker(&[&quick[..], &record, &["--server", "--", server()]].concat());
     wait_for_servers(&host, 1, ServerState::Working);
     let mut site = Site::of(host, &[&quick[..], &["--timeout", AMPLE]].concat());
-    let mut page = site.connect();
-    assert!(text(page.ask(b"t")).ends_with("request 1"));
+    let mut caller = site.connect();
+    assert!(text(caller.ask(b"t")).ends_with("request 1"));
     site.host.worker().signal(Signal::STOP);
-    page.send(b"t");
-    assert_eq!(page.reply(), Reply::End);
+    caller.send(b"t");
+    assert_eq!(caller.reply(), Reply::End);
     site.listener.wait_for_stderr("worker alpha/w1 does not run");
     site.host.worker().signal(Signal::CONT);
     site.host.wait_for_slots(1);

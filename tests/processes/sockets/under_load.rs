@@ -1,4 +1,4 @@
-//! While many pages run, single ones hang, are cancelled or stay idle, and servers are replaced. The others notice nothing.
+//! While many callers run, single ones hang, are cancelled or stay idle, and servers are replaced. The others notice nothing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,24 +14,24 @@ use crate::support::site::{Client, Reply, Site, listen, server, text};
 
 const CLIENTS: u32 = 8;
 
-/// Makes pages until the sender has gone, and notes their servers.
-fn make_pages(path: &Path, servers: &Mutex<BTreeSet<String>>, goes_on: &Receiver<()>) {
+/// Connects callers until the sender has gone, and notes their servers.
+fn connect_callers(path: &Path, servers: &Mutex<BTreeSet<String>>, goes_on: &Receiver<()>) {
     while goes_on.try_recv() == Err(TryRecvError::Empty) {
-        let mut page = Client::connect(path);
-        let first = text(page.ask(b"t"));
-        let server = text(page.ask(b"i"));
-        assert_eq!(text(page.ask(b"t")), first.replace("request 1", "request 3"));
+        let mut caller = Client::connect(path);
+        let first = text(caller.ask(b"t"));
+        let server = text(caller.ask(b"i"));
+        assert_eq!(text(caller.ask(b"t")), first.replace("request 1", "request 3"));
         servers.lock().expect("a lock").insert(server);
     }
 }
 
-/// Makes pages while `act` runs. Its argument returns how many servers have answered so far.
+/// Connects callers while `act` runs. Its argument returns how many servers have answered so far.
 fn under_load(path: &Path, act: impl FnOnce(&dyn Fn() -> usize)) {
     let servers = &Mutex::default();
     std::thread::scope(|scope| {
         let start = |_| {
             let (sender, receiver) = channel();
-            scope.spawn(move || make_pages(path, servers, &receiver));
+            scope.spawn(move || connect_callers(path, servers, &receiver));
             sender
         };
         let _clients: Vec<_> = (0..CLIENTS).map(start).collect();
@@ -40,7 +40,7 @@ fn under_load(path: &Path, act: impl FnOnce(&dyn Fn() -> usize)) {
 }
 
 #[test(wide("slow repetitions"))]
-fn each_sighup_replaces_the_server_and_disturbs_no_page() {
+fn each_sighup_replaces_the_server_and_disturbs_no_caller() {
     let mut site = Site::new(CLIENTS, &[], &[]);
     under_load(&site.path(), |servers| {
         eventually("the first server", || (servers() == 1).then_some(()));
@@ -64,11 +64,11 @@ fn write_layout(host: &Host, version: u32) -> String {
     path.to_str().expect("a path").to_owned()
 }
 
-/// Returns the `VERSION` of the server that gets the next page.
+/// Returns the `VERSION` of the server that gets the next caller.
 fn version(site: &Site) -> u32 {
-    // The server runs as long as it has this page.
-    let mut page = site.connect();
-    let variables = fs::read(format!("/proc/{}/environ", text(page.ask(b"i")))).expect("a server");
+    // The server runs as long as it has this caller.
+    let mut caller = site.connect();
+    let variables = fs::read(format!("/proc/{}/environ", text(caller.ask(b"i")))).expect("a server");
     let variables = String::from_utf8_lossy(&variables);
     let mut variables = variables.split('\0');
     let version = variables.find_map(|one| one.strip_prefix("VERSION=")?.parse().ok());
@@ -76,7 +76,7 @@ fn version(site: &Site) -> u32 {
 }
 
 #[test(wide("real time"))]
-fn trouble_with_one_page_disturbs_no_other() {
+fn trouble_with_one_caller_disturbs_no_other() {
     let mut host = Host::new();
     let (layout, slots) = (write_layout(&host, 1), (CLIENTS + 2).to_string());
     host.start_worker(&["--layout", &layout, "--slots", &slots, "--grace", "1s"]);

@@ -1,4 +1,4 @@
-//! A listener on a machine without a broker, whose pages use other hosts.
+//! A listener on a machine without a broker, whose callers use other hosts.
 
 use std::fs;
 
@@ -26,19 +26,19 @@ fn start_in(mut cluster: Cluster, listener: &[&str]) -> (Cluster, Site) {
     (cluster, site)
 }
 
-fn served_page(site: &Site) -> Client {
-    let mut page = site.connect();
-    text(page.ask(b"x"));
-    page
+fn served_caller(site: &Site) -> Client {
+    let mut caller = site.connect();
+    text(caller.ask(b"x"));
+    caller
 }
 
-/// Rule Q3. The listener's interval is so long that a page at the stopped broker would stay there.
+/// Rule Q3. The listener's interval is so long that a caller at the stopped broker would stay there.
 #[test]
-fn no_page_asks_a_host_whose_worker_has_ended() {
+fn no_caller_asks_a_host_whose_worker_has_ended() {
     // The listener asks each broker only once, and a broker forgets it after twenty intervals of the layout.
     let cluster = Cluster::new(&HOSTS).with_default_timing();
     let (mut cluster, site) = start_in(cluster, &["--interval", "1h", "--patience", "1h"]);
-    drop([served_page(&site), served_page(&site)]);
+    drop([served_caller(&site), served_caller(&site)]);
     let beta = &mut cluster.hosts[1];
     let broker = beta.elected_broker().expect("a broker");
     // This worker keeps the broker from exiting.
@@ -59,9 +59,9 @@ fn no_page_asks_a_host_whose_worker_has_ended() {
     cluster.stop();
 }
 
-/// Two pages have slots, three wait at brokers, and four in the listener.
+/// Two callers have slots, three wait at brokers, and four in the listener.
 #[test]
-fn the_load_counts_each_page_once_wherever_it_waits() {
+fn the_load_counts_each_caller_once_wherever_it_waits() {
     let (cluster, site) = start(&["--limit", "5"]);
     let load_of = |host: &Host| {
         let metrics = host.zhit(&["ping", "--format", "prometheus"]).run().text();
@@ -70,24 +70,24 @@ fn the_load_counts_each_page_once_wherever_it_waits() {
             .find_map(|line| line.strip_prefix("zhit_load{pool=\"default\"} "));
         value?.parse::<usize>().ok()
     };
-    let wait_for_load = |pages| {
+    let wait_for_load = |callers| {
         eventually("the load", || {
             cluster
                 .hosts
                 .iter()
                 .map(load_of)
                 .sum::<Option<usize>>()
-                .filter(|load| *load == pages)
+                .filter(|load| *load == callers)
         });
     };
-    let mut pages = Vec::new();
+    let mut callers = Vec::new();
     for _ in 0..9 {
-        let mut page = site.connect();
-        page.send(b"x");
-        pages.push(page);
-        wait_for_load(pages.len());
+        let mut caller = site.connect();
+        caller.send(b"x");
+        callers.push(caller);
+        wait_for_load(callers.len());
     }
-    drop(pages);
+    drop(callers);
     wait_for_load(0);
     site.stop();
     cluster.stop();

@@ -1,7 +1,7 @@
 //! How the coordinator cancels a broadcast: its own after Ctrl-C, or that of another issuer.
 
 use super::{Action, Coordinator, Phase};
-use crate::broadcast::member::Verdict;
+use crate::broadcast::member::BroadcastVerdict;
 use crate::protocol::message::Ask;
 use crate::protocol::{Message, Moment, Status, ids};
 
@@ -38,7 +38,12 @@ impl Coordinator {
                 .map(|(host, members)| self.cancellation(host, members)),
         );
         for place in old {
-            self.settle(now, place, Verdict::Failed(Status::Refused, TOO_OLD.to_owned()), out);
+            self.settle(
+                now,
+                place,
+                BroadcastVerdict::Failed(Status::Refused, TOO_OLD.to_owned()),
+                out,
+            );
         }
     }
 

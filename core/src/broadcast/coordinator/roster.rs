@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Action, CHECK_EVERY, Coordinator, Phase};
 use crate::broadcast::Mode;
-use crate::broadcast::member::{Books, Member, Verdict};
+use crate::broadcast::member::{Books, BroadcastVerdict, Member};
 use crate::protocol::ids;
 use crate::protocol::limits::{CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX, STREAM_READER_ABSENCE_MAX};
 use crate::protocol::message::{Ask, Check, ListedWorker, Roll, Roster};
@@ -221,7 +221,7 @@ impl Coordinator {
     fn settle_host(&mut self, now: Moment, host: usize, evidence: &str, out: &mut Vec<Action>) {
         for place in std::mem::take(&mut self.hosts[host].places) {
             if self.members[place].verdict.is_none() {
-                self.settle(now, place, Verdict::Unreachable(evidence.to_owned()), out);
+                self.settle(now, place, BroadcastVerdict::Unreachable(evidence.to_owned()), out);
             }
         }
     }
@@ -255,7 +255,7 @@ impl Coordinator {
     pub(super) fn skip_unasked(&mut self, now: Moment, out: &mut Vec<Action>) {
         for place in std::mem::replace(&mut self.next, self.members.len())..self.members.len() {
             if self.members[place].verdict.is_none() {
-                self.settle(now, place, Verdict::Skipped, out);
+                self.settle(now, place, BroadcastVerdict::Skipped, out);
             }
         }
     }

@@ -73,7 +73,7 @@ impl Bench {
         self.coordinator.books()
     }
 
-    fn verdict(&self, number: u32) -> Option<Verdict> {
+    fn verdict(&self, number: u32) -> Option<BroadcastVerdict> {
         let one = self.coordinator.members().iter().find(|one| one.id == member(number));
         one.and_then(|one| one.verdict.clone())
     }
@@ -100,7 +100,7 @@ fn a_broadcast_ends_with_the_last_answer() {
     assert_eq!((books.expected, books.ok, books.failed), (3, 2, 1));
     assert_eq!(
         bench.verdict(2),
-        Some(Verdict::Failed(Status::Exit(3), "why".to_owned()))
+        Some(BroadcastVerdict::Failed(Status::Exit(3), "why".to_owned()))
     );
     // One message confirms all answers, and only once.
     bench.out.clear();
@@ -174,8 +174,8 @@ fn a_stopped_worker_or_handler_hangs_after_the_patience() {
         let hung = [1, 2].map(|number| bench.verdict(number).is_some());
         assert_eq!(hung, [millis >= 5001, millis >= 5100], "{millis}");
     }
-    assert!(matches!(bench.verdict(1), Some(Verdict::Hung(why)) if why.contains("loop has stopped for 5.")));
-    assert!(matches!(bench.verdict(2), Some(Verdict::Hung(why)) if why.contains("stopped")));
+    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(why)) if why.contains("loop has stopped for 5.")));
+    assert!(matches!(bench.verdict(2), Some(BroadcastVerdict::Hung(why)) if why.contains("stopped")));
     assert_eq!(bench.verdict(3), None, "a long computation does not count as a hang");
 }
 
@@ -188,9 +188,9 @@ fn a_worker_without_heartbeats_hangs_and_one_without_confirmation_has_failed() {
         bench.receive(millis.into(), condition(2, 100, 0));
         bench.tick(millis.into());
     }
-    assert!(matches!(bench.verdict(1), Some(Verdict::Hung(why)) if why.contains("no heartbeat for 5.")));
+    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(why)) if why.contains("no heartbeat for 5.")));
     assert!(
-        matches!(bench.verdict(2), Some(Verdict::Failed(Status::Refused, why)) if why.contains("no answer for 5."))
+        matches!(bench.verdict(2), Some(BroadcastVerdict::Failed(Status::Refused, why)) if why.contains("no answer for 5."))
     );
 }
 
@@ -200,9 +200,9 @@ fn dead_workers_and_exited_workers_have_different_results() {
     bench.receive(10, gone(1, Fate::Died));
     bench.receive(10, gone(2, Fate::Left));
     bench.receive(10, gone(3, Fate::Unknown));
-    assert!(matches!(bench.verdict(1), Some(Verdict::Dead(why)) if why.contains("2.1s ago")));
-    assert!(matches!(bench.verdict(2), Some(Verdict::Left(_))));
-    assert!(matches!(bench.verdict(3), Some(Verdict::Dead(_))));
+    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Dead(why)) if why.contains("2.1s ago")));
+    assert!(matches!(bench.verdict(2), Some(BroadcastVerdict::Left(_))));
+    assert!(matches!(bench.verdict(3), Some(BroadcastVerdict::Dead(_))));
     assert_eq!(bench.phase(), Phase::Closed);
 }
 
@@ -261,7 +261,7 @@ fn after_too_many_failures_the_other_workers_are_skipped() {
     assert_eq!(bench.asked(), [0; 0]);
     assert_eq!(
         (bench.verdict(3), bench.verdict(4)),
-        (Some(Verdict::Skipped), Some(Verdict::Skipped))
+        (Some(BroadcastVerdict::Skipped), Some(BroadcastVerdict::Skipped))
     );
     assert_eq!(bench.verdict(2), None, "w2 was asked, so its answer counts");
     bench.receive(11, answer(2, Status::Ok));
@@ -321,7 +321,7 @@ fn a_new_broker_does_not_delay_a_verdict() {
         let is_due = millis >= 5200;
         assert_eq!(bench.verdict(1).is_some(), is_due, "{millis}");
     }
-    assert!(matches!(bench.verdict(1), Some(Verdict::Hung(_))));
+    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_))));
 }
 
 /// With many workers, each check asks about a part of them.

@@ -1101,15 +1101,15 @@ fn a_client_that_died_in_the_queue_does_not_keep_its_slot() {
     for (has_request, is_closed) in [(false, true), (true, false)] {
         let mut bench = Bench::new();
         bench.register("slot", 1, None);
-        let mut wish = open(1, 1);
+        let mut request = open(1, 1);
         if has_request {
-            wish.packet.segments = vec![message::Segment {
+            request.packet.segments = vec![message::Segment {
                 channel: message::Channel::Body,
                 length: 0,
                 end: None,
             }];
         }
-        bench.open("client", wish);
+        bench.open("client", request);
         bench.route("slot", Command::Opened, 1);
         bench.sent();
         let lost = |bench: &mut Bench| {
@@ -1474,7 +1474,7 @@ fn a_postponed_open_of_a_guest_keeps_its_place() {
 }
 
 #[test]
-fn a_guest_reports_waiting_pages_in_both_forms_but_only_for_its_pools() {
+fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
     use crate::protocol::message::{BacklogReport, PoolQueue, Withdraw};
     let mut report = BacklogReport {
         listener: 7,

@@ -36,7 +36,7 @@ impl Broker {
     }
 
     /// Gives an order, and stores a drain. Returns the answer, and the other actions.
-    fn order(&mut self, order: Order) -> (Managed, Vec<Action>) {
+    fn order(&mut self, order: OperatorOrder) -> (Managed, Vec<Action>) {
         self.manage(manage(order))
     }
 
@@ -61,7 +61,7 @@ impl Broker {
     }
 }
 
-fn manage(order: Order) -> Manage {
+fn manage(order: OperatorOrder) -> Manage {
     Manage {
         nonce: 1,
         order,
@@ -99,7 +99,7 @@ fn a_drained_host_serves_only_pinned_clients_and_private_pools() {
     let mut broker = Broker::new();
     broker.add_worker(1, |_| {});
     broker.add_worker(2, |own| (own.pool, own.is_private) = ("own".to_owned(), true));
-    assert_eq!(broker.order(Order::Drain).0.refusal, "");
+    assert_eq!(broker.order(OperatorOrder::Drain).0.refusal, "");
     let no_worker = Err(Some(RefusalReason::NoWorker));
     assert_eq!(result(broker.receive("a", open(1, "default", false))), no_worker);
     assert_eq!(
@@ -120,7 +120,7 @@ fn a_drained_host_serves_only_pinned_clients_and_private_pools() {
 fn a_host_with_a_worker_of_an_older_release_cannot_be_drained() {
     let mut broker = Broker::new();
     broker.add_worker(1, |old| old.layout = None);
-    let refusal = broker.order(Order::Drain).0.refusal;
+    let refusal = broker.order(OperatorOrder::Drain).0.refusal;
     assert!(
         refusal.starts_with("its worker w1 has a release of zhit that is too old"),
         "{refusal}"
@@ -132,16 +132,16 @@ fn a_reload_waits_for_a_silent_listener_until_it_disconnects() {
     let mut broker = Broker::new();
     broker.receive("listener", Message::Listens(Listens::default()));
     broker.now += INTERVAL * 10;
-    assert_eq!(broker.order(Order::Reload).0.processes.len(), 2);
+    assert_eq!(broker.order(OperatorOrder::Reload).0.processes.len(), 2);
     broker.machine.on_order_undelivered(peer("listener"));
-    assert_eq!(broker.order(Order::Reload).0.processes.len(), 1);
+    assert_eq!(broker.order(OperatorOrder::Reload).0.processes.len(), 1);
 }
 
 #[test]
 fn a_member_of_the_group_can_neither_manage_the_host_nor_use_it_while_it_is_drained() {
     let mut broker = Broker::new();
     broker.add_worker(1, |_| {});
-    broker.order(Order::Drain);
+    broker.order(OperatorOrder::Drain);
     let mut send = |message| {
         let mut actions = Vec::new();
         broker
@@ -150,7 +150,7 @@ fn a_member_of_the_group_can_neither_manage_the_host_nor_use_it_while_it_is_drai
         actions
     };
     let forbidden = Action::Send(peer("bob"), Message::Disconnect(Disconnect::Forbidden));
-    assert_eq!(send(Message::Manage(manage(Order::Resume))), [forbidden]);
+    assert_eq!(send(Message::Manage(manage(OperatorOrder::Resume))), [forbidden]);
     assert_eq!(
         result(send(open(1, "default", true))),
         Err(Some(RefusalReason::Forbidden))
@@ -184,9 +184,9 @@ fn a_reload_is_forwarded_until_a_process_reports_it_and_never_to_an_older_one() 
     broker.add_worker(2, |old| old.layout = None);
     broker.add_worker(3, |own| (own.pool, own.is_private) = ("own".to_owned(), true));
     let outcomes = |managed: Managed| -> Vec<Outcome> { managed.processes.iter().map(|one| one.outcome).collect() };
-    let (managed, actions) = broker.order(Order::Reload);
+    let (managed, actions) = broker.order(OperatorOrder::Reload);
     assert_eq!(outcomes(managed), [Outcome::Pending, Outcome::Pending, Outcome::TooOld]);
-    let order = manage(Order::Reload);
+    let order = manage(OperatorOrder::Reload);
     assert_eq!(
         actions,
         [
@@ -199,7 +199,7 @@ fn a_reload_is_forwarded_until_a_process_reports_it_and_never_to_an_older_one() 
     broker.machine.set_layout_state(state.clone());
     state.outcome = Outcome::OnTrial;
     broker.add_worker(1, |worker| worker.layout = Some(Box::new(state.clone())));
-    let (managed, actions) = broker.order(Order::Reload);
+    let (managed, actions) = broker.order(OperatorOrder::Reload);
     assert_eq!(
         (outcomes(managed), actions),
         (vec![Outcome::Done, Outcome::OnTrial, Outcome::TooOld], Vec::new())
@@ -222,7 +222,7 @@ fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_serv
     broker.receive("listener", Message::Listens(Listens::default()));
     let order = Manage {
         is_layout_only: true,
-        ..manage(Order::Reload)
+        ..manage(OperatorOrder::Reload)
     };
     let (managed, actions) = broker.manage(order.clone());
     let outcomes: Vec<Outcome> = managed.processes[1..].iter().map(|one| one.outcome).collect();
@@ -231,7 +231,10 @@ fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_serv
         [Outcome::Done, Outcome::OnTrial, Outcome::TooOld, Outcome::TooOld]
     );
     assert_eq!(actions, [Action::Reload(order.clone())]);
-    assert_eq!(broker.order(Order::Reload).0.processes[1].outcome, Outcome::OnTrial);
+    assert_eq!(
+        broker.order(OperatorOrder::Reload).0.processes[1].outcome,
+        Outcome::OnTrial
+    );
     broker.now += INTERVAL * 10;
     assert_eq!(broker.manage(order).0.processes.len(), 4, "the listener has exited");
 }

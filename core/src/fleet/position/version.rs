@@ -5,7 +5,7 @@ use crate::fleet::{Action, Event, Policy, ServerId, Trial, Version};
 use crate::protocol::Moment;
 
 /// The ids of a twin begin here, which no other position ever reaches.
-const TWIN_IDS: ServerId = 1 << 63;
+const CANARY_IDS: ServerId = 1 << 63;
 
 /// Why a server has not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +18,13 @@ pub(in crate::fleet) enum Obstacle {
 
 impl Position {
     /// A second position with the index 0 among `count`.
-    pub(in crate::fleet) fn twin(count: u64) -> Self {
-        Self::new(TWIN_IDS.next_multiple_of(count), count)
+    pub(in crate::fleet) fn canary(count: u64) -> Self {
+        Self::new(CANARY_IDS.next_multiple_of(count), count)
     }
 
     /// Whether this is the id of one of its servers, even of a removed one.
     pub const fn owns(&self, id: ServerId) -> bool {
-        (id >= TWIN_IDS) == (self.newest >= TWIN_IDS) && id % self.stride == self.newest % self.stride
+        (id >= CANARY_IDS) == (self.newest >= CANARY_IDS) && id % self.stride == self.newest % self.stride
     }
 
     pub(in crate::fleet) const fn policy(&self) -> Policy {

@@ -70,7 +70,7 @@ fn simulate(seed: u64) {
 }
 
 #[test]
-fn each_page_is_served_and_a_quiet_fleet_shrinks_to_its_minimum() {
+fn each_caller_is_served_and_a_quiet_fleet_shrinks_to_its_minimum() {
     for seed in 0..SEEDS {
         assert!(std::panic::catch_unwind(|| simulate(seed)).is_ok(), "seed {seed} fails");
     }

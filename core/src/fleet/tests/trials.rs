@@ -29,7 +29,7 @@ const CRASHES: &[Event] = &[Event::Failed, Event::LostRequest, Event::Released];
 
 impl Bench {
     /// A Hit begins, and these events of its server follow. Returns the server.
-    fn page(&mut self, now: u64, events: &[Event]) -> ServerId {
+    fn run_hit(&mut self, now: u64, events: &[Event]) -> ServerId {
         let id = self.claim(now).expect("a vacant server");
         for event in events {
             self.does(|fleet, out| fleet.on(at(now), id, *event, out));
@@ -50,7 +50,7 @@ impl Bench {
     fn refuses(&mut self) {
         for now in [1020, 11_020, 21_020] {
             self.tick(now);
-            assert!(self.page(now, CRASHES) > 3);
+            assert!(self.run_hit(now, CRASHES) > 3);
             self.starts(now + 1000);
         }
         assert!(self.trouble().contains("it is refused"), "{}", self.trouble());
@@ -61,7 +61,7 @@ impl Bench {
         self.tick(now - 1);
         assert_eq!(self.fleet.vacant(None), Some(2));
         self.tick(now);
-        assert_eq!(self.page(now, events), 4);
+        assert_eq!(self.run_hit(now, events), 4);
     }
 
     fn trouble(&self) -> String {
@@ -132,7 +132,7 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
 }
 
 #[test]
-fn failed_pages_keep_the_trial_and_are_a_trouble_until_one_succeeds() {
+fn failed_hits_keep_the_trial_and_are_a_trouble_until_one_succeeds() {
     let mut bench = reloaded();
     bench.tries(1020, &[Event::Released]);
     assert_eq!(bench.trouble(), "", "a Hit without a request says nothing");
@@ -168,7 +168,7 @@ fn a_failing_version_stays_a_trouble_whatever_ends_the_old_servers() {
         }
         bench.starts(2000);
         for _ in failed_before..2 {
-            assert!(bench.page(2000, FAILS) > 3, "{end:?}");
+            assert!(bench.run_hit(2000, FAILS) > 3, "{end:?}");
         }
         if end != Event::Failed {
             let expected = "the new server has failed 2 pages and served none, and no old server takes new Hits";
@@ -179,8 +179,8 @@ fn a_failing_version_stays_a_trouble_whatever_ends_the_old_servers() {
         }
         let expected = "the new server has failed 2 pages and served none, and no old server is left";
         assert_eq!(bench.trouble(), expected, "{end:?}");
-        bench.page(2001, SUCCEEDS);
-        bench.page(2002, FAILS);
+        bench.run_hit(2001, SUCCEEDS);
+        bench.run_hit(2002, FAILS);
         assert_eq!(bench.trouble(), "", "{end:?}");
     }
 }
@@ -190,7 +190,7 @@ fn replaced_by_stop_first() -> Bench {
     let stops_first = true;
     let policy = Policy { stops_first, ..POLICY };
     let mut bench = Bench::working(policy);
-    bench.page(1, FAILS);
+    bench.run_hit(1, FAILS);
     assert_eq!(bench.trouble(), "", "the first version has no trial");
     bench.renews(10, policy);
     bench.fails(10, 1);
@@ -201,7 +201,9 @@ fn replaced_by_stop_first() -> Bench {
 #[test]
 fn the_trouble_of_a_version_that_gets_all_hits_stops_changing() {
     let mut bench = replaced_by_stop_first();
-    let mut texts: Vec<_> = (20..120).map(|now| (bench.page(now, FAILS), bench.trouble())).collect();
+    let mut texts: Vec<_> = (20..120)
+        .map(|now| (bench.run_hit(now, FAILS), bench.trouble()))
+        .collect();
     texts.dedup();
     assert_eq!(texts.len(), 10);
     assert!(bench.trouble().contains("failed at least 10 pages and served none"));
@@ -210,10 +212,10 @@ fn the_trouble_of_a_version_that_gets_all_hits_stops_changing() {
 #[test]
 fn the_reply_of_an_open_hit_is_no_failure() {
     let mut bench = replaced_by_stop_first();
-    bench.page(20, &[Event::Replied]);
-    bench.page(21, &[Event::Released]);
+    bench.run_hit(20, &[Event::Replied]);
+    bench.run_hit(21, &[Event::Released]);
     assert_eq!(bench.trouble(), "");
-    bench.page(22, FAILS);
+    bench.run_hit(22, FAILS);
     bench.releases(23, 2);
     assert!(bench.trouble().contains("failed 2 pages"));
 }
@@ -235,16 +237,16 @@ fn max_hits_retires_no_old_server_from_a_refusal_until_a_version_passes() {
     bench.refuses();
     assert!(bench.trouble().ends_with("--max-hits does not retire it"));
     for now in 30_000..30_020 {
-        assert_eq!((bench.page(now, SUCCEEDS), bench.tick(now)), (2, vec![]));
+        assert_eq!((bench.run_hit(now, SUCCEEDS), bench.tick(now)), (2, vec![]));
     }
     // The next version may be broken, too.
     bench.renews(40_000, policy);
     bench.starts(40_000);
-    assert_eq!([40_001, 40_002].map(|now| bench.page(now, SUCCEEDS)), [2, 2]);
+    assert_eq!([40_001, 40_002].map(|now| bench.run_hit(now, SUCCEEDS)), [2, 2]);
     bench.tick(41_000);
-    assert_eq!(bench.page(41_000, SUCCEEDS), 6);
+    assert_eq!(bench.run_hit(41_000, SUCCEEDS), 6);
     bench.tick(41_000);
-    assert_eq!([41_001; 5].map(|now| bench.page(now, SUCCEEDS)), [6, 6, 6, 6, 5]);
+    assert_eq!([41_001; 5].map(|now| bench.run_hit(now, SUCCEEDS)), [6, 6, 6, 6, 5]);
 }
 
 /// Each process that crashes is retired already.
@@ -258,15 +260,15 @@ fn one_hit_for_each_process_holds_also_while_a_version_is_refused() {
             .ends_with("the old server serves only until --max-hits retires it")
     );
     assert!(!bench.fleet.is_failing());
-    assert_eq!([30_000, 30_001].map(|now| bench.page(now, SUCCEEDS)), [2, 3]);
+    assert_eq!([30_000, 30_001].map(|now| bench.run_hit(now, SUCCEEDS)), [2, 3]);
     bench.starts(30_002);
-    assert!(bench.page(30_002, CRASHES) > 3);
+    assert!(bench.run_hit(30_002, CRASHES) > 3);
     assert!(bench.trouble().contains("lost 4 pages and served none, and no old"));
     bench.renews(40_000, with_max_hits(1));
     assert!(bench.trouble().starts_with("the last version has served no page"));
     assert!(bench.fleet.is_failing(), "a reload proves nothing");
     bench.starts(40_000);
-    bench.page(40_001, SUCCEEDS);
+    bench.run_hit(40_001, SUCCEEDS);
     assert!(!bench.fleet.is_failing());
 }
 
@@ -275,7 +277,7 @@ fn a_reload_does_not_succeed_while_the_only_version_has_only_lost_requests() {
     let mut bench = replaced_by_stop_first();
     let verdicts = [10_000, 20_000, 30_000].map(|now| {
         bench.starts(now);
-        bench.page(now, CRASHES);
+        bench.run_hit(now, CRASHES);
         (bench.fleet.renewal(), bench.fleet.is_failing())
     });
     assert_eq!(
@@ -305,8 +307,11 @@ fn a_version_that_waits_for_its_database_suspends_max_hits_and_then_takes_over()
         bench.tick(1000);
         bench.works(1000, 2);
         assert_eq!(bench.fleet.renewal(), Outcome::OnTrial);
-        assert_eq!([1001; 5].map(|now| bench.page(now, SUCCEEDS)), [1; 5]);
+        assert_eq!([1001; 5].map(|now| bench.run_hit(now, SUCCEEDS)), [1; 5]);
         bench.tick(2000);
-        assert_eq!((bench.page(2000, SUCCEEDS), bench.fleet.renewal()), (2, Outcome::Done));
+        assert_eq!(
+            (bench.run_hit(2000, SUCCEEDS), bench.fleet.renewal()),
+            (2, Outcome::Done)
+        );
     }
 }

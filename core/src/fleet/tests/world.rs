@@ -36,7 +36,7 @@ enum Stage {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Process {
+pub(super) struct SimulatedProcess {
     /// The index of the release that it has loaded.
     pub(super) release: usize,
     parent: Option<TemplateId>,
@@ -63,7 +63,7 @@ pub(super) struct World {
     due: Vec<(u64, Happening)>,
     /// Only the last one is on the disk.
     releases: Vec<Release>,
-    pub(super) processes: BTreeMap<ServerId, Process>,
+    pub(super) processes: BTreeMap<ServerId, SimulatedProcess>,
     /// The release of each template.
     pub(super) templates: BTreeMap<TemplateId, usize>,
     /// When each waiting request arrived.
@@ -237,10 +237,10 @@ impl World {
     }
 
     fn spawn(&mut self, id: ServerId, release: usize, parent: Option<TemplateId>) {
-        let process = Process {
+        let process = SimulatedProcess {
             release,
             parent,
-            ..Process::default()
+            ..SimulatedProcess::default()
         };
         assert!(self.processes.insert(id, process).is_none(), "server {id} runs twice");
     }

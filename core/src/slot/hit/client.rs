@@ -15,7 +15,7 @@ use crate::slot::{Action, Registration};
 use crate::state::Step;
 
 /// An error means that the client has broken the protocol (rule S3).
-type Verdict = Result<(), Violation>;
+type ProtocolCheck = Result<(), Violation>;
 
 /// What a listener says about the client whose connection it passes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -112,7 +112,13 @@ impl Hit {
         self.end_on_violation(result, out);
     }
 
-    fn on_client(&mut self, now: Moment, route: Option<Peer>, message: &Message, out: &mut Vec<Action>) -> Verdict {
+    fn on_client(
+        &mut self,
+        now: Moment,
+        route: Option<Peer>,
+        message: &Message,
+        out: &mut Vec<Action>,
+    ) -> ProtocolCheck {
         let is_other_route = self.client.route != route;
         self.awaits_connection = false;
         match message {
@@ -174,7 +180,7 @@ impl Hit {
     }
 
     /// Ends the Hit if the client has broken the protocol (rule S3).
-    pub(super) fn end_on_violation(&mut self, result: Verdict, out: &mut Vec<Action>) {
+    pub(super) fn end_on_violation(&mut self, result: ProtocolCheck, out: &mut Vec<Action>) {
         if let Err(violation) = result {
             self.end(ClosedReason::Violation, violation.to_string(), out);
         }
@@ -196,7 +202,7 @@ impl Hit {
     }
 
     /// The client resumes the Hit, or the broker repeats its lease.
-    fn on_open(&mut self, now: Moment, route: Option<Peer>, open: &Open, out: &mut Vec<Action>) -> Verdict {
+    fn on_open(&mut self, now: Moment, route: Option<Peer>, open: &Open, out: &mut Vec<Action>) -> ProtocolCheck {
         let mut attempt = open.attempt;
         if open.attach == self.opened.attach {
             let is_newest = self.change_route(now, route, open)?;
@@ -220,7 +226,7 @@ impl Hit {
         reattach: &Reattach,
         silence_limit: Duration,
         out: &mut Vec<Action>,
-    ) -> Verdict {
+    ) -> ProtocolCheck {
         let client = &self.client;
         if reattach.client == self.opened.client && self.is_attached(reattach.attach) {
             // The client's broker has died or was silent. The client reports what it has received after OPENED.

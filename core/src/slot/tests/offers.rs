@@ -25,7 +25,7 @@ fn a_slot_offers_itself_only_after_the_broker_has_had_its_choice() {
 }
 
 #[test]
-fn the_broker_learns_of_a_long_page_and_of_one_that_is_in_its_way() {
+fn the_broker_learns_of_a_long_hit_and_of_one_that_is_in_its_way() {
     let wait = |bench: &mut Bench| bench.pass(Duration::from_millis(20));
     let ask = |bench: &mut Bench| bench.receive(Message::Open(lease(3)));
     let cases: [Case; 3] = [
@@ -53,7 +53,7 @@ fn the_broker_learns_of_a_long_page_and_of_one_that_is_in_its_way() {
 }
 
 #[test]
-fn a_slot_does_not_wait_long_for_the_page_of_a_stopped_listener() {
+fn a_slot_does_not_wait_long_for_the_caller_of_a_stopped_listener() {
     for is_passed in [false, true] {
         let mut bench = Bench::registered();
         bench.receive(Message::Open(Open {

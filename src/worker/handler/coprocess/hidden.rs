@@ -9,7 +9,7 @@ use zhit_core::protocol::Moment;
 use crate::layout::Ends;
 use crate::worker::handler::framing::Decoded;
 use crate::worker::handler::notes::excerpt;
-use crate::worker::handler::process::Process;
+use crate::worker::handler::process::HandlerProcess;
 use crate::worker::handler::sent::SentRequest;
 
 /// How much of a hidden request's latest output is kept, so that a message can quote its last line.
@@ -63,7 +63,7 @@ impl HiddenRequest {
     }
 
     /// How the program has failed this request; `None`: it has not, so far. Only the user's texts can have a bad status.
-    fn fault(&self, process: &mut Process, ends: &Ends) -> Option<String> {
+    fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<String> {
         if let Some(Err(what)) = &self.result {
             return Some(format!("replied with {what}"));
         }
@@ -125,7 +125,7 @@ impl HiddenRequests {
     }
 
     /// Writes the current request, if the process is ready for it.
-    pub(super) fn write(&mut self, process: &mut Process) {
+    pub(super) fn write(&mut self, process: &mut HandlerProcess) {
         if let Some(current) = self.0.front_mut()
             && current.sent.write(process)
         {
@@ -135,7 +135,7 @@ impl HiddenRequests {
     }
 
     /// Takes the output that belongs to the current request.
-    pub(super) fn on_stdout(&mut self, bytes: &mut Bytes, process: &mut Process) {
+    pub(super) fn on_stdout(&mut self, bytes: &mut Bytes, process: &mut HandlerProcess) {
         let Some(current) = self.0.front_mut() else { return };
         while current.result.is_none() {
             match current.sent.decode(bytes) {
@@ -161,7 +161,7 @@ impl HiddenRequests {
     }
 
     /// Finishes the current request if it has been answered, and writes the next. After a failure, no request is left.
-    pub(super) fn turn(&mut self, now: Moment, process: &mut Process, ends: &Ends) -> Option<Failure> {
+    pub(super) fn turn(&mut self, now: Moment, process: &mut HandlerProcess, ends: &Ends) -> Option<Failure> {
         if process.is_stopping() {
             self.clear();
         }
@@ -210,7 +210,7 @@ impl HiddenRequests {
     }
 
     /// Explains why the start-up may be stuck; `None`: it may only be slow.
-    pub(super) fn hint(&self, process: &Process) -> Option<String> {
+    pub(super) fn hint(&self, process: &HandlerProcess) -> Option<String> {
         let current = self.0.front()?;
         let name = &process.name;
         let what = match current.purpose {

@@ -26,12 +26,12 @@ pub(in crate::worker) struct Client {
     pub(in crate::worker) origin: String,
     /// Its process; 0: unknown.
     pub(in crate::worker) pid: u32,
-    pub(in crate::worker) process: Process,
+    pub(in crate::worker) process: ClientProcess,
 }
 
 /// A client's process.
 #[derive(Clone, Debug, Default)]
-pub(in crate::worker) struct Process {
+pub(in crate::worker) struct ClientProcess {
     /// Its name, as ps(1) shows it; empty: unknown.
     pub(in crate::worker) program: Arc<str>,
     pub(in crate::worker) uid: Option<u32>,

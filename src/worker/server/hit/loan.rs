@@ -37,7 +37,7 @@ use crate::worker::handler::RunningHandler as _;
 /// A loan. It has the slot's connection to the server, so no request can pass the worker meanwhile.
 pub struct Loan {
     /// The page's side.
-    pub page: LentPage,
+    pub lent: LentConnection,
     server: Box<ServerConnection>,
 }
 
@@ -50,14 +50,14 @@ impl Loan {
         terms: Terms<'_>,
     ) -> Result<Self, (Box<ServerConnection>, OwnedFd)> {
         let line = &server.line;
-        let lent = match line.claim.memory().filter(|_| server.takes_loan()) {
-            Some(memory) => LentPage::begin(now, &line.stream, memory, connection, terms),
+        let begun = match line.claim.memory().filter(|_| server.takes_loan()) {
+            Some(memory) => LentConnection::begin(now, &line.stream, memory, connection, terms),
             None => Err(connection),
         };
-        match lent {
-            Ok(page) => {
+        match begun {
+            Ok(lent) => {
                 server.dialogue.on_loan(terms.label);
-                Ok(Self { page, server })
+                Ok(Self { lent, server })
             }
             Err(connection) => Err((server, connection)),
         }
@@ -66,7 +66,7 @@ impl Loan {
     /// Looks at the loan, and ends it if necessary. If it goes on, also returns the requests that the server has answered since the last
     /// look.
     pub fn turn(self, now: Moment) -> ControlFlow<(Returned, Box<ServerConnection>), (Self, Answered)> {
-        let Self { page, mut server } = self;
+        let Self { lent, mut server } = self;
         let line = &mut server.line;
         line.begin_turn();
         let given_back = std::iter::from_fn(|| line.next(CALLER_BYTES_MAX).ok()?).find_map(|frame| match frame {
@@ -74,30 +74,30 @@ impl Loan {
             _ => None,
         });
         let turned = match given_back {
-            Some(unread) => ControlFlow::Break(page.on_given_back(now, unread)),
-            None => page.turn(now, line.stream.has_ended(), &line.claim),
+            Some(unread) => ControlFlow::Break(lent.on_given_back(now, unread)),
+            None => lent.turn(now, line.stream.has_ended(), &line.claim),
         };
-        let mut page = match turned {
-            ControlFlow::Continue(page) => page,
+        let mut lent = match turned {
+            ControlFlow::Continue(lent) => lent,
             ControlFlow::Break(returned) => return ControlFlow::Break(after_loan(returned, server)),
         };
-        if let Some(at) = page.take_output() {
+        if let Some(at) = lent.take_output() {
             line.on_output(at);
         }
-        if page.is_running() {
+        if lent.is_running() {
             line.claim.report_request(now, server.dialogue.grace());
         }
-        let mut answered = page.read_answered(now);
+        let mut answered = lent.read_answered(now);
         if answered.requests > answered.failed {
             line.on_success();
         }
         add_methods(&mut answered, &server);
-        ControlFlow::Continue((Self { page, server }, answered))
+        ControlFlow::Continue((Self { lent, server }, answered))
     }
 
     /// Ends the loan at once, because the worker needs the Hit.
     pub fn take_back(self, now: Moment) -> (Returned, Box<ServerConnection>) {
-        after_loan(self.page.take_back(now), self.server)
+        after_loan(self.lent.take_back(now), self.server)
     }
 
     /// The connection to the server.
@@ -107,7 +107,7 @@ impl Loan {
 
     /// Whether the server runs, or a debugger holds it during a request. Asks the kernel.
     pub fn state(&self) -> WorkState {
-        if self.page.is_running() && self.server.line.claim.is_held(false) {
+        if self.lent.is_running() && self.server.line.claim.is_held(false) {
             WorkState::Held
         } else {
             WorkState::Running
@@ -116,13 +116,13 @@ impl Loan {
 
     /// When the next turn is due without an event.
     pub fn next_deadline(&self) -> Option<Moment> {
-        earliest(Some(self.page.next_look()), self.server.line.next_deadline())
+        earliest(Some(self.lent.next_look()), self.server.line.next_deadline())
     }
 
     /// Adds the events that need a turn to `poll`.
     pub fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
         self.server.wait_for(0, poll);
-        if let Some(connection) = self.page.watched() {
+        if let Some(connection) = self.lent.watched() {
             poll.connection(connection, Interest::NONE);
         }
     }
@@ -185,7 +185,7 @@ pub struct Terms<'a> {
 
 /// The page's side of a loan: its connection, and the memory that the slot shares with the server.
 #[derive(Debug)]
-pub struct LentPage {
+pub struct LentConnection {
     connection: OwnedFd,
     memory: SlotMemory,
     lender: Lender,
@@ -219,7 +219,7 @@ pub struct Returned {
     pub why_lost: Option<String>,
 }
 
-impl LentPage {
+impl LentConnection {
     /// Lends a client's connection to the thread at the other end of `line`. Returns the connection if this fails.
     pub fn begin(
         now: Moment,
@@ -509,12 +509,12 @@ mod tests {
     }
 
     /// A loan that begins now. Its server does nothing.
-    fn loan(now: Moment, memory: &Memory, connection: UnixStream) -> LentPage {
+    fn loan(now: Moment, memory: &Memory, connection: UnixStream) -> LentConnection {
         let (line, _server) = UnixStream::pair().unwrap();
         loan_over(&line, now, memory, connection)
     }
 
-    fn loan_over(line: &UnixStream, now: Moment, memory: &Memory, connection: UnixStream) -> LentPage {
+    fn loan_over(line: &UnixStream, now: Moment, memory: &Memory, connection: UnixStream) -> LentConnection {
         let terms = Terms {
             slot: SlotId {
                 worker: WorkerId(1),
@@ -525,7 +525,7 @@ mod tests {
             idle_max: None,
             first_request_within: None,
         };
-        LentPage::begin(now, line, memory, connection.into(), terms).unwrap()
+        LentConnection::begin(now, line, memory, connection.into(), terms).unwrap()
     }
 
     /// Otherwise its deadline would count from the last request, and could be over already.

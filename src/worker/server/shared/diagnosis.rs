@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use zhit_core::diagnosis::Verdict;
+use zhit_core::diagnosis::Remedy;
 use zhit_core::fleet::ServerId;
 use zhit_core::protocol::message::ServerState;
 
@@ -22,7 +22,7 @@ pub(super) struct Trouble {
 /// A verdict that has not been carried out yet.
 pub(crate) struct Diagnosis {
     pub(super) id: ServerId,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: Remedy,
     pub(super) process: Option<Arc<ProcessInfo>>,
     /// A server that rejects connections is replaced like a hung one. But nothing waited for it, so it does not count as a hang.
     pub(super) is_rejection: bool,

@@ -7,14 +7,14 @@ use rustix::process::Signal;
 use tracing::{info, warn};
 use zhit_core::dialogue::with_report;
 
-use super::process::Process;
+use super::process::SupervisedProcess;
 use crate::os::{Debugged, clock, is_dumping_core};
 use crate::sandbox::explain;
 use crate::worker::crashes::{Ending, cause_of_kill, signal_name};
 use crate::worker::handler::{self, Exit};
 use crate::worker::server::shared::{Exited, Servers};
 
-pub(super) fn stop(process: &mut Process) {
+pub(super) fn stop(process: &mut SupervisedProcess) {
     if process.info.owes_stacks() {
         process.ending = Ending::Aborted;
         process.leader.abort();
@@ -24,7 +24,7 @@ pub(super) fn stop(process: &mut Process) {
     }
 }
 
-pub(super) fn abort(process: &mut Process, servers: &Servers) {
+pub(super) fn abort(process: &mut SupervisedProcess, servers: &Servers) {
     process.ending = Ending::Aborted;
     let slot = servers.reports().slot_of(&process.info);
     if !process.info.debugger.abort_below_tool(slot, clock::now()) {
@@ -32,7 +32,7 @@ pub(super) fn abort(process: &mut Process, servers: &Servers) {
     }
 }
 
-pub(super) fn kill(process: &mut Process) {
+pub(super) fn kill(process: &mut SupervisedProcess) {
     if process.ending != Ending::Aborted {
         let pid = process.leader.pid();
         warn!("the server (pid {pid}) did not end within the grace: killed");
@@ -45,7 +45,7 @@ pub(super) fn kill(process: &mut Process) {
 ///
 /// A tool that started the server itself must end with it, unless it is holding the server or reporting its abort. An exiting worker waits
 /// only for its own debugger, which reads the stacks of a hung server.
-pub(super) fn must_not_end(process: &Process, servers: &Servers) -> bool {
+pub(super) fn must_not_end(process: &SupervisedProcess, servers: &Servers) -> bool {
     let info = &process.info;
     if info.is_being_read() || is_dumping_core(info.pid) {
         return true;
@@ -62,7 +62,7 @@ pub(super) fn must_not_end(process: &Process, servers: &Servers) -> bool {
 }
 
 /// Handles the exit of a process: begins its crash report, logs the exit, tells its Hits, and cleans up its group.
-pub(super) fn conclude(process: &mut Process, exit: Exit, servers: &Servers) -> Exited {
+pub(super) fn conclude(process: &mut SupervisedProcess, exit: Exit, servers: &Servers) -> Exited {
     let info = Arc::clone(&process.info);
     let pid = info.pid;
     let is_killed_for_client = info.is_killed_for_client.load(Ordering::Acquire);

@@ -7,10 +7,10 @@ use zhit_core::fleet::{ServerId, TemplateId};
 use zhit_core::protocol::message::TemplateProcess;
 
 use super::probe::Probe;
-use super::process::{Process, StartError};
+use super::process::{StartError, SupervisedProcess};
 use super::start_output::StartOutput;
 use super::starting::{Launcher, begin_starting, program_of};
-use super::template::{Order, Template};
+use super::template::{ForkRequest, Template};
 use super::watched::{LoadingTemplate, OrderedCopy, Watched};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock};
@@ -79,7 +79,7 @@ impl Templates {
             let exit = process.leader.exit();
             process.output.pass_on(exit.is_some(), |_| true);
             let Some(exit) = exit else { return true };
-            let Process { info, program, .. } = &*process;
+            let SupervisedProcess { info, program, .. } = &*process;
             let report = servers.reports().on_end(info, exit, program, process.ending, None);
             let how = match exit.excess(info.guard.as_deref()) {
                 Some(excess) => format!("the template (pid {}) {excess}", info.pid),
@@ -105,7 +105,7 @@ impl Templates {
             return Ok(Watched::AwaitingTemplate(probe));
         };
         let equipment = launcher.equipment(&launch)?;
-        match Order::send(launcher.context(), template, program_of(&launch), equipment) {
+        match ForkRequest::send(launcher.context(), template, program_of(&launch), equipment) {
             Ok(order) => Ok(Watched::AwaitingCopy(Box::new(OrderedCopy {
                 launch,
                 template: id,

@@ -8,7 +8,7 @@ use zhit_core::fleet::ServerId;
 use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::probe::{Finding, Probe};
-use super::process::Process;
+use super::process::SupervisedProcess;
 use super::watched::{ListeningProcess, LoadingTemplate, Watched};
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Debugged, clock};
@@ -26,7 +26,7 @@ pub(super) struct Prober {
 /// The server that a probe is talking to.
 enum Target<'a> {
     Address(Option<&'a ServerAddress>),
-    Process(&'a mut Process, &'a Endpoint),
+    Process(&'a mut SupervisedProcess, &'a Endpoint),
 }
 
 enum Progress {
@@ -93,7 +93,7 @@ impl Prober {
         &mut self,
         id: ServerId,
         progress: Progress,
-        process: Option<&mut Process>,
+        process: Option<&mut SupervisedProcess>,
         news: &mut Vec<News>,
     ) -> Option<Probe> {
         match progress {
@@ -103,7 +103,7 @@ impl Prober {
                 has_said_so,
             } => {
                 self.expects_ready = has_said_so;
-                let bytes = process.map_or(0, Process::on_works);
+                let bytes = process.map_or(0, SupervisedProcess::on_works);
                 news.push(News::Works { id, connection, bytes });
             }
             Progress::Failed => {}
@@ -233,7 +233,7 @@ pub(super) fn check_backlog(now: Moment, context: &Context, watched: &mut Watche
         _ => return None,
     };
     let waited = listening.endpoint.waiting_for(now, is_starting);
-    let Process { info, held_since, .. } = &mut listening.process;
+    let SupervisedProcess { info, held_since, .. } = &mut listening.process;
     if waited >= LOOK_EVERY && info.debugger.look(now) == Debugged::Held {
         let since = *held_since.get_or_insert(now);
         return Some(Symptom::Held {

@@ -23,7 +23,7 @@ use crate::worker::server::hit::loan::Memory;
 use crate::worker::server::shared::Context;
 use crate::worker::server::shared::info::ProcessInfo;
 
-pub(super) struct Process {
+pub(super) struct SupervisedProcess {
     pub(super) leader: Leader,
     pub(super) output: ServerOutput,
     /// Number of lines that it has written during its only attempt to start; `None`: that is over, or it has more attempts.
@@ -141,7 +141,7 @@ fn start_error(context: &Context, command: &Command, error: &io::Error) -> Start
     }
 }
 
-impl Process {
+impl SupervisedProcess {
     /// Starts a server.
     pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, StartError> {
         let (mut command, cell) = command_of(context, program, &equipment, Role::Alone)?;

@@ -8,7 +8,7 @@ use zhit_core::protocol::SocketFraming;
 
 use super::probe::Probe;
 use super::probes::Prober;
-use super::process::{Equipment, Process, StartError};
+use super::process::{Equipment, StartError, SupervisedProcess};
 use super::watched::{ListeningProcess, LoadingTemplate, Watched};
 use crate::layout::{Handler, ServerSource};
 use crate::os::{Words, clock};
@@ -40,7 +40,7 @@ impl Launcher {
         if launch.server.upkeep().preloads {
             return Ok(Watched::AwaitingTemplate(probe));
         }
-        let process = Process::start(self.context(), program_of(launch), self.equipment(launch)?)?;
+        let process = SupervisedProcess::start(self.context(), program_of(launch), self.equipment(launch)?)?;
         Ok(begin_starting(launch, process, probe, Origin::Program, news))
     }
 
@@ -51,7 +51,7 @@ impl Launcher {
             group_record: self.file.server_group(launch.id),
             ..self.equipment(&launch)?
         };
-        let (mut process, loading) = Process::start_template(self.context(), program_of(&launch), equipment)?;
+        let (mut process, loading) = SupervisedProcess::start_template(self.context(), program_of(&launch), equipment)?;
         announce(&launch, &mut process, &mut probe, Origin::Template, news);
         Ok(Watched::Loading(Box::new(LoadingTemplate {
             launch,
@@ -108,7 +108,7 @@ pub(super) fn program_of(launch: &Launch) -> &Handler {
 /// The state of a server whose process has just been created.
 pub(super) fn begin_starting(
     launch: &Launch,
-    mut process: Process,
+    mut process: SupervisedProcess,
     mut probe: Probe,
     origin: Origin,
     news: &mut Vec<News>,
@@ -118,7 +118,7 @@ pub(super) fn begin_starting(
     Watched::Starting(Box::new(ListeningProcess { process, endpoint }), probe)
 }
 
-fn announce(launch: &Launch, process: &mut Process, probe: &mut Probe, origin: Origin, news: &mut Vec<News>) {
+fn announce(launch: &Launch, process: &mut SupervisedProcess, probe: &mut Probe, origin: Origin, news: &mut Vec<News>) {
     let kind = if origin == Origin::Template {
         "template"
     } else {

@@ -13,4 +13,4 @@ mod loaded;
 mod order;
 
 pub(super) use self::loaded::Template;
-pub(super) use self::order::Order;
+pub(super) use self::order::ForkRequest;

@@ -18,8 +18,8 @@ use zhit_core::protocol::time::earliest;
 
 use super::channel::Loading;
 use super::probe::Probe;
-use super::process::Process;
-use super::template::Order;
+use super::process::SupervisedProcess;
+use super::template::ForkRequest;
 use crate::layout::{Server, ServerAddress};
 use crate::net::{Interest, Poll};
 use crate::os::clock;
@@ -46,13 +46,13 @@ pub(super) enum Watched {
 
 /// A server process and the socket from which it accepts connections.
 pub(super) struct ListeningProcess {
-    pub(super) process: Process,
+    pub(super) process: SupervisedProcess,
     pub(super) endpoint: Arc<Endpoint>,
 }
 
 pub(super) struct LoadingTemplate {
     pub(super) launch: Launch,
-    pub(super) process: Process,
+    pub(super) process: SupervisedProcess,
     pub(super) loading: Loading,
     /// Succeeds only if the program serves instead of becoming a template.
     pub(super) probe: Probe,
@@ -61,12 +61,12 @@ pub(super) struct LoadingTemplate {
 pub(super) struct OrderedCopy {
     pub(super) launch: Launch,
     pub(super) template: TemplateId,
-    pub(super) order: Order,
+    pub(super) order: ForkRequest,
     pub(super) probe: Probe,
 }
 
 impl Watched {
-    pub(super) fn process(&self) -> Option<&Process> {
+    pub(super) fn process(&self) -> Option<&SupervisedProcess> {
         match self {
             Self::Loading(template) => Some(&template.process),
             Self::Starting(listening, _) | Self::Running(listening, _) => Some(&listening.process),
@@ -74,7 +74,7 @@ impl Watched {
         }
     }
 
-    pub(super) fn process_mut(&mut self) -> Option<&mut Process> {
+    pub(super) fn process_mut(&mut self) -> Option<&mut SupervisedProcess> {
         match self {
             Self::Loading(template) => Some(&mut template.process),
             Self::Starting(listening, _) | Self::Running(listening, _) => Some(&mut listening.process),

@@ -1,4 +1,4 @@
-//! A client or page. It treats its connections as `src/driver.rs` does.
+//! A client or caller. It treats its connections as `src/driver.rs` does.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(all: &Plan, index: usize, plan: ClientPlan) -> Self {
         let name = |host: usize| HOSTS[host].to_owned();
-        let process = message::Process {
+        let process = message::ProcessIdentity {
             pid: index as u32,
             namespace: plan.home.map_or(u32::MAX, |host| host as u32),
             start_ticks: 0,
@@ -150,7 +150,7 @@ impl Client {
     /// Writes the next request if it is due, and reads the replies.
     fn exchange(&mut self, now: Moment) {
         let session = &mut self.session;
-        let may_write = session.room().is_some() && (session.is_open() || !self.plan.is_page);
+        let may_write = session.room().is_some() && (session.is_open() || !self.plan.is_caller);
         match self.plan.requests.get(self.written) {
             Some(after) if may_write && self.plan.starts_at + *after <= now => {
                 let request = Request {
@@ -206,11 +206,11 @@ impl Client {
         }
     }
 
-    /// Closes the connections to all hosts but one. A listener keeps them for its other pages.
+    /// Closes the connections to all hosts but one. A listener keeps them for its other callers.
     fn hang_up(&mut self, network: &mut Network, kept: Option<usize>) {
         for (_, link) in self
             .links
-            .extract_if(.., |host, _| !self.plan.is_page && Some(*host) != kept)
+            .extract_if(.., |host, _| !self.plan.is_caller && Some(*host) != kept)
         {
             network.hang_up(link.line);
         }

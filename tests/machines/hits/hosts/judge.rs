@@ -14,7 +14,7 @@ use super::operator::Operator;
 use super::plan::{Plan, Trouble, Usage};
 use crate::support::seeds::{BrokenPromise, Verdict, require};
 
-/// A page must be on another host this long after it has asked the unplugged one.
+/// A caller must be on another host this long after it has asked the unplugged one.
 const MOVED_WITHIN: Duration = Duration::from_millis(1100);
 
 /// A client that has ended, and the facts about its Hit.

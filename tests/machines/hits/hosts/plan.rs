@@ -84,7 +84,7 @@ pub(super) struct ClientPlan {
     /// `--on`
     pub(super) only: Option<usize>,
     /// Like a listener, it keeps its connections to all hosts, and writes nothing before it has a slot.
-    pub(super) is_page: bool,
+    pub(super) is_caller: bool,
     pub(super) starts_at: Moment,
     /// How long after its start it writes each request.
     pub(super) requests: Vec<Duration>,
@@ -135,7 +135,7 @@ impl ClientPlan {
             key: key(rng),
             home: rng.chance(60.0).then(|| rng.within(0..hosts) as usize),
             only: rng.chance(25.0).then(|| rng.within(0..hosts) as usize),
-            is_page: rng.chance(25.0),
+            is_caller: rng.chance(25.0),
             starts_at: READY + rng.millis(0..3000),
             requests,
             wait: match rng.within(0..8) {
@@ -154,7 +154,7 @@ impl ClientPlan {
     fn with_usage(rng: &mut Rng, all: &Plan, usage: Usage) -> Self {
         let mut plan = Self::new(rng, all.slots.len() as u64, all.trouble);
         plan.usage = usage;
-        plan.is_page &= usage == Usage::Own;
+        plan.is_caller &= usage == Usage::Own;
         plan.routing = match rng.within(0..6) {
             _ if usage == Usage::Hold => Routing::Broker,
             0 => Routing::Broker,
@@ -172,7 +172,7 @@ impl ClientPlan {
             plan.requests.clear();
         }
         plan.is_closed &= usage == Usage::Own;
-        if !plan.is_page && rng.chance(15.0) {
+        if !plan.is_caller && rng.chance(15.0) {
             let signal = rng.pick(&[(1, Signal::Interrupt), (1, Signal::Kill)]);
             plan.signal = Some((signal, rng.millis(0..6000)));
         }
@@ -265,15 +265,15 @@ impl Plan {
         plan
     }
 
-    /// The pages are on the first host, which has no worker.
+    /// The callers are on the first host, which has no worker.
     pub(super) fn with_unplugged_host(seed: u64) -> Self {
         let mut rng = Rng::of([seed, 8, 8]);
         let at = READY + rng.millis(0..3000);
         let trouble = Trouble::Unplugged(rng.within(1..4) as usize, at);
-        let page = |_| ClientPlan {
+        let caller = |_| ClientPlan {
             key: key(&mut rng),
             home: Some(0),
-            is_page: true,
+            is_caller: true,
             routing: Routing::Broker,
             starts_at: at.before(Duration::from_millis(500)) + rng.millis(0..5000),
             requests: vec![Duration::ZERO],
@@ -284,7 +284,7 @@ impl Plan {
             seed,
             trouble,
             slots: vec![0, 4, 4, 4],
-            clients: (0..12).map(page).collect(),
+            clients: (0..12).map(caller).collect(),
             round_trip: Duration::ZERO,
             work_max: Duration::ZERO,
             connection_faults: 0.0,

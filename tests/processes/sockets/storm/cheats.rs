@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::page::{Player, Record};
-use super::plan::{Act, Page, Spot, Step, Transport};
+use super::caller::{Player, Record};
+use super::plan::{Act, CallerPlan, Spot, Step, Transport};
 use super::processes::{Processes, SLOTS, Server};
 use super::verdict::check_truth;
 use crate::support::host::NEVER;
 use crate::support::rng::Rng;
 
-/// Plays a page with one request, and returns the verdict.
+/// Plays a caller with one request, and returns the verdict.
 fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
     let step = Step {
         act,
@@ -19,7 +19,7 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
         frames: 1,
         pause: Duration::ZERO,
     };
-    let page = Page {
+    let caller = CallerPlan {
         transport: Transport::Unix,
         language: server.language,
         deadline: None,
@@ -28,8 +28,8 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
     };
     let (all, addresses) = Processes::start(&[server], SLOTS, &["--grace", NEVER], cheat);
     let (room, rng) = (&all.room(), &mut Rng::new(0));
-    let mut connection = addresses.connect(page.transport, rng);
-    let (wire, record) = (&mut connection, Record::new("0.0.0".to_owned(), page, None));
+    let mut connection = addresses.connect(caller.transport, rng);
+    let (wire, record) = (&mut connection, Record::new("0.0.0".to_owned(), caller, None));
     let record = Player {
         wire,
         room,
@@ -38,7 +38,7 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
     }
     .play(NEVER);
     if cheat == "cut" {
-        // If the page disconnected earlier, the server might get no byte.
+        // If the caller disconnected earlier, the server might get no byte.
         all.hosts[0].wait_for_file("reading");
     }
     drop(connection);

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::caller::{End, Player, Record};
 use super::kinds::Kinds;
-use super::page::{End, Player, Record};
-use super::plan::{self, Language, Page, Transport};
+use super::plan::{self, CallerPlan, Language, Transport};
 use super::wire::Addresses;
 use crate::support::rng::Rng;
 
@@ -18,7 +18,7 @@ pub(super) struct Crowd<'a> {
     pub(super) addresses: &'a Addresses,
     pub(super) room: &'a Path,
     pub(super) languages: &'a [Language],
-    /// The deadline of most pages.
+    /// The deadline of most callers.
     pub(super) deadline: Option<Duration>,
     pub(super) ttl: &'a str,
 }
@@ -50,7 +50,7 @@ impl Drop for Ending<'_> {
 }
 
 impl Crowd<'_> {
-    /// Runs the clients until `meanwhile` returns. The pages of a session follow each other in the result.
+    /// Runs the clients until `meanwhile` returns. The callers of a session follow each other in the result.
     pub(super) fn run(&self, clients: u64, meanwhile: impl FnOnce(&Progress)) -> Result<Vec<Record>, String> {
         let progress = &Progress {
             kinds: Mutex::new(Kinds::new(self.languages)),
@@ -87,8 +87,8 @@ impl Crowd<'_> {
         let mut records = Vec::new();
         for hit in (0..).take_while(|_| !progress.is_over()) {
             let (mut rng, mut key) = (Rng::of([1 ^ super::SEED.rotate_left(2), client, hit]), None);
-            for (at, page) in self.plan(progress, &mut rng).into_iter().enumerate() {
-                let record = self.play(Record::new(format!("{client}.{hit}.{at}"), page, key), &mut rng)?;
+            for (at, caller) in self.plan(progress, &mut rng).into_iter().enumerate() {
+                let record = self.play(Record::new(format!("{client}.{hit}.{at}"), caller, key), &mut rng)?;
                 progress.kinds().count(&record);
                 // After a loss, some visitors try their key once more.
                 let is_lost = matches!(record.requests.last(), Some((_, End::Over(_))));
@@ -102,21 +102,23 @@ impl Crowd<'_> {
         Ok(records)
     }
 
-    /// Prefers a plan with a kind of page that is still missing, so that rare kinds do not prolong the run.
-    fn plan(&self, progress: &Progress, rng: &mut Rng) -> Vec<Page> {
+    /// Prefers a plan with a kind of caller that is still missing, so that rare kinds do not prolong the run.
+    fn plan(&self, progress: &Progress, rng: &mut Rng) -> Vec<CallerPlan> {
         let tries = if progress.kinds().missing().is_empty() {
             0
         } else {
             PLANS_MAX
         };
         let mut plan = || plan::hit(self.languages, self.deadline, rng);
-        let needed = (0..tries).map(|_| plan()).find(|pages| progress.kinds().needs(pages));
+        let needed = (0..tries)
+            .map(|_| plan())
+            .find(|callers| progress.kinds().needs(callers));
         needed.unwrap_or_else(plan)
     }
 
     fn play(&self, record: Record, rng: &mut Rng) -> Result<Record, String> {
-        let transport = record.page.transport;
-        if transport == Transport::Tls && record.page.steps.is_empty() {
+        let transport = record.caller.transport;
+        if transport == Transport::Tls && record.caller.steps.is_empty() {
             self.addresses.cut_handshake(rng);
         }
         let wire = &mut self.addresses.connect(transport, rng);

@@ -1,9 +1,9 @@
-//! Counts the kinds of pages that have really happened. A run goes on until it has seen each kind with each transport and server.
+//! Counts the kinds of callers that have really happened. A run goes on until it has seen each kind with each transport and server.
 
 use std::collections::BTreeMap;
 
-use super::page::{End, Ran, Record};
-use super::plan::{ACTS, Act, Language, Page, TRANSPORTS, Transport};
+use super::caller::{End, Ran, Record};
+use super::plan::{ACTS, Act, CallerPlan, Language, TRANSPORTS, Transport};
 use super::request::FAILED;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,9 +12,9 @@ pub(super) enum Kind {
     Act(Act),
     /// A request of several frames was answered.
     ManyFrames,
-    /// A later page of a session got a reply.
+    /// A later caller of a session got a reply.
     Session,
-    /// A page has disconnected before its first request.
+    /// A caller has disconnected before its first request.
     CutGreeting,
 }
 
@@ -23,7 +23,7 @@ type Case = (Kind, Transport, Language);
 #[derive(Debug)]
 pub(super) struct Kinds {
     counts: BTreeMap<Case, u64>,
-    pub(super) pages: u64,
+    pub(super) callers: u64,
 }
 
 impl Kinds {
@@ -38,17 +38,20 @@ impl Kinds {
                 counts.extend(languages.iter().map(|language| ((kind, transport, *language), 0)));
             }
         }
-        Self { counts, pages: 0 }
+        Self { counts, callers: 0 }
     }
 
     pub(super) fn count(&mut self, record: &Record) {
-        self.pages += 1;
-        let page = &record.page;
+        self.callers += 1;
+        let caller = &record.caller;
         let mut count = |kind, has_happened: bool| {
-            *self.counts.entry((kind, page.transport, page.language)).or_default() += u64::from(has_happened);
+            *self
+                .counts
+                .entry((kind, caller.transport, caller.language))
+                .or_default() += u64::from(has_happened);
         };
-        count(Kind::CutGreeting, page.steps.is_empty());
-        for (step, (ran, end)) in page.steps.iter().zip(&record.requests) {
+        count(Kind::CutGreeting, caller.steps.is_empty());
+        for (step, (ran, end)) in caller.steps.iter().zip(&record.requests) {
             count(Kind::Act(step.act), is_intended(step.act, *ran, end));
             count(Kind::ManyFrames, step.frames > 1 && *end == End::Answered);
             count(Kind::Session, record.continues && *end == End::Answered);
@@ -64,12 +67,12 @@ impl Kinds {
     }
 
     /// Whether one of the first steps of this Hit aims at a kind that has not happened yet.
-    pub(super) fn needs(&self, pages: &[Page]) -> bool {
-        pages.iter().take(2).enumerate().any(|(at, page)| {
-            let is_missing = |kind| self.counts.get(&(kind, page.transport, page.language)) == Some(&0);
-            (page.steps.is_empty() && is_missing(Kind::CutGreeting))
+    pub(super) fn needs(&self, callers: &[CallerPlan]) -> bool {
+        callers.iter().take(2).enumerate().any(|(at, caller)| {
+            let is_missing = |kind| self.counts.get(&(kind, caller.transport, caller.language)) == Some(&0);
+            (caller.steps.is_empty() && is_missing(Kind::CutGreeting))
                 || (at > 0 && is_missing(Kind::Session))
-                || page.steps.iter().take(2).any(|step| is_missing(Kind::Act(step.act)))
+                || caller.steps.iter().take(2).any(|step| is_missing(Kind::Act(step.act)))
         })
     }
 

@@ -1,4 +1,4 @@
-//! Maintains one host after another while the pages go on: drains it, reloads it, and resumes it.
+//! Maintains one host after another while the callers go on: drains it, reloads it, and resumes it.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl Operator {
     }
 
     /// Lets the last command end, resumes each host, and waits until all are healthy. Call this when no process is killed any more, and
-    /// while the pages go on.
+    /// while the callers go on.
     pub(super) fn finish(mut self, desk: &Host) {
         self.wait_for_command();
         eprintln!(
@@ -67,7 +67,7 @@ impl Operator {
             self.ended, self.succeeded
         );
         for host in self.names {
-            // The code is 3 if a trial has failed its first page, or a server was killed soon after its start.
+            // The code is 3 if a trial has failed its first caller, or a server was killed soon after its start.
             let ready = desk.zhit(&["ping", host, "--wait-ready", "60s"]).run();
             assert!(matches!(ready.code, 0 | 3), "{}", ready.stderr);
             desk.zhit(&["resume", host]).run().code(0);
@@ -84,7 +84,7 @@ impl Operator {
         });
     }
 
-    /// Some pages fail on purpose. If a trial gets one of them, it never gets another, because the calm storm's grace is endless.
+    /// Some callers fail on purpose. If a trial gets one of them, it never gets another, because the calm storm's grace is endless.
     fn repeat_failed_trials(&self, desk: &Host) {
         for host in self.names {
             if desk.zhit(&["ping", host]).run().text().contains(TRIAL_WAITS) {
@@ -108,7 +108,7 @@ impl Operator {
     }
 }
 
-/// Lets a command use its whole `--wait`. A drain waits for the pages of a session, and then perhaps for its ttl.
+/// Lets a command use its whole `--wait`. A drain waits for the callers of a session, and then perhaps for its ttl.
 fn wait_for_end(mut command: Process) -> Ended {
     let until = clock::now() + WAIT_MAX;
     let has_ended = || (!command.is_running()).then_some(());

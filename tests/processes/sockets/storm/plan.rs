@@ -1,13 +1,13 @@
-//! Random plans for the pages of a Hit.
+//! Random plans for the callers of a Hit.
 
 use std::time::Duration;
 
 use crate::support::rng::Rng;
 
-/// The deadline of pages with a request that the server holds back.
+/// The deadline of callers with a request that the server holds back.
 const SHORT_DEADLINE: Duration = Duration::from_millis(100);
 
-/// More than the buffer of `zhit.serve`, so that the page gets the start of a reply that has not ended.
+/// More than the buffer of `zhit.serve`, so that the caller gets the start of a reply that has not ended.
 const FLUSHED_BYTES: usize = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ pub(super) enum Spot {
     LastByte,
 }
 
-/// What a page does with one request.
+/// What a caller does with one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Act {
     Ask,
@@ -52,14 +52,14 @@ pub(super) enum Act {
     Fail,
     /// The server holds back the end of the reply until the deadline has passed.
     MissDeadline,
-    /// The page sends `C` together with the request.
+    /// The caller sends `C` together with the request.
     CancelAtOnce,
-    /// The page sends `C` when the reply has begun.
+    /// The caller sends `C` when the reply has begun.
     CancelRunning,
-    /// The server closes its connection. Only later pages of a session ask for this, to check the numbers in their `X`.
+    /// The server closes its connection. Only later callers of a session ask for this, to check the numbers in their `X`.
     LoseHit,
     CutRequest(Spot),
-    /// The page disconnects before the reply, or within its first head.
+    /// The caller disconnects before the reply, or within its first head.
     CutReplyHead,
     CutReply,
 }
@@ -93,7 +93,7 @@ pub(super) struct Step {
     pub(super) request_bytes: usize,
     pub(super) reply_bytes: usize,
     pub(super) frames: u64,
-    /// How long the page does nothing after it has written.
+    /// How long the caller does nothing after it has written.
     pub(super) pause: Duration,
 }
 
@@ -123,23 +123,23 @@ impl Step {
 
 /// One connection.
 #[derive(Clone, Debug)]
-pub(super) struct Page {
+pub(super) struct CallerPlan {
     pub(super) transport: Transport,
     pub(super) language: Language,
     pub(super) deadline: Option<Duration>,
-    /// Whether the Hit outlives this page, as a session.
+    /// Whether the Hit outlives this caller, as a session.
     pub(super) keeps_hit: bool,
-    /// Without steps, the page disconnects within its options or its TLS handshake.
+    /// Without steps, the caller disconnects within its options or its TLS handshake.
     pub(super) steps: Vec<Step>,
 }
 
-/// Plans the pages of one Hit. Several pages form a session. `deadline` is for most pages.
-pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut Rng) -> Vec<Page> {
+/// Plans the callers of one Hit. Several callers form a session. `deadline` is for most callers.
+pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut Rng) -> Vec<CallerPlan> {
     let language = languages[rng.within(0..languages.len() as u64) as usize];
-    let pages = if rng.chance(30.0) { rng.within(2..5) } else { 1 };
-    let page = |at| {
-        let (continues, keeps_hit) = (at > 0, at + 1 < pages);
-        let count = if pages == 1 && rng.chance(12.0) {
+    let callers = if rng.chance(30.0) { rng.within(2..5) } else { 1 };
+    let caller = |at| {
+        let (continues, keeps_hit) = (at > 0, at + 1 < callers);
+        let count = if callers == 1 && rng.chance(12.0) {
             0
         } else {
             rng.within(1..9)
@@ -148,7 +148,7 @@ pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut 
         while (steps.len() as u64) < count && !steps.last().is_some_and(|step| step.act.disconnects()) {
             let act = match rng.pick(&ACTS) {
                 Act::LoseHit if !continues => Act::Ask,
-                // The last page of a session must reach the slot. Otherwise the slot stays busy for the ttl.
+                // The last caller of a session must reach the slot. Otherwise the slot stays busy for the ttl.
                 act if act.disconnects() && continues && !keeps_hit && steps.is_empty() => Act::Ask,
                 act => act,
             };
@@ -162,7 +162,7 @@ pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut 
         {
             step.act = Act::Ask;
         }
-        Page {
+        CallerPlan {
             transport: rng.pick(&[(3, Transport::Unix), (2, Transport::Tcp), (2, Transport::Tls)]),
             language,
             deadline: if misses_deadline {
@@ -174,5 +174,5 @@ pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut 
             steps,
         }
     };
-    (0..pages).map(page).collect()
+    (0..callers).map(caller).collect()
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use super::caller::Record;
 use super::crowd::{Crowd, Progress};
 use super::faults::{Faults, Harm, Victim};
 use super::operator::Operator;
-use super::page::Record;
 use super::processes::{Processes, Server};
 use super::wire::Addresses;
-use super::{OVERTIME_PAGES, scale, verdict};
+use super::{OVERTIME_CALLERS, scale, verdict};
 use crate::support::cluster::Cluster;
 use crate::support::host::NEVER;
 
@@ -32,7 +32,7 @@ const FLAGS: [&str; 12] = [
 const REPLACED_FOR_MEMORY: &str = "has grown to";
 
 #[test(alone, wide("long storms"))]
-fn pages_learn_the_truth_on_three_hosts_with_all_features() {
+fn callers_learn_the_truth_on_three_hosts_with_all_features() {
     let (mut all, addresses) = start(&["--grace", "1s"]);
     let mut faults = Faults::new(&all);
     faults.add(&[(Victim::Template, Harm::Kill), (Victim::Template, Harm::Stop)]);
@@ -41,14 +41,14 @@ fn pages_learn_the_truth_on_three_hosts_with_all_features() {
     check_notes(all, &records);
 }
 
-/// Leaks, reloads and drains cost no page its Hit. No template is killed here, because that could make a worker refuse a reload.
+/// Leaks, reloads and drains cost no caller its Hit. No template is killed here, because that could make a worker refuse a reload.
 #[test(alone, wide("long storms"))]
-fn pages_keep_their_hits_on_three_hosts_with_all_features() {
+fn callers_keep_their_hits_on_three_hosts_with_all_features() {
     let (mut all, addresses) = start(&["--grace", NEVER, "--kill-after", NEVER]);
     let mut faults = Faults::default();
     faults.add(&[(Victim::Server, Harm::Leak); 9]);
     let records = run(&mut all, &addresses, faults, true);
-    // A leak keeps a server in Python busy, and some pages have a deadline of 100 ms.
+    // A leak keeps a server in Python busy, and some callers have a deadline of 100 ms.
     verdict::check_losses(&records, true).unwrap();
     let is_replaced = (all.workers.iter()).any(|worker| worker.process.has_said(REPLACED_FOR_MEMORY));
     assert!(is_replaced, "no server was replaced for its memory");
@@ -58,7 +58,7 @@ fn pages_keep_their_hits_on_three_hosts_with_all_features() {
 fn start(times: &[&str]) -> (Processes, Addresses) {
     let flags = [times, &FLAGS].concat();
     let cluster = Cluster::with_keys(HOSTS).with_default_timing();
-    // The pages with TLS have the certificate of this guest.
+    // The callers with TLS have the certificate of this guest.
     let file = cluster.hosts[0].room().join("web.key");
     let key = cluster.hosts[0]
         .zhit(&["keygen", "--out"])
@@ -80,12 +80,12 @@ fn run(all: &mut Processes, addresses: &Addresses, mut faults: Faults, is_calm: 
         room: &all.room(),
         languages: &Server::all().iter().map(|server| server.language).collect::<Vec<_>>(),
         deadline: (!is_calm).then_some(Duration::from_secs(1)),
-        // A drain waits for the sessions that pages have given up.
+        // A drain waits for the sessions that callers have given up.
         ttl: if is_calm { "15s" } else { "2s" },
     };
     let mut operator = Operator::new(HOSTS, is_calm);
     let disturb = |progress: &Progress| {
-        let pages_max = OVERTIME_PAGES + planned_faults * 20;
+        let callers_max = OVERTIME_CALLERS + planned_faults * 20;
         let is_complete = |faults: &Faults, operator: &Operator| {
             let has_all_faults = faults.count >= planned_faults && faults.missing.is_empty();
             has_all_faults && operator.has_done_all() && progress.kinds().missing().is_empty()
@@ -93,7 +93,7 @@ fn run(all: &mut Processes, addresses: &Addresses, mut faults: Faults, is_calm: 
         while !is_complete(&faults, &operator) && !progress.is_over() {
             let missing = &faults.missing;
             assert!(
-                progress.kinds().pages < pages_max,
+                progress.kinds().callers < callers_max,
                 "some commands never succeeded, or these faults never happened: {missing:?}"
             );
             operator.go_on(&all.hosts[0]);

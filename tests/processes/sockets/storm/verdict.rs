@@ -1,13 +1,13 @@
-//! Compares what the pages know with the notes of the servers.
+//! Compares what the callers know with the notes of the servers.
 //!
 //! A server notes each request that it runs, in a line `PID STATE ROUTE CHECK NAME`. STATE is a random name of the Hit's state in the
-//! server. ROUTE is `lent` or `passed`, CHECK is `intact` or `damaged`, and NAME is `CLIENT.HIT.PAGE.REQUEST`.
+//! server. ROUTE is `lent` or `passed`, CHECK is `intact` or `damaged`, and NAME is `CLIENT.HIT.CALLER.REQUEST`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zhit_core::frame::Over;
 
-use super::page::{DEADLINE_PASSED, End, Ran, Record};
+use super::caller::{DEADLINE_PASSED, End, Ran, Record};
 use super::plan::{self, Act, Language};
 use crate::support::rng::Rng;
 
@@ -49,17 +49,17 @@ fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
             return Err(format!("request {name} ran twice"));
         }
         let numbers: Vec<u64> = name.split('.').filter_map(|number| number.parse().ok()).collect();
-        let [client, hit, page, request] = numbers[..] else {
+        let [client, hit, caller, request] = numbers[..] else {
             return Err(format!("invalid note: {note}"));
         };
         if *hits_of_states.entry(state).or_insert((client, hit)) != (client, hit) {
             return Err(format!("request {name} ran with the state of another Hit"));
         }
-        match last_of_hits.insert((client, hit), (state, (page, request))) {
+        match last_of_hits.insert((client, hit), (state, (caller, request))) {
             Some((before, _)) if before != state => {
                 return Err(format!("request {name} ran without the state of its Hit"));
             }
-            Some((_, before)) if before > (page, request) => {
+            Some((_, before)) if before > (caller, request) => {
                 return Err(format!("request {name} ran after a later one"));
             }
             _ => {}
@@ -68,14 +68,16 @@ fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
     Ok(ran)
 }
 
-/// Checks that no page has lost its Hit without a cause. This holds only while no process is killed or stopped.
-/// `has_stalls`: the test keeps servers busy, so a page with a deadline may give up its Hit.
+/// Checks that no caller has lost its Hit without a cause. This holds only while no process is killed or stopped.
+/// `has_stalls`: the test keeps servers busy, so a caller with a deadline may give up its Hit.
 pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), String> {
     for (at, record) in records.iter().enumerate() {
         let previous = record.continues.then(|| &records[at - 1]);
         let has_cause = match record.requests.last() {
             Some((_, End::Closed)) => false,
-            Some((_, End::Over(over))) if over.code == DEADLINE_PASSED => has_stalls && record.page.deadline.is_some(),
+            Some((_, End::Over(over))) if over.code == DEADLINE_PASSED => {
+                has_stalls && record.caller.deadline.is_some()
+            }
             Some((_, End::Over(over))) => {
                 let was_over = record.requests.len() == 1 && previous.is_some_and(may_have_ended_session);
                 over.code == HIT_LOST && (was_over || has_ended_hit(record, over))
@@ -91,15 +93,16 @@ pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), S
     Ok(())
 }
 
-/// Whether the page has caused its own `X`.
+/// Whether the caller has caused its own `X`.
 fn has_ended_hit(record: &Record, over: &Over) -> bool {
-    let act = record.page.steps.get(record.requests.len() - 1).map(|step| step.act);
+    let act = record.caller.steps.get(record.requests.len() - 1).map(|step| step.act);
     let blames_server = over.text.contains("closed the connection before it had replied");
-    let is_upload_late = record.page.deadline.is_some() && over.text.contains("passed before the request was complete");
+    let is_upload_late =
+        record.caller.deadline.is_some() && over.text.contains("passed before the request was complete");
     (act == Some(Act::LoseHit) && blames_server) || is_upload_late
 }
 
-/// Whether the next page may find that the session has ended: it was lost, or the server may have only a part of the last request.
+/// Whether the next caller may find that the session has ended: it was lost, or the server may have only a part of the last request.
 fn may_have_ended_session(record: &Record) -> bool {
     matches!(
         record.requests.last(),
@@ -116,10 +119,10 @@ fn notes_reveal_mixed_states_and_a_wrong_order() {
 }
 
 #[test]
-fn notes_reveal_pages_that_were_misled() {
+fn notes_reveal_callers_that_were_misled() {
     let error = |ran, notes| {
-        let page = plan::hit(&[Language::C], None, &mut Rng::new(0)).remove(0);
-        let mut record = Record::new("0.0.0".to_owned(), page, None);
+        let caller = plan::hit(&[Language::C], None, &mut Rng::new(0)).remove(0);
+        let mut record = Record::new("0.0.0".to_owned(), caller, None);
         record.requests.push((ran, End::Closed));
         check_truth(&[record], notes).unwrap_err()
     };

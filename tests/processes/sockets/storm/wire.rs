@@ -1,4 +1,4 @@
-//! The connection of a page, over each transport. Unlike the client of other tests, it can stop at any byte, and returns errors.
+//! The connection of a caller, over each transport. Unlike the client of other tests, it can stop at any byte, and returns errors.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ use crate::sockets::tls::Tls;
 use crate::support::host::eventually;
 use crate::support::rng::Rng;
 
-/// Longer than a page waits for its slot.
+/// Longer than a caller waits for its slot.
 const SILENCE_MAX: Duration = Duration::from_secs(40);
 const READ_BYTES: usize = 64 * 1024;
 
@@ -82,7 +82,7 @@ pub(super) struct Wire {
     stream: Box<dyn Stream>,
     decoder: Decoder,
     input: Bytes,
-    /// How many more bytes the page reads.
+    /// How many more bytes the caller reads.
     bytes_left: usize,
 }
 
@@ -100,7 +100,7 @@ impl Wire {
         self.bytes_left == 0
     }
 
-    /// Reads a frame, or a piece of a body. Returns `None` if the connection has ended, or if the page has stopped reading.
+    /// Reads a frame, or a piece of a body. Returns `None` if the connection has ended, or if the caller has stopped reading.
     pub(super) fn next(&mut self) -> Result<Option<Frame>, String> {
         loop {
             let frame = self.decoder.next(&mut self.input);

@@ -63,7 +63,7 @@ fn a_host_that_cannot_list_its_workers_is_unreachable() {
     let beta = &bench.coordinator.members()[1];
     assert_eq!(
         (beta.name().as_str(), beta.verdict.clone()),
-        ("beta", Some(Verdict::Unreachable("silent".into())))
+        ("beta", Some(BroadcastVerdict::Unreachable("silent".into())))
     );
 }
 

@@ -5,7 +5,7 @@ use crate::protocol::message::Recall;
 
 const LISTENER: u64 = 7;
 
-fn page(hit: u8, waited_ms: u32) -> Open {
+fn caller(hit: u8, waited_ms: u32) -> Open {
     Open {
         listener: LISTENER,
         waited_ms,
@@ -40,8 +40,8 @@ impl Bench {
     fn permitted() -> Self {
         let mut bench = Self::new();
         bench.register("slot", 1, None);
-        bench.open("listener", page(1, 0));
-        bench.open("listener", page(2, 0));
+        bench.open("listener", caller(1, 0));
+        bench.open("listener", caller(2, 0));
         assert_eq!(bench.turns(), ["lease 1", "permit"]);
         bench
     }
@@ -102,16 +102,16 @@ fn a_permit_lasts_while_each_idle_slot_offers_itself_to_the_listener() {
 }
 
 #[test]
-fn held_pages_get_their_slots_before_a_client_that_has_come_later() {
+fn held_callers_get_their_slots_before_a_client_that_has_come_later() {
     let mut bench = Bench::permitted();
     bench.answer_of_slot(Command::Closed, 1);
     bench.answer_of_slot(Command::Closed, 2);
     bench.out.clear();
     bench.open("shell", open(3, 1));
-    bench.open("listener", page(4, 30));
+    bench.open("listener", caller(4, 30));
     assert_eq!(bench.turns(), ["recall", "queued", "queued"]);
     bench.receive("listener", Message::Recall(Recall { pool: pool() }));
-    bench.open("listener", page(5, 0));
+    bench.open("listener", caller(5, 0));
     assert_eq!(bench.turns(), ["lease 4", "queued"]);
 }
 
@@ -130,11 +130,11 @@ fn a_stopped_listener_delays_other_clients_only_briefly() {
 }
 
 #[test]
-fn no_listener_holds_pages_of_a_pool_that_another_host_serves() {
+fn no_listener_holds_callers_of_a_pool_that_another_host_serves() {
     let mut bench = Bench::permitted();
     bench.hear_news(0, true);
     bench.receive("listener", Message::Recall(Recall { pool: pool() }));
-    bench.open("listener", page(3, 0));
+    bench.open("listener", caller(3, 0));
     assert_eq!(bench.turns(), ["recall", "queued"]);
 }
 

@@ -63,14 +63,14 @@ impl Bench {
 }
 
 #[test]
-fn one_page_wakes_one_server_of_three_workers() {
+fn one_caller_wakes_one_server_of_three_workers() {
     let mut bench = Bench::sleeping(3);
-    let page = |attempt| Open {
+    let caller = |attempt| Open {
         listener: 7,
         ..open(1, attempt)
     };
-    bench.open("client", page(1));
-    bench.open("client", page(2));
+    bench.open("client", caller(1));
+    bench.open("client", caller(2));
     bench.advance(INTERVAL);
     assert_eq!(bench.orders(), ["w1 wakes 1"]);
     bench.report(1, demand(0, 1, 1));

@@ -4,7 +4,7 @@ use super::super::*;
 use super::tests::{Bench, add_worker};
 use crate::broker::Machine;
 use crate::broker::testing::{INTERVAL, config, peer, receive};
-use crate::protocol::message::{AckPoint, Data, Direction, KeepAlive, Open, Packet, Process, RefusalReason};
+use crate::protocol::message::{AckPoint, Data, Direction, KeepAlive, Open, Packet, ProcessIdentity, RefusalReason};
 use crate::protocol::{Attach, Attempt, HitKey};
 
 pub(super) fn open() -> Open {
@@ -13,7 +13,7 @@ pub(super) fn open() -> Open {
         attach: Attach(1),
         attempt: Attempt(1),
         ttl_ms: 15_000,
-        process: Some(Process {
+        process: Some(ProcessIdentity {
             pid: 7,
             namespace: 1,
             start_ticks: 8,
@@ -108,13 +108,13 @@ fn a_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
 fn a_client_that_waits_on_a_host_without_workers_learns_which_host_has_some() {
     let mut bench = Bench::new();
     bench.advance(INTERVAL * 4);
-    let wish = Open {
+    let request = Open {
         queue: true,
         moves: true,
         ..open()
     };
     let now = bench.now;
-    receive(&mut bench.machines[0], now, peer("client"), Message::Open(wish));
+    receive(&mut bench.machines[0], now, peer("client"), Message::Open(request));
     add_worker(&mut bench.machines[1], now, 1);
     let other = Open {
         hit: HitKey::from_bytes([8; 16]),

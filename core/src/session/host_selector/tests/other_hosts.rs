@@ -325,9 +325,9 @@ fn a_waiting_client_asks_a_host_that_is_listed_later() {
 
 /// All hosts are overloaded. The page leaves one, and returns before that host has read the farewell.
 #[test]
-fn a_page_that_returns_to_a_slow_host_survives_its_own_farewell() {
+fn a_caller_that_returns_to_a_slow_host_survives_its_own_farewell() {
     let (mut now, mut out) = (Moment::from_micros(1), Vec::new());
-    let mut page = Session::open(
+    let mut caller = Session::open(
         now,
         key(),
         Config {
@@ -337,11 +337,11 @@ fn a_page_that_returns_to_a_slow_host_survives_its_own_farewell() {
     );
     // More often than slots may end under a client.
     for turn in 0..41 {
-        page.on_tick(now, &mut out);
-        assert!(turn > 2 || page.host().is_some() == (turn == 1));
+        caller.on_tick(now, &mut out);
+        assert!(turn > 2 || caller.host().is_some() == (turn == 1));
         now += INTERVAL;
     }
-    let (now, current) = (now.before(INTERVAL), page.attach);
+    let (now, current) = (now.before(INTERVAL), caller.attach);
     assert!(current > Attach(20));
     let closed = |attach, reason| {
         Message::Closed(Closed {
@@ -362,16 +362,16 @@ fn a_page_that_returns_to_a_slow_host_survives_its_own_farewell() {
         };
         let opened = Opened {
             attach,
-            attempt: page.attempt,
+            attempt: caller.attempt,
             ack,
             ..opened
         };
-        page.on_message(now, Route::Broker, Message::Opened(opened), &mut out);
-        page.on_message(now, Route::Broker, closed(Attach(1), ClosedReason::Done), &mut out);
-        assert_eq!((page.outcome(), page.is_open()), (None, attach == current));
+        caller.on_message(now, Route::Broker, Message::Opened(opened), &mut out);
+        caller.on_message(now, Route::Broker, closed(Attach(1), ClosedReason::Done), &mut out);
+        assert_eq!((caller.outcome(), caller.is_open()), (None, attach == current));
     }
-    page.on_message(now, Route::Broker, closed(current, ClosedReason::WorkerLeft), &mut out);
-    assert_eq!((page.outcome(), page.attach.0), (None, current.0 + 1));
+    caller.on_message(now, Route::Broker, closed(current, ClosedReason::WorkerLeft), &mut out);
+    assert_eq!((caller.outcome(), caller.attach.0), (None, current.0 + 1));
 }
 
 /// Rule N4, for a broker that does not bar the first OPEN itself.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::os::heritage::{Descriptor, Usage, shared_memory};
 use crate::os::{family, peers, program_name};
 use crate::worker::server::supervisor::channel::FILES_MAX;
-use crate::worker::server::supervisor::process::Process;
+use crate::worker::server::supervisor::process::SupervisedProcess;
 
 /// The descriptor with the listening socket, and those for the output.
 const LISTENER: RawFd = 3;
@@ -33,7 +33,7 @@ pub(super) fn unreadable(error: &io::Error) -> String {
 
 /// The descriptors that each copy must replace, or why copies cannot share one. The template `pid` closes the `ignored` ones itself.
 pub(super) fn descriptors(
-    process: &Process,
+    process: &SupervisedProcess,
     pid: u32,
     ignored: &[RawFd],
 ) -> Result<Vec<(Descriptor, Substitute)>, String> {
@@ -67,7 +67,7 @@ pub(super) fn descriptors(
 }
 
 /// Whether this is the descriptor that the sandbox gave the template for its private directory. The program may have reused the number.
-fn is_home(process: &Process, one: &Descriptor) -> bool {
+fn is_home(process: &SupervisedProcess, one: &Descriptor) -> bool {
     let home = process.leader.home();
     home.is_some_and(|home| home.fd() == Some(one.number) && home.path() == one.target)
 }
@@ -84,7 +84,7 @@ fn refusal(pid: u32, one: &Descriptor) -> String {
 }
 
 /// Refuses child processes and shared memory.
-pub(super) fn others(process: &Process, pid: u32) -> Result<(), String> {
+pub(super) fn others(process: &SupervisedProcess, pid: u32) -> Result<(), String> {
     // Below a wrapper, the wrapper's processes are not the template's.
     let mut children = family::started_by(pid);
     if pid == process.info.pid {

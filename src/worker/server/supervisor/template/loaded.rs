@@ -8,10 +8,10 @@ use super::checks::{self, Substitute};
 use crate::os::heritage::{Descriptor, other_threads};
 use crate::worker::crashes::Ending;
 use crate::worker::server::supervisor::channel::{Channel, Loading};
-use crate::worker::server::supervisor::process::Process;
+use crate::worker::server::supervisor::process::SupervisedProcess;
 
 pub(in crate::worker::server::supervisor) struct Template {
-    pub(in crate::worker::server::supervisor) process: Process,
+    pub(in crate::worker::server::supervisor) process: SupervisedProcess,
     /// The process that forks. The leader may be its wrapper.
     pub(in crate::worker::server::supervisor) pid: u32,
     /// `None`: it must end.
@@ -24,7 +24,7 @@ pub(in crate::worker::server::supervisor) struct Template {
 
 impl Template {
     /// `process` has loaded its code.
-    pub(in crate::worker::server::supervisor) fn new(process: Process, loading: Loading, pid: u32) -> Self {
+    pub(in crate::worker::server::supervisor) fn new(process: SupervisedProcess, loading: Loading, pid: u32) -> Self {
         if let Some(guard) = &process.info.guard {
             guard.on_template();
         }

@@ -21,7 +21,7 @@ use crate::worker::server::hit::loan::Memory;
 use crate::worker::server::shared::Context;
 use crate::worker::server::supervisor::channel::Channel;
 use crate::worker::server::supervisor::output::ServerOutput;
-use crate::worker::server::supervisor::process::{Equipment, Process, command_of};
+use crate::worker::server::supervisor::process::{Equipment, SupervisedProcess, command_of};
 
 /// The variable with the pid of the worker, which adopts the copy.
 const PARENT_VARIABLE: &str = "ZHIT_PARENT";
@@ -34,7 +34,7 @@ const FROM_COPY: &str = "c";
 const FROM_TEMPLATE: &str = "t";
 const GO: &[u8] = b"g";
 
-pub(in crate::worker::server::supervisor) struct Order {
+pub(in crate::worker::server::supervisor) struct ForkRequest {
     pub(in crate::worker::server::supervisor) link: Channel,
     copy: Option<Pid>,
     is_adopted: bool,
@@ -46,7 +46,7 @@ pub(in crate::worker::server::supervisor) struct Order {
     kill_memory: Option<u64>,
 }
 
-impl Order {
+impl ForkRequest {
     /// Asks a template for a copy, which gets the same as a process that starts `program`.
     pub(in crate::worker::server::supervisor) fn send(
         context: &Context,
@@ -146,12 +146,12 @@ impl Order {
         template: &Template,
         copy: Pid,
         group_record: Words,
-    ) -> Result<Process, String> {
+    ) -> Result<SupervisedProcess, String> {
         let adopt = || {
             let leader = Leader::adopt(copy, self.family, group_record, self.home)?;
             self.program.protect_from_core_file(copy);
             let (output, memory) = (self.output, self.memory);
-            let mut process = Process::of(context, leader, output, self.program, memory, self.kill_memory)?;
+            let mut process = SupervisedProcess::of(context, leader, output, self.program, memory, self.kill_memory)?;
             process.template_home = template.process.leader.home().cloned();
             // If the copy has ended, the next turn reports that.
             let _ = self.link.send(GO, &[]);

@@ -2,7 +2,7 @@
 //!
 //! The listener has the connection until it passes it to the slot. From then on:
 //!
-//! | [`Page`] | the connection is with | if the server dies or does not work | then |
+//! | [`CallerConnection`] | the connection is with | if the server dies or does not work | then |
 //! |---|---|---|---|
 //! | `Connecting` | the slot, which reads nothing yet | the slot hands it back | the listener finds another slot |
 //! | `Lent`, the first request has not begun | the server's thread, which has read nothing | the slot hands it back | the same |
@@ -14,7 +14,7 @@
 //! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended. If the listener
 //! has exited or does not read, the page gets `X`, or waits here for a server, for up to a minute. It also waits here if it has sent more
 //! than one request, or more than 192 KiB. If the whole worker dies, the listener decides, by its own copy of the connection
-//! ([`passed_page`](crate::passed_page)).
+//! ([`passed_connection`](crate::passed_connection)).
 //!
 //! Only servers with `zhit.h` get loans, and never those of `raw` or recorded Hits.
 //!
@@ -38,7 +38,7 @@ pub enum TakeBack<'a> {
 
 /// The connection of the slot's page.
 #[derive(Default)]
-pub enum Page<I: Io> {
+pub enum CallerConnection<I: Io> {
     /// The slot has no connection of a page. It may serve a client that sends messages.
     #[default]
     None,
@@ -113,7 +113,7 @@ pub trait Io {
     fn give_up_search(&mut self, served: Option<&Self::Served>) -> bool;
 }
 
-impl<I: Io> Page<I> {
+impl<I: Io> CallerConnection<I> {
     /// A listener has passed a connection. Perform the actions, and then call [`connect`](Self::connect).
     pub fn on_connection(
         &mut self,

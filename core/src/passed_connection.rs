@@ -106,7 +106,7 @@ enum State {
 
 /// The state machine.
 #[derive(Clone, Debug)]
-pub struct PassedPage {
+pub struct PassedConnection {
     key: HitKey,
     slot: SlotId,
     /// The slot's worker, if the listener notices its death.
@@ -129,7 +129,7 @@ pub fn may_overtake(closed: &Closed) -> bool {
     closed.started == 0 || closed.reason == ClosedReason::WorkerDied || closed.attach == Attach(0)
 }
 
-impl PassedPage {
+impl PassedConnection {
     /// The slot that has sent `opened` has got the connection. `watched`: its worker, if the listener notices its death.
     pub fn new(
         now: Moment,

@@ -1,7 +1,7 @@
 //! The clients of a listener. It opens a Hit for a client, or takes one that a slot has offered, and passes the client's
 //! connection to the slot (rule O7). From then on, the client's state machine runs on the slot's thread.
 //!
-//! The real [`Backlog`], [`Page`](zhit_core::slot::page::Page) and [`Offering`] decide. The simulated handlers take no loans; `lending.rs` has those.
+//! The real [`Backlog`], [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and [`Offering`] decide. The simulated handlers take no loans; `lending.rs` has those.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,7 +16,7 @@ use zhit_core::protocol::message::{Message, Opened};
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
-use zhit_core::slot::page::{Io, Reserved, TakeBack};
+use zhit_core::slot::connection::{Io, Reserved, TakeBack};
 use zhit_core::slot::{Hit, Offering, PassedClient, Resume};
 
 use super::invariants::HitBook;
@@ -26,10 +26,10 @@ use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
 use crate::support::seeds::{BrokenPromise, Verdict, require};
 
-/// So long before the end of its wait, a held page asks the broker.
+/// So long before the end of its wait, a held caller asks the broker.
 const ASKS_BEFORE: Duration = Duration::from_millis(250);
 
-/// When a page has come, and its index.
+/// When a caller has come, and its index.
 type Ticket = (Moment, usize);
 
 /// The listener. It never fails.
@@ -38,7 +38,7 @@ pub(crate) struct Listener {
     /// What slots have offered: the slot, the Hit and the pool.
     offers: Vec<(usize, HitKey, usize)>,
     backlogs: BTreeMap<usize, Backlog<Ticket>>,
-    /// The pages without a slot. Those that are held have the time at which they ask.
+    /// The callers without a slot. Those that are held have the time at which they ask.
     waiting: BTreeMap<Ticket, Option<Moment>>,
     /// For each pool, when the last permit ends without RECALL.
     permits: BTreeMap<usize, Moment>,
@@ -113,7 +113,7 @@ impl Io for Connections {
 
 impl World {
     /// A client connects to the listener.
-    pub(crate) fn page_comes(&mut self, client: usize) -> Verdict {
+    pub(crate) fn caller_comes(&mut self, client: usize) -> Verdict {
         let (now, ticket, plan) = (self.now, (self.now, client), &self.clients[client].plan);
         let in_backlog_until = now + plan.wait.saturating_sub(ASKS_BEFORE);
         let has_offer = self.listener.offers.iter().any(|(.., pool)| *pool == plan.pool);
@@ -153,12 +153,12 @@ impl World {
         }
     }
 
-    /// Notes where the pages stand after an event, and gives their turn to those that are held.
+    /// Notes where the callers stand after an event, and gives their turn to those that are held.
     pub(crate) fn turn_listener(&mut self) -> Verdict {
         for (ticket, in_backlog_until) in self.listener.waiting.clone() {
-            let page = &self.clients[ticket.1];
-            let standing = match (&page.machine, page.slot, in_backlog_until) {
-                _ if page.is_finished() => Standing::Gone,
+            let caller = &self.clients[ticket.1];
+            let standing = match (&caller.machine, caller.slot, in_backlog_until) {
+                _ if caller.is_finished() => Standing::Gone,
                 (_, Some(slot), _) => {
                     self.listener.offers.retain(|(of, ..)| *of != slot);
                     Standing::Gone
@@ -174,7 +174,7 @@ impl World {
             };
             self.set_standing(ticket, standing);
         }
-        while let Some((ticket, turn)) = self.next_held_page() {
+        while let Some((ticket, turn)) = self.next_held_caller() {
             if turn == Turn::Offer && self.pass_to_waiting_slot(ticket)? {
                 self.set_standing(ticket, Standing::Gone);
             } else {
@@ -189,7 +189,7 @@ impl World {
         Ok(())
     }
 
-    /// Reads permits and RECALL from a message of the broker for this page. Each page has its own connection here.
+    /// Reads permits and RECALL from a message of the broker for this caller. Each caller has its own connection here.
     pub(crate) fn listener_receives(&mut self, client: usize, message: &Message) -> Verdict {
         let pool = self.clients[client].plan.pool;
         let backlog = self.listener.backlogs.entry(pool).or_default();
@@ -208,14 +208,14 @@ impl World {
         Ok(())
     }
 
-    fn next_held_page(&self) -> Option<(Ticket, Turn)> {
+    fn next_held_caller(&self) -> Option<(Ticket, Turn)> {
         let Listener { backlogs, offers, .. } = &self.listener;
         let has_offer = |pool: usize| offers.iter().any(|(.., of)| *of == pool);
         let mut backlogs = backlogs.iter();
         backlogs.find_map(|(pool, backlog)| backlog.next(self.now, has_offer(*pool)))
     }
 
-    /// Returns whether a slot waits for this page.
+    /// Returns whether a slot waits for this caller.
     fn pass_to_waiting_slot(&mut self, ticket: Ticket) -> Result<bool, BrokenPromise> {
         let (client, pool) = (ticket.1, self.clients[ticket.1].plan.pool);
         while let Some(at) = self.listener.offers.iter().rposition(|(_, _, of)| *of == pool) {
@@ -233,13 +233,13 @@ impl World {
 
     fn check_order(&self, ticket: Ticket) -> Verdict {
         let pool = self.clients[ticket.1].plan.pool;
-        // With a permit, an offer shows that the broker has leased slots to the pages in its queue.
+        // With a permit, an offer shows that the broker has leased slots to the callers in its queue.
         let has_permit = self.listener.permits.get(&pool).is_some_and(|until| self.now < *until);
         let is_overtaken = |((_, earlier), in_backlog_until): &(&Ticket, &Option<Moment>)| {
-            let page = &self.clients[*earlier];
-            let why = page.machine.as_ref().and_then(Session::wait_reason);
+            let caller = &self.clients[*earlier];
+            let why = caller.machine.as_ref().and_then(Session::wait_reason);
             let is_queued = matches!(why, Some(NoSlot::Queued { slots: 1.., .. })) && !has_permit;
-            page.plan.pool == pool && (in_backlog_until.is_some() || is_queued)
+            caller.plan.pool == pool && (in_backlog_until.is_some() || is_queued)
         };
         let overtaken = self.listener.waiting.range(..ticket).find(is_overtaken);
         require(
@@ -258,7 +258,7 @@ impl World {
     /// Passes a client to the slot that has answered its OPEN.
     pub(crate) fn pass_if_open(&mut self, client: usize) {
         let node = &self.clients[client];
-        let waits = node.plan.is_page && node.slot.is_none();
+        let waits = node.plan.is_caller && node.slot.is_none();
         let served_by = node.machine.as_ref().filter(|machine| machine.is_open() && waits);
         let Some(id) = served_by.and_then(Session::slot).map(|(_, id)| *id) else {
             return;
@@ -304,10 +304,10 @@ impl World {
                 Vec::new(),
             );
             let serving = node.machine.serving().map(|(key, _)| key);
-            node.page.release_if(|(_, key)| Some(*key) != serving);
-            node.page
+            node.connection.release_if(|(_, key)| Some(*key) != serving);
+            node.connection
                 .on_connection(now, (client, key), &mut node.machine, &mut io, &mut out);
-            if node.page.connect(now, &mut node.machine, &mut io, &mut out) {
+            if node.connection.connect(now, &mut node.machine, &mut io, &mut out) {
                 node.offering = Offering::Due;
             }
             if io.is_turned_away {
@@ -351,7 +351,7 @@ impl World {
 
     /// The client on the thread of this slot.
     pub(crate) fn client_in(&self, slot: usize) -> Option<usize> {
-        let (client, key) = self.slots[slot].page.served()?;
+        let (client, key) = self.slots[slot].connection.served()?;
         (self.slots[slot].machine.serving()?.0 == *key).then_some(*client)
     }
 
@@ -369,7 +369,7 @@ impl World {
         }
     }
 
-    /// After the Hit of a page, the slot waits for the next one, unless another client wants it.
+    /// After the Hit of a caller, the slot waits for the next one, unless another client wants it.
     pub(crate) fn offer_if_idle(&mut self, slot: usize) -> Verdict {
         let (now, hit) = (self.now, self.books.hits.len());
         let node = &mut self.slots[slot];

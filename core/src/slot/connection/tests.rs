@@ -91,7 +91,7 @@ impl Io for Script {
 
 /// A slot with a lease of a listener.
 struct Bench {
-    page: Page<Script>,
+    connection: CallerConnection<Script>,
     slot: Slot,
     io: Script,
     out: Vec<Action>,
@@ -118,7 +118,7 @@ impl Bench {
             done: Vec::new(),
         };
         Self {
-            page: Page::None,
+            connection: CallerConnection::None,
             slot,
             io,
             out: Vec::new(),
@@ -133,19 +133,20 @@ impl Bench {
     }
 
     fn arrive(&mut self, key: HitKey) -> Vec<&'static str> {
-        self.page
+        self.connection
             .on_connection(NOW, key, &mut self.slot, &mut self.io, &mut self.out);
         self.connect()
     }
 
     fn connect(&mut self) -> Vec<&'static str> {
-        self.page.connect(NOW, &mut self.slot, &mut self.io, &mut self.out);
+        self.connection
+            .connect(NOW, &mut self.slot, &mut self.io, &mut self.out);
         self.done()
     }
 
     fn end_loan(&mut self, end: LoanEnd, resume: Resume) -> Vec<&'static str> {
         self.io.loan_end = Some((end, resume));
-        self.page
+        self.connection
             .turn_loan(NOW, None, &mut self.slot, &mut self.io, &mut self.out);
         self.done()
     }
@@ -166,7 +167,7 @@ impl Bench {
 #[test]
 fn a_connection_waits_until_the_slot_has_a_server() {
     let mut bench = Bench::new(Reserved::Later, false);
-    assert!(bench.arrive(KEY).is_empty() && matches!(bench.page, Page::Connecting(_)));
+    assert!(bench.arrive(KEY).is_empty() && matches!(bench.connection, CallerConnection::Connecting(_)));
     bench.io.reserved = Reserved::Server;
     assert_eq!(bench.connect(), ["serve"]);
     assert_eq!(bench.slot.hit().unwrap().lease().label, "/label");
@@ -185,7 +186,7 @@ fn a_connection_of_another_hit_or_a_second_one_is_turned_away() {
     );
     let mut bench = Bench::lent();
     assert_eq!(bench.arrive(KEY), ["turn away"]);
-    assert!(bench.page.loan().is_some());
+    assert!(bench.connection.loan().is_some());
 }
 
 #[test]
@@ -200,21 +201,21 @@ fn a_connection_whose_hit_ends_while_it_waits_is_turned_away() {
 fn a_finished_loan_ends_the_hit() {
     let mut bench = Bench::lent();
     assert_eq!(bench.end_loan(FINISHED, Resume::default()), ["close", "done"]);
-    assert!(bench.page.is_none());
+    assert!(bench.connection.is_none());
 }
 
 #[test]
-fn a_page_whose_server_dies_before_its_first_request_gets_another_slot() {
+fn a_caller_whose_server_dies_before_its_first_request_gets_another_slot() {
     let done = Bench::lent().end_loan(NOT_BEGUN, Resume::default());
     assert_eq!(done, ["serve", "hand back", "lost"]);
 }
 
 #[test]
-fn without_its_listener_such_a_page_waits_for_a_server_here() {
+fn without_its_listener_such_a_caller_waits_for_a_server_here() {
     let mut bench = Bench::lent();
     bench.io.has_listener = false;
     assert_eq!(bench.end_loan(NOT_BEGUN, Resume::default()), ["serve"]);
-    assert!(!bench.page.move_if_stranded(&mut bench.slot, &mut bench.io) && bench.page.served().is_some());
+    assert!(!bench.connection.move_if_stranded(&mut bench.slot, &mut bench.io) && bench.connection.served().is_some());
 }
 
 #[test]
@@ -234,18 +235,18 @@ fn a_request_of_the_loan_goes_on_without_another_byte() {
 }
 
 #[test]
-fn an_exiting_worker_hands_back_a_page_that_has_not_begun() {
+fn an_exiting_worker_hands_back_a_caller_that_has_not_begun() {
     let mut bench = Bench::lent();
     bench
-        .page
+        .connection
         .on_worker_exit(NOW, &mut bench.slot, &mut bench.io, &mut bench.out);
     assert_eq!(bench.done(), ["serve", "hand back"]);
 }
 
 #[test]
-fn a_page_outlives_its_listener_once_the_slot_has_its_connection() {
+fn a_caller_outlives_its_listener_once_the_slot_has_its_connection() {
     for (mut bench, is_over) in [(Bench::lent(), false), (Bench::new(Reserved::Server, true), true)] {
-        bench.page.on_opener_ended(&mut bench.slot, &mut bench.out);
+        bench.connection.on_opener_ended(&mut bench.slot, &mut bench.out);
         assert_eq!(bench.slot.serving(), Some((KEY, is_over)));
     }
 }

@@ -1,4 +1,4 @@
-//! A listener that relays all its pages. Each page sends one request, and its user comes again after a pause.
+//! A listener that relays all its callers. Each caller sends one request, and its user comes again after a pause.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ pub(super) struct Listener {
     place: Place,
     config: Config,
     watch: HostWatch,
-    /// Each page, and when it came.
-    pages: BTreeMap<HitKey, (Moment, Session)>,
+    /// Each caller, and when it came.
+    callers: BTreeMap<HitKey, (Moment, Session)>,
     visits: Vec<Moment>,
 }
 
@@ -72,20 +72,20 @@ impl Listener {
             place,
             config,
             watch,
-            pages: BTreeMap::new(),
+            callers: BTreeMap::new(),
             visits: vec![START + INTERVAL * 3; users as usize],
         }
     }
 
-    /// The pages without a slot, and when they came.
+    /// The callers without a slot, and when they came.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Moment, HitKey)> {
-        let waiting = self.pages.iter().filter(|(_, (_, session))| !session.is_open());
+        let waiting = self.callers.iter().filter(|(_, (_, session))| !session.is_open());
         waiting.map(|(key, (came_at, _))| (*came_at, *key))
     }
 
     pub(super) fn on_message(&mut self, world: &mut World, host: usize, message: Message) {
         self.watch.on_message(HOSTS[host], &message);
-        if let Some((_, session)) = self.pages.get_mut(&message.head().hit)
+        if let Some((_, session)) = self.callers.get_mut(&message.head().hit)
             && self.place.broker(session.host()) == Some(host)
         {
             let mut out = Vec::new();
@@ -104,11 +104,11 @@ impl Listener {
         for _ in self.visits.extract_if(.., |at| *at <= now) {
             let key =
                 HitKey::from_bytes((u128::from(world.rng.next()) << 64 | u128::from(world.rng.next())).to_be_bytes());
-            self.pages
+            self.callers
                 .insert(key, (now, Session::open(now, key, self.config.clone())));
         }
         let is_changed = self.watch.take_change();
-        for (came_at, session) in self.pages.values_mut() {
+        for (came_at, session) in self.callers.values_mut() {
             if is_changed || *came_at == now {
                 session.on_serving(now, self.watch.serving(POOL));
             }
@@ -132,7 +132,7 @@ impl Listener {
                 .is_some_and(|(host, _)| world.vanished.contains(&number_of(host)))
         };
         for (key, (_, session)) in self
-            .pages
+            .callers
             .extract_if(.., |_, (_, session)| session.outcome().is_some() || is_cut(session))
         {
             self.visits.push(now + world.rng.millis(0..300));

@@ -1,4 +1,4 @@
-//! Moves the connection of a page between the listener, the slot and the server, as [`Page`](zhit_core::slot::page::Page) decides.
+//! Moves the connection of a page between the listener, the slot and the server, as [`CallerConnection`](zhit_core::slot::connection::CallerConnection) decides.
 
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -8,7 +8,7 @@ use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::lender::LoanEnd;
 use zhit_core::protocol::{HitKey, SocketFraming, Timing};
-use zhit_core::slot::page::{Io, Reserved, TakeBack};
+use zhit_core::slot::connection::{Io, Reserved, TakeBack};
 use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::leaving::LeavingClients;
@@ -23,7 +23,7 @@ use crate::worker::server::Loan;
 use crate::worker::server::loan::{Answered, Returned};
 
 /// The places where the connection of a page can be, besides the slot's thread.
-pub(super) struct PageIo {
+pub(super) struct CallerIo {
     /// The way to the server.
     pub(super) runner: Runner,
     /// The way back to the listener.
@@ -33,14 +33,14 @@ pub(super) struct PageIo {
     pub(super) timing: Timing,
 }
 
-impl PageIo {
+impl CallerIo {
     /// The Hit of a served page is over for it. The slot can serve others while the page reads its last reply.
     pub(super) fn release(&mut self, mut served: Served) {
         // The page knows that the Hit is over, so no other slot may get the connection.
         served.begin();
         match (served.journal.take(), &mut self.runner.journal) {
             (Some(journal), _) => journal.end(served.caller.reason()),
-            (None, Some(journal)) => journal.on_page_end(served.caller.reason()),
+            (None, Some(journal)) => journal.on_caller_end(served.caller.reason()),
             (None, None) => {}
         }
         self.listener.add_end(served.session.key(), served.closed);
@@ -76,7 +76,7 @@ impl PageIo {
     }
 }
 
-impl Io for PageIo {
+impl Io for CallerIo {
     type Connection = (OwnedFd, Handover);
     type Served = Served;
     type Loan = (Loan, Handover);

@@ -1,4 +1,4 @@
-//! Plays a page. Checks each frame that it gets, and records what the page may conclude about its requests.
+//! Plays a caller. Checks each frame that it gets, and records what the caller may conclude about its requests.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use zhit::os::clock;
 use zhit_core::frame;
 use zhit_core::frame::{Frame, HEAD_BYTES, Over};
 
-use super::plan::{Act, Language, Page, Step};
+use super::plan::{Act, CallerPlan, Language, Step};
 use super::request::{CANCELLED, FAILED, Request};
 use super::wire::Wire;
 use crate::support::host::eventually;
@@ -17,7 +17,7 @@ use crate::support::rng::Rng;
 pub(super) const DEADLINE_PASSED: u32 = 124;
 const CANCELLED_BY_ZHIT: u32 = 125;
 
-/// Whether a request has run, as far as its page knows.
+/// Whether a request has run, as far as its caller knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ran {
     Yes,
@@ -30,7 +30,7 @@ pub(super) enum Ran {
 pub(super) enum End {
     Answered,
     Failed(u32),
-    /// The page has disconnected.
+    /// The caller has disconnected.
     Cut,
     Over(Over),
     /// The connection has ended without `X`.
@@ -45,17 +45,17 @@ impl End {
     }
 }
 
-/// What has happened to a page.
+/// What has happened to a caller.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// `CLIENT.HIT.PAGE`. The name of a request adds its number.
+    /// `CLIENT.HIT.CALLER`. The name of a request adds its number.
     pub(super) name: String,
-    pub(super) page: Page,
-    /// Whether the page continues a session.
+    pub(super) caller: CallerPlan,
+    /// Whether the caller continues a session.
     pub(super) continues: bool,
     /// The key of the session.
     pub(super) key: Option<String>,
-    /// One for each step that the page has begun.
+    /// One for each step that the caller has begun.
     pub(super) requests: Vec<(Ran, End)>,
 }
 
@@ -67,11 +67,11 @@ pub(super) struct Player<'a> {
 }
 
 impl Record {
-    /// `key` names the session that the page continues.
-    pub(super) fn new(name: String, page: Page, key: Option<String>) -> Self {
+    /// `key` names the session that the caller continues.
+    pub(super) fn new(name: String, caller: CallerPlan, key: Option<String>) -> Self {
         Self {
             name,
-            page,
+            caller,
             continues: key.is_some(),
             key,
             requests: Vec::new(),
@@ -79,12 +79,17 @@ impl Record {
     }
 
     fn options(&self, ttl: &str) -> String {
-        let page = &self.page;
+        let caller = &self.caller;
         let options = [
-            Some(format!("wait=30s\npool={}\nlabel={}", page.language.pool(), self.name)),
-            page.deadline
+            Some(format!(
+                "wait=30s\npool={}\nlabel={}",
+                caller.language.pool(),
+                self.name
+            )),
+            caller
+                .deadline
                 .map(|deadline| format!("timeout={}ms", deadline.as_millis())),
-            page.keeps_hit.then(|| format!("ttl={ttl}")),
+            caller.keeps_hit.then(|| format!("ttl={ttl}")),
             self.key.as_ref().map(|key| format!("hit={key}")),
         ];
         options.into_iter().flatten().collect::<Vec<_>>().join("\n")
@@ -102,15 +107,15 @@ impl Player<'_> {
 
     fn play_steps(&mut self, ttl: &str) -> Result<(), String> {
         let options = frame::options(&self.record.options(ttl));
-        let steps = self.record.page.steps.clone();
+        let steps = self.record.caller.steps.clone();
         let Some(first) = steps.first() else {
             self.wire
                 .write(&options[..self.rng.within(0..options.len() as u64 + 1) as usize]);
             return Ok(());
         };
         self.wire.write(&options);
-        // Without the key, no later page could end the session.
-        if self.record.page.keeps_hit && first.act.disconnects() {
+        // Without the key, no later caller could end the session.
+        if self.record.caller.keeps_hit && first.act.disconnects() {
             match self.wire.next()? {
                 Some(Frame::Key(key)) => self.take_key(key)?,
                 Some(Frame::Over(over)) => return self.finish(0, Ran::No, End::Over(over)),
@@ -130,7 +135,7 @@ impl Player<'_> {
     }
 
     fn take_key(&mut self, key: String) -> Result<(), String> {
-        if !self.record.page.keeps_hit || self.record.key.as_ref().is_some_and(|known| *known != key) {
+        if !self.record.caller.keeps_hit || self.record.key.as_ref().is_some_and(|known| *known != key) {
             return Err(format!("unexpected key {key}"));
         }
         self.record.key = Some(key);
@@ -162,11 +167,11 @@ impl Player<'_> {
         }
         let is_due = |deadline| clock::now().since(began) >= deadline;
         let is_possible = match (step.act, &end) {
-            (_, &End::LATE) => self.record.page.deadline.is_some_and(is_due),
+            (_, &End::LATE) => self.record.caller.deadline.is_some_and(is_due),
             (Act::Fail, End::Failed(code)) => *code == FAILED,
             (Act::CancelAtOnce, End::Failed(code)) => *code == CANCELLED_BY_ZHIT,
             // `zhit.serve` itself ends a reply in pieces if the cancel comes between two of them.
-            (Act::CancelRunning, End::Failed(CANCELLED_BY_ZHIT)) => self.record.page.language == Language::Python,
+            (Act::CancelRunning, End::Failed(CANCELLED_BY_ZHIT)) => self.record.caller.language == Language::Python,
             (Act::CancelRunning, End::Failed(code)) => *code == CANCELLED,
             (Act::Fail | Act::MissDeadline | Act::LoseHit | Act::CancelRunning, End::Answered)
             | (_, End::Failed(_)) => false,
@@ -222,7 +227,7 @@ impl Player<'_> {
     fn finish(&mut self, sent: u64, ran: Ran, end: End) -> Result<(), String> {
         self.record.requests.push((ran, end.clone()));
         let End::Over(over) = end else { return Ok(()) };
-        // The page may have one reply more than `X` says.
+        // The caller may have one reply more than `X` says.
         let replies = sent.saturating_sub(1);
         if !(replies.saturating_sub(1)..=replies).contains(&over.answered)
             || !(over.answered..=sent).contains(&over.maybe)

@@ -13,7 +13,7 @@ use rustix::net::{SendFlags, send};
 use tracing::warn;
 use zhit_core::backlog::{Standing, Turn};
 use zhit_core::frame::Over;
-use zhit_core::passed_page::{Action, Event};
+use zhit_core::passed_connection::{Action, Event};
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
@@ -22,7 +22,7 @@ use zhit_core::{Exit, frame};
 use super::counts::{Hit, log_failure};
 use super::greeting::{Greeted, Greeting, has_left};
 use super::guest::Counted;
-use super::newcomer::{EXITING, Newcomer, Verdict};
+use super::newcomer::{Admission, EXITING, Newcomer};
 use super::options::ListenOptions;
 use super::passed::{self, Passed};
 use super::proxied::Proxied;
@@ -33,7 +33,7 @@ use crate::os::random_key;
 use crate::sockets::{Leaving, ending, handover};
 
 /// The phases of a client.
-pub(super) enum Page {
+pub(super) enum CallerPhase {
     /// It has no Hit yet.
     New(Newcomer),
     /// Its Hit waits for a slot. Nothing is read meanwhile, because the slot may get the connection itself.
@@ -70,15 +70,15 @@ enum Start {
     Moves(Duration),
 }
 
-impl Page {
+impl CallerPhase {
     /// Does what is possible now. Returns the next phase.
     pub(super) fn turn(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         match self {
-            Self::New(mut page) => match page.turn(now, shared) {
-                Verdict::Stays => Self::New(page),
-                Verdict::Gone => Self::close(page.connection),
-                Verdict::Refused(over) => Self::refuse(now, page.connection, Some(&over), shared),
-                Verdict::Begins(config, wanted) => Self::begin(now, page, *config, wanted, shared),
+            Self::New(mut caller) => match caller.turn(now, shared) {
+                Admission::Stays => Self::New(caller),
+                Admission::Gone => Self::close(caller.connection),
+                Admission::Refused(over) => Self::refuse(now, caller.connection, Some(&over), shared),
+                Admission::Begins(config, wanted) => Self::begin(now, caller, *config, wanted, shared),
             },
             Self::Waiting(waiting) => waiting.turn(now, shared),
             Self::Proxied(mut proxied) => {
@@ -115,8 +115,14 @@ impl Page {
     }
 
     /// Passes a new client to a slot that waits for it, or lets it wait. `wanted`: the Hit that the client continues.
-    fn begin(now: Moment, page: Newcomer, mut config: Config, wanted: Option<HitKey>, shared: &mut Shared<'_>) -> Self {
-        let (connection, guest) = (page.connection, page.guest.count());
+    fn begin(
+        now: Moment,
+        caller: Newcomer,
+        mut config: Config,
+        wanted: Option<HitKey>,
+        shared: &mut Shared<'_>,
+    ) -> Self {
+        let (connection, guest) = (caller.connection, caller.guest.count());
         let takes_offers = wanted.is_none() && config.leave != Leave::Keep && shared.hears_slots;
         let mut is_in_backlog = false;
         if takes_offers {
@@ -194,44 +200,44 @@ impl Page {
 
     /// The turn of a backlogged page has come.
     pub(super) fn leave_backlog(self, now: Moment, turn: Turn, shared: &mut Shared<'_>) -> Self {
-        let Self::Waiting(mut page) = self else { return self };
-        let (config, waited) = (&page.driver.session.config, now.since(page.since));
+        let Self::Waiting(mut caller) = self else { return self };
+        let (config, waited) = (&caller.driver.session.config, now.since(caller.since));
         if turn == Turn::Offer {
-            report_wait(&page.connection, config, waited);
+            report_wait(&caller.connection, config, waited);
         }
         if turn == Turn::Offer
-            && let Some((opened, worker)) = shared.pass_by_offer(now, page.connection.as_fd(), config, waited)
+            && let Some((opened, worker)) = shared.pass_by_offer(now, caller.connection.as_fd(), config, waited)
         {
             shared.backlogs.add_wait(&config.pool, waited);
-            let (config, slot) = (page.driver.session.config, (&opened, worker));
+            let (config, slot) = (caller.driver.session.config, (&opened, worker));
             return Self::Passed(Passed::new(
-                (page.since, now),
+                (caller.since, now),
                 slot,
-                page.connection,
+                caller.connection,
                 config,
-                page.guest,
+                caller.guest,
                 shared.options,
             ));
         }
-        page.in_backlog_until = None;
-        page.turn(now, shared)
+        caller.in_backlog_until = None;
+        caller.turn(now, shared)
     }
 
     /// If it waits for a slot: its options, since when it waits, and where it stands. A page that continues a kept Hit needs no slot.
     pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
-        let Self::Waiting(page) = self else { return None };
-        let session = &page.driver.session;
+        let Self::Waiting(caller) = self else { return None };
+        let session = &caller.driver.session;
         let was_queued = session.was_queued();
-        let standing = page
+        let standing = caller
             .in_backlog_until
             .map_or(Standing::Asking { was_queued }, |_| Standing::InBacklog);
-        session.is_opener().then_some((&session.config, page.since, standing))
+        session.is_opener().then_some((&session.config, caller.since, standing))
     }
 
     /// If it waits for a new Hit: its pool, its label, and since when it waits.
     pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
         match self {
-            Self::New(page) => page.waits_for(options),
+            Self::New(caller) => caller.waits_for(options),
             _ => self
                 .standing()
                 .map(|(config, since, _)| (&*config.pool, &*config.label, since)),
@@ -250,27 +256,27 @@ impl Page {
         match passed.on_event(now, event) {
             None => Self::Passed(passed),
             Some(Action::Ask) => {
-                shared.brokers.ask_about(passed.page.key(), None);
+                shared.brokers.ask_about(passed.machine.key(), None);
                 Self::Passed(passed)
             }
             Some(Action::End(loss)) => {
                 if let Some(why) = loss {
-                    log_failure(now, Some(passed.page.key()), &passed.config.label, &why);
+                    log_failure(now, Some(passed.machine.key()), &passed.config.label, &why);
                 }
                 Self::Closed(None)
             }
             Some(Action::Move) => {
-                let Some(page) = handed_back.or_else(|| Some((passed.connection.take()?, Bytes::new()))) else {
+                let Some(returned) = handed_back.or_else(|| Some((passed.connection.take()?, Bytes::new()))) else {
                     return Self::Closed(None);
                 };
-                handover::set_begun(&page.0, false);
-                if !page.1.is_empty() {
+                handover::set_begun(&returned.0, false);
+                if !returned.1.is_empty() {
                     // The listener will proxy it, so its slot makes no offer afterwards.
                     passed.config.listener = 0;
                 }
                 Self::wait_for_slot(
                     now,
-                    page,
+                    returned,
                     passed.guest,
                     passed.config,
                     Start::Moves(passed.waited),
@@ -289,17 +295,17 @@ impl Page {
         let is_raw = shared.options.framing == SocketFraming::Raw;
         let has_bytes = |connection| matches!(Greeting::wait_for_byte(connection), Greeted::Begins(_));
         let stays = match &mut self {
-            Self::New(page) if is_raw => has_bytes(&page.connection),
+            Self::New(caller) if is_raw => has_bytes(&caller.connection),
             Self::Waiting(waiting) if is_raw => has_bytes(&waiting.connection),
-            Self::New(page) => page.continues_kept_hit(),
+            Self::New(caller) => caller.continues_kept_hit(),
             Self::Waiting(waiting) => !waiting.driver.session.is_opener(),
             _ => false,
         };
         match self {
             _ if stays => self.turn(now, shared),
-            Self::New(page) => {
-                page.give_up(shared);
-                Self::close(page.connection)
+            Self::New(caller) => {
+                caller.give_up(shared);
+                Self::close(caller.connection)
             }
             Self::Waiting(waiting) => Self::close(waiting.give_up(shared)),
             Self::Proxied(mut proxied) => {
@@ -324,9 +330,9 @@ impl Page {
     pub(super) fn cut(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         let exiting = Over::new(Exit::NoSlot, EXITING);
         match self {
-            Self::New(page) => {
-                page.give_up(shared);
-                Self::refuse(now, page.connection, Some(&exiting), shared)
+            Self::New(caller) => {
+                caller.give_up(shared);
+                Self::refuse(now, caller.connection, Some(&exiting), shared)
             }
             Self::Waiting(waiting) => {
                 log_loss(now, &waiting.driver.session, EXITING);
@@ -355,7 +361,7 @@ impl Page {
         match self {
             Self::Waiting(waiting) => Some((waiting.driver.session.key(), None)),
             Self::Proxied(proxied) => Some((proxied.driver.session.key(), None)),
-            Self::Passed(passed) => Some((passed.page.key(), Some(passed.page.slot().worker))),
+            Self::Passed(passed) => Some((passed.machine.key(), Some(passed.machine.slot().worker))),
             Self::New(_) | Self::Leaving(_) | Self::Closed(_) => None,
         }
     }
@@ -370,11 +376,11 @@ impl Page {
     }
 }
 
-impl Watched for Page {
+impl Watched for CallerPhase {
     fn descriptors(&self) -> [Descriptor<'_>; 2] {
         let watch = |connection, interests| Some((connection, Some(events(interests))));
         match self {
-            Self::New(page) => [watch(page.connection.as_fd(), (!page.is_postponed(), false)), None],
+            Self::New(caller) => [watch(caller.connection.as_fd(), (!caller.is_postponed(), false)), None],
             Self::Waiting(waiting) => [watch(waiting.connection.as_fd(), (false, false)), None],
             Self::Proxied(proxied) => {
                 let Proxied { caller, driver, .. } = &**proxied;
@@ -392,7 +398,7 @@ impl Watched for Page {
 
     fn next_deadline(&self) -> Option<Moment> {
         match self {
-            Self::New(page) => page.next_deadline(),
+            Self::New(caller) => caller.next_deadline(),
             Self::Waiting(waiting) => waiting
                 .in_backlog_until
                 .or_else(|| waiting.driver.session.next_deadline()),
@@ -409,10 +415,10 @@ impl Watched for Page {
 
 impl Waiting {
     /// Stays in the backlog, or asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to proxy.
-    fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> Page {
+    fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         self.in_backlog_until.take_if(|until| *until <= now);
         if self.in_backlog_until.is_some() {
-            return Page::Waiting(self);
+            return CallerPhase::Waiting(self);
         }
         self.ask(now, shared);
         let session = &self.driver.session;
@@ -420,13 +426,13 @@ impl Waiting {
             return self.refuse(now, shared);
         }
         let (true, Some(opened)) = (session.is_open(), session.last_opened()) else {
-            return Page::Waiting(self);
+            return CallerPhase::Waiting(self);
         };
         if session.host().is_none() {
             shared.offers.forget(opened.slot);
         }
         if !session.is_opener() && has_left(&self.connection, shared.options.framing) {
-            return Page::close(self.give_up(shared));
+            return CallerPhase::close(self.give_up(shared));
         }
         report_wait(&self.connection, &session.config, now.since(self.since));
         // The slot reads only from the connection, and must be able to hand it back.
@@ -445,11 +451,11 @@ impl Waiting {
                     self.guest,
                     shared.options,
                 );
-                return Page::Passed(passed);
+                return CallerPhase::Passed(passed);
             }
         }
         if session.config.leave == Leave::Keep && !self.send_key(now, shared) {
-            return Page::close(self.give_up(shared));
+            return CallerPhase::close(self.give_up(shared));
         }
         self.driver.session.raise_reply_credit(now);
         let proxied = Proxied::new(
@@ -459,7 +465,7 @@ impl Waiting {
             self.guest,
             shared.options,
         );
-        Page::Proxied(proxied).turn(now, shared)
+        CallerPhase::Proxied(proxied).turn(now, shared)
     }
 
     /// Sends the session's next question to a broker, unless the Hit is open.
@@ -473,7 +479,7 @@ impl Waiting {
     }
 
     /// The Hit has ended without a slot. Tells the page and the log why.
-    fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> Page {
+    fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         let session = &self.driver.session;
         let over = ending(session, &shared.brokers.home_socket());
         if session.outcome() == Some(&Outcome::NoBroker) {
@@ -482,7 +488,7 @@ impl Waiting {
         if let Some(over) = &over {
             log_loss(now, session, &over.text);
         }
-        Page::refuse(now, self.connection, over.as_ref(), shared)
+        CallerPhase::refuse(now, self.connection, over.as_ref(), shared)
     }
 
     /// Passes the connection to the slot that has sent `opened`. Returns whether the slot has it.

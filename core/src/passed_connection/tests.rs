@@ -10,7 +10,7 @@ fn at(second: u64) -> Moment {
 }
 
 /// A page that was passed at second 0. The interval is 1 s, and the patience 5 s.
-fn page(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> PassedPage {
+fn passed(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> PassedConnection {
     let opened = Opened {
         hit: KEY,
         slot: SlotId::new(Member::default().worker, 1),
@@ -26,7 +26,7 @@ fn page(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> Pas
         is_watched.then(Member::default),
         timeout_seconds.map(Duration::from_secs),
     );
-    PassedPage::new(at(0), &opened, watched, SocketFraming::Zhit, timeout, &timing)
+    PassedConnection::new(at(0), &opened, watched, SocketFraming::Zhit, timeout, &timing)
 }
 
 fn waits() -> Look {
@@ -77,47 +77,50 @@ fn an_end_in_order_needs_no_look_at_the_connection() {
     let done = closed(ClosedReason::Done);
     assert!(!may_overtake(&done));
     for event in [Event::SlotEnded, Event::BrokerClosed(&done)] {
-        let action = page(true, true, None).on_event(at(0), event, no_look);
+        let action = passed(true, true, None).on_event(at(0), event, no_look);
         assert_eq!(action, Some(Action::End(None)));
     }
 }
 
 #[test]
 fn the_broker_is_asked_at_each_tick_as_soon_as_it_knows_the_hit() {
-    let mut page = page(true, true, None);
-    let unseen = page.event_of_tick(at(1), &[record(None)], false);
+    let mut passed = passed(true, true, None);
+    let unseen = passed.event_of_tick(at(1), &[record(None)], false);
     let actions = [(0, TICK), (1, unseen), (2, TICK), (3, unseen)];
-    let actions = actions.map(|(second, event)| page.on_event(at(second), event, waits));
+    let actions = actions.map(|(second, event)| passed.on_event(at(second), event, waits));
     assert_eq!(actions, [None, None, Some(Action::Ask), Some(Action::Ask)]);
 }
 
 #[test]
 fn the_broker_is_asked_about_the_hit_of_a_worker_that_has_died_before_its_next_turn() {
-    let mut page = page(true, true, None);
-    assert_eq!((page.on_event(at(0), DEATH, begun), page.keeps_copy()), (None, false));
-    let action = page.on_event(at(1), Event::Tick { has_turned: false }, no_look);
+    let mut passed = passed(true, true, None);
+    assert_eq!(
+        (passed.on_event(at(0), DEATH, begun), passed.keeps_copy()),
+        (None, false)
+    );
+    let action = passed.on_event(at(1), Event::Tick { has_turned: false }, no_look);
     assert_eq!(action, Some(Action::Ask));
 }
 
 #[test]
-fn an_offered_page_that_the_broker_does_not_know_yet_stays_while_its_slot_records_it() {
-    let mut page = page(true, true, None);
-    page.on_event(at(0), DEATH, begun);
-    assert_eq!(page.on_event(at(1), TICK, no_look), Some(Action::Ask));
+fn an_offered_caller_that_the_broker_does_not_know_yet_stays_while_its_slot_records_it() {
+    let mut passed = passed(true, true, None);
+    passed.on_event(at(0), DEATH, begun);
+    assert_eq!(passed.on_event(at(1), TICK, no_look), Some(Action::Ask));
     let unknown = closed(ClosedReason::Unknown);
-    assert_eq!(page.on_event(at(1), Event::BrokerClosed(&unknown), no_look), None);
-    assert!(page.needs_records(at(2)));
-    assert_eq!(page.event_of_tick(at(2), &[record(None)], false), Event::SlotEnded);
-    let tick = page.event_of_tick(at(2), &[record(Some((KEY, 1)))], false);
-    assert_eq!(page.on_event(at(2), tick, no_look), Some(Action::Ask));
+    assert_eq!(passed.on_event(at(1), Event::BrokerClosed(&unknown), no_look), None);
+    assert!(passed.needs_records(at(2)));
+    assert_eq!(passed.event_of_tick(at(2), &[record(None)], false), Event::SlotEnded);
+    let tick = passed.event_of_tick(at(2), &[record(Some((KEY, 1)))], false);
+    assert_eq!(passed.on_event(at(2), tick, no_look), Some(Action::Ask));
     let died = closed(ClosedReason::WorkerDied);
     let lost = Action::End(Some(describe::loss(&died)));
-    assert_eq!(page.on_event(at(2), Event::BrokerClosed(&died), no_look), Some(lost));
+    assert_eq!(passed.on_event(at(2), Event::BrokerClosed(&died), no_look), Some(lost));
 }
 
 #[test]
-fn a_page_moves_only_if_no_process_can_have_read_its_request() {
-    let after = |event, look: fn() -> Look| page(false, true, None).on_event(at(0), event, look);
+fn a_caller_moves_only_if_no_process_can_have_read_its_request() {
+    let after = |event, look: fn() -> Look| passed(false, true, None).on_event(at(0), event, look);
     assert_eq!(after(Event::HandedBack, no_look), Some(Action::Move));
     assert_eq!(after(DEATH, waits), Some(Action::Move));
     assert_eq!(after(DEATH, begun), None);
@@ -126,40 +129,40 @@ fn a_page_moves_only_if_no_process_can_have_read_its_request() {
 }
 
 #[test]
-fn a_page_of_a_dead_worker_waits_an_interval_for_the_end_of_its_servers() {
-    let (mut page, died) = (page(false, true, None), closed(ClosedReason::WorkerDied));
+fn a_caller_of_a_dead_worker_waits_an_interval_for_the_end_of_its_servers() {
+    let (mut passed, died) = (passed(false, true, None), closed(ClosedReason::WorkerDied));
     // The broker also answers the listener's question.
     for event in [Event::BrokerClosed(&died), Event::BrokerClosed(&died), TICK] {
-        assert_eq!(page.on_event(at(4), event, waits), None);
+        assert_eq!(passed.on_event(at(4), event, waits), None);
     }
-    assert_eq!(page.clone().on_event(at(4), DEATH, waits), Some(Action::Move));
+    assert_eq!(passed.clone().on_event(at(4), DEATH, waits), Some(Action::Move));
     let lost = Action::End(Some(describe::loss(&died)));
-    assert_eq!(page.on_event(at(5), TICK, waits), Some(lost));
+    assert_eq!(passed.on_event(at(5), TICK, waits), Some(lost));
 }
 
 #[test]
 fn a_death_is_no_loss_for_a_client_that_has_left() {
     let died = closed(ClosedReason::WorkerDied);
-    let after = |look: fn() -> Look| page(false, true, None).on_event(at(0), Event::BrokerClosed(&died), look);
+    let after = |look: fn() -> Look| passed(false, true, None).on_event(at(0), Event::BrokerClosed(&died), look);
     assert_eq!(after(left), Some(Action::End(None)));
     assert_eq!(after(begun), Some(Action::End(Some(describe::loss(&died)))));
 }
 
 #[test]
-fn only_a_page_with_a_timeout_keeps_its_copy_after_its_first_request_has_begun() {
-    assert!(!page(false, false, None).keeps_copy());
+fn only_a_caller_with_a_timeout_keeps_its_copy_after_its_first_request_has_begun() {
+    assert!(!passed(false, false, None).keeps_copy());
     for timeout in [None, Some(9)] {
-        let mut page = page(false, true, timeout);
-        page.on_event(at(1), TICK, waits);
-        assert!(page.keeps_copy());
-        page.on_event(at(2), TICK, begun);
-        assert_eq!(page.keeps_copy(), timeout.is_some());
+        let mut passed = passed(false, true, timeout);
+        passed.on_event(at(1), TICK, waits);
+        assert!(passed.keeps_copy());
+        passed.on_event(at(2), TICK, begun);
+        assert_eq!(passed.keeps_copy(), timeout.is_some());
     }
 }
 
 #[test]
 fn a_worker_counts_as_stopped_an_interval_after_the_timeout() {
-    let stopped = |is_offered, second, serves, was_stopped| match page(is_offered, true, Some(9)).event_of_tick(
+    let stopped = |is_offered, second, serves, was_stopped| match passed(is_offered, true, Some(9)).event_of_tick(
         at(second),
         &[record(serves)],
         was_stopped,
@@ -177,40 +180,40 @@ fn a_worker_counts_as_stopped_an_interval_after_the_timeout() {
 
 /// The broker does not know the Hit, and would answer that it has ended.
 #[test]
-fn an_offered_page_moves_although_a_tick_comes_between_the_ends_of_its_worker_and_its_servers() {
-    let mut page = page(true, true, None);
+fn an_offered_caller_moves_although_a_tick_comes_between_the_ends_of_its_worker_and_its_servers() {
+    let mut passed = passed(true, true, None);
     let dead = SlotRecord {
         has_ended: true,
         ..record(None)
     };
-    let tick = page.event_of_tick(at(5), &[dead], false);
-    assert_eq!(page.on_event(at(5), tick, Look::default), None);
+    let tick = passed.event_of_tick(at(5), &[dead], false);
+    assert_eq!(passed.on_event(at(5), tick, Look::default), None);
     let ended = Event::WorkerEnded { with_servers: true };
-    assert_eq!(page.on_event(at(6), ended, Look::default), Some(Action::Move));
+    assert_eq!(passed.on_event(at(6), ended, Look::default), Some(Action::Move));
 }
 
 /// The listener reads no records for a page that is younger than an interval, and may handle the event a moment later.
 #[test]
-fn an_offered_page_is_not_asked_about_without_a_look_at_its_slot() {
-    let mut page = page(true, true, None);
-    assert!(!page.needs_records(at(0)));
-    let tick = page.event_of_tick(at(0), &[], false);
-    assert_eq!(page.on_event(at(1), tick, waits), None);
-    let without_file = page.event_of_tick(at(1), &[], false);
-    assert_eq!(page.on_event(at(1), without_file, waits), Some(Action::Ask));
+fn an_offered_caller_is_not_asked_about_without_a_look_at_its_slot() {
+    let mut passed = passed(true, true, None);
+    assert!(!passed.needs_records(at(0)));
+    let tick = passed.event_of_tick(at(0), &[], false);
+    assert_eq!(passed.on_event(at(1), tick, waits), None);
+    let without_file = passed.event_of_tick(at(1), &[], false);
+    assert_eq!(passed.on_event(at(1), without_file, waits), Some(Action::Ask));
 }
 
 #[test]
 fn the_state_file_shows_the_death_of_an_unwatched_worker() {
-    let page = page(true, false, Some(9));
+    let passed = passed(true, false, Some(9));
     let dead = SlotRecord {
         has_ended: true,
         ..record(None)
     };
-    assert!(page.needs_records(at(0)));
-    let event = page.event_of_tick(at(1), &[dead], false);
+    assert!(passed.needs_records(at(0)));
+    let event = passed.event_of_tick(at(1), &[dead], false);
     assert_eq!(event, Event::WorkerEnded { with_servers: false });
-    let event = page.event_of_tick(at(1), &[record(None), dead], false);
+    let event = passed.event_of_tick(at(1), &[record(None), dead], false);
     assert_eq!(
         event,
         Event::Tick { has_turned: false },
