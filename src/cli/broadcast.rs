@@ -161,10 +161,12 @@ pub(super) fn options(
     let others = layout.hosts.keys().filter(|host| **host != place.host);
     let known_hosts = std::iter::once(&place.host).chain(others.clone()).cloned().collect();
     // A guest's machine has no workers of the cluster.
-    let hosts = Some(&place.host)
-        .filter(|_| !is_guest(&place, layout))
-        .into_iter()
-        .chain(others);
+    let own_host = if is_guest(&place, layout) {
+        None
+    } else {
+        Some(&place.host)
+    };
+    let hosts = own_host.into_iter().chain(others);
     Ok(BroadcastOptions {
         others: other_hosts(&place, layout),
         known_hosts,

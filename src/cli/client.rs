@@ -153,7 +153,8 @@ impl ClientArgs {
 
     /// Rejects the `--handler` flags if they cannot work.
     fn check_flags_of_handler(&self) -> Result<(), &'static str> {
-        let (lacks_handler, has_limit) = (self.handler.is_none(), self.kill_memory.is_some());
+        let lacks_handler = self.handler.is_none();
+        let has_limit = self.kill_memory.is_some();
         let program = &self.settings.values.program;
         if lacks_handler && self.framing.is_some() {
             Err("--framing needs a --handler")

@@ -24,8 +24,10 @@ pub(super) fn parse(
     is_reload: bool,
 ) -> Result<Command, clap::Error> {
     let (command, warnings) = parse_quietly(words, stdin_is_terminal, is_reload)?;
-    for warning in warnings.iter().filter(|_| !is_reload) {
-        crate::term::note(warning);
+    if !is_reload {
+        for warning in &warnings {
+            crate::term::note(warning);
+        }
     }
     Ok(command)
 }

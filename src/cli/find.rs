@@ -57,7 +57,8 @@ impl Site {
             Some(Err(_)) => Ok(Self::apart(args, true)),
             Some(Ok(Some(layout))) if !(layout.hosts.is_empty() && layout.listings.is_empty()) => {
                 let mut site = Self::apart(args, true);
-                (site.layout.timing, site.layout.client) = (layout.timing, layout.client);
+                site.layout.timing = layout.timing;
+                site.layout.client = layout.client;
                 Ok(site)
             }
             _ => Self::find(args, true),
@@ -73,7 +74,8 @@ impl Site {
     /// The place of `zhit ping` and `zhit top`. They show the pools of [`APART`] if there is nothing else to show.
     pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
         let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
-        let (found, mut apart) = (Self::find(args, false), Self::apart(args, false));
+        let found = Self::find(args, false);
+        let mut apart = Self::apart(args, false);
         if args.cluster.is_some() || !has_broker(&apart.place, runtime::RuntimePath::from_env) {
             return found;
         }
@@ -137,7 +139,7 @@ impl Site {
             place,
             layout,
             notes,
-            unlisted: unlisted.filter(|_| !serves),
+            unlisted: if serves { None } else { unlisted },
         })
     }
 
@@ -187,7 +189,8 @@ fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String
     };
     let mut why = None;
     for (entry, listing) in layout.listings.clone() {
-        let (records, keys) = (listing.srv.unwrap_or_default(), listing.keys);
+        let records = listing.srv.unwrap_or_default();
+        let keys = listing.keys;
         match (Listing { records, keys }).hosts(&home, timeout) {
             Ok(listed) => layout.set_listed(&entry, &listed, |_| false),
             Err(error) => {

@@ -41,7 +41,8 @@ impl Typed {
             return Self::default();
         };
         let flags = command.get_arguments().filter_map(|flag| {
-            let (name, id) = (flag.get_long()?, flag.get_id().as_str());
+            let name = flag.get_long()?;
+            let id = flag.get_id().as_str();
             let is_typed =
                 matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine);
             let value = is_typed.then(|| matches.get_raw(id)?.next_back())??;
@@ -196,7 +197,8 @@ impl Rules<'_> {
     }
 
     fn broadcast(&mut self, options: &BroadcastOptions) {
-        let (place, config) = (&options.place, &options.config);
+        let place = &options.place;
+        let config = &options.config;
         self.place(place);
         if config.batch.is_none() && self.names_ignored {
             let text = "cannot skip workers that are asked at the same time; add --batch, such as --batch 1";

@@ -51,7 +51,8 @@ fn run_in(
     let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
     // This keeps the threads from looking for another host name, and errors from asking for a key.
-    (options.place.is_given, options.place.lacks_key) = (true, false);
+    options.place.is_given = true;
+    options.place.lacks_key = false;
     let broker_options = BrokerOptions {
         origin: Origin::Dedicated(Takeover::Refuse),
         place: options.place.clone(),
@@ -92,9 +93,11 @@ fn run_in(
         let reread = || Err("client --local has no layout".to_owned());
         broker::serve(&broker_options, reread, &dir, &broker_context, stop)
     })?;
-    let (worker_context, worker_place) = (context.clone(), place.clone());
+    let worker_context = context.clone();
+    let worker_place = place.clone();
     let worker = RoleThread::start("worker", stop, move |stop| {
-        let (open, reread) = (|_: &_| RuntimeDir::open(&worker_place), || Ok(worker_options.clone()));
+        let open = |_: &_| RuntimeDir::open(&worker_place);
+        let reread = || Ok(worker_options.clone());
         worker::serve(&worker_options, None, open, reread, &worker_context, stop)
     })?;
     let run_client = || client::run(options, Dealer::new(&context)?, &place, stop);

@@ -42,7 +42,10 @@ pub(super) fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static
 fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bool, default: Option<Targets>) {
     let text = std::env::var_os(LOG_VARIABLE).unwrap_or_default();
     let text = text.to_string_lossy();
-    let filter = default.filter(|_| value(&text).is_empty()).or_else(|| filter(&text));
+    let filter = match default {
+        Some(default) if value(&text).is_empty() => Some(default),
+        _ => filter(&text),
+    };
     let is_invalid = filter.is_none();
     let lines = tracing_subscriber::fmt::layer()
         .fmt_fields(Escaped)

@@ -150,7 +150,11 @@ pub(super) fn options(
     let settings = resolve::settings(&args.settings.values, keys, &mut handler)?;
     let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
     listen.hit.timeout.get_or_insert(worker.timeout_max.unwrap_or(TIMEOUT));
-    worker.client_wait = listen.hit.wait.filter(|_| args.start_wait.is_none());
+    worker.client_wait = if args.start_wait.is_some() {
+        None
+    } else {
+        listen.hit.wait
+    };
     listen.grace = worker.grace;
     let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
     listen.clients_max = (files / FILES_PER_CALLER).max(worker.slots as usize + 1);
@@ -233,7 +237,10 @@ fn watched(server: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<P
     let mut after_host = words.iter().skip_while(|word| word.as_os_str() != "zhit.host");
     let class = after_host.find_map(|word| word.to_str()?.rsplit_once(':'));
     let module = class.map(|(module, _)| (module, file_of_module(module)));
-    if let Some((module, None)) = module.as_ref().filter(|_| named.is_empty() && !is_reload) {
+    if named.is_empty()
+        && !is_reload
+        && let Some((module, None)) = &module
+    {
         return Err(format!(
             "cannot watch the module {module}: it is not in this directory; name its file with --watch PATH"
         ));

@@ -54,7 +54,8 @@ pub(super) fn default_pool(layout: &Layout) -> String {
 }
 
 fn resolve(flags: &TimingArgs, layout: &Layout) -> Timing {
-    let (configured, default) = (layout.timing, Timing::default());
+    let configured = layout.timing;
+    let default = Timing::default();
     let liveness = flags.liveness.or(configured.liveness).unwrap_or(default.liveness);
     Timing {
         interval: flags.interval.or(configured.interval).unwrap_or(default.interval),

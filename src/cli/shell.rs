@@ -99,7 +99,9 @@ fn unknown_command(text: &OsStr, host: &str) -> Option<String> {
 /// Why this command may fail.
 fn doubt(words: &[OsString], host: &str) -> Option<String> {
     let (program, arguments) = words.split_first()?;
-    if let Some(cause) = cannot_start(program, host).filter(|_| !is_relative(program)) {
+    if let Some(cause) = cannot_start(program, host)
+        && !is_relative(program)
+    {
         return Some(format!("{cause}. Other hosts may have it"));
     }
     // The next word is a shell script.

@@ -97,11 +97,10 @@ impl Spelling {
         let Some((before, [Part::Argument(command), after @ ..])) = command.map(|at| parts.split_at(at)) else {
             return Ok(None);
         };
-        let Some(at) = after
-            .iter()
-            .position(|part| part.is(self.flag))
-            .filter(|_| *command == self.old)
-        else {
+        if *command != self.old {
+            return Ok(None);
+        }
+        let Some(at) = after.iter().position(|part| part.is(self.flag)) else {
             return Ok(None);
         };
         let mut words = vec![program.clone()];

@@ -69,7 +69,10 @@ impl Kind for Address {
         };
         let (host, number) = text.rsplit_once(':').ok_or_else(invalid)?;
         let is_host = is_name(host) && host.bytes().any(|byte| byte.is_ascii_alphabetic());
-        let number = number.parse().ok().filter(|_| is_host).ok_or_else(invalid)?;
+        if !is_host {
+            return Err(invalid());
+        }
+        let number = number.parse().map_err(|_| invalid())?;
         port(number).map(|port| Self::Name {
             host: host.to_owned(),
             port,

@@ -59,8 +59,8 @@ pub(super) fn check(layout: &Layout) -> Result<(), Misplaced> {
         );
         return Err((path(["hosts", name, "srv"]), cause));
     }
-    for (address, name) in addresses.filter(|_| !layout.insecure) {
-        if layout.hosts[name].keys.is_empty() {
+    for (address, name) in addresses {
+        if !layout.insecure && layout.hosts[name].keys.is_empty() {
             let cause = format!(
                 "host {name} has an address, but no key: run zhit keygen on {name}, and write its output here, as \
                  {name}: {{address: {address}, key: zhit1…}}. Without keys (insecure: true), anyone who can connect can run \

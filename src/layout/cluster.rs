@@ -86,8 +86,10 @@ impl Host {
     /// Where this host listens if it is the local host and is called `name`. The name server may not list it yet.
     pub fn remote_here(&self, name: &str) -> Option<Remote> {
         let by_hostname = || {
-            let ports = self.direct_ports.as_ref().filter(|_| self.srv.is_some())?;
-            let (host, port, keys) = (name.to_owned(), *ports.start(), self.keys.clone());
+            self.srv.as_ref()?;
+            let port = *self.direct_ports.as_ref()?.start();
+            let host = name.to_owned();
+            let keys = self.keys.clone();
             let address = Address::Name { host, port };
             Some(Remote { address, keys })
         };

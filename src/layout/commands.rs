@@ -136,7 +136,8 @@ fn option_name(word: &str) -> &str {
 
 /// Whether this character in an argument could be intentional.
 fn is_meant(text: &str, found: Misleading) -> bool {
-    let (is_first, is_last) = (found.index == 0, found.index + 1 == text.chars().count());
+    let is_first = found.index == 0;
+    let is_last = found.index + 1 == text.chars().count();
     match found.looks {
         Looks::Nothing | Looks::Plain => has_other_scripts(text),
         // A sentence may begin or end with a quotation, but quotes around the whole text were meant for YAML.
@@ -184,7 +185,9 @@ pub(super) fn check_shell_text(text: &str) -> Result<(), String> {
     if text.is_ascii() || text.contains("<<") {
         return Ok(());
     }
-    let (mut open, mut before, mut outside) = (None, ' ', String::new());
+    let mut open = None;
+    let mut before = ' ';
+    let mut outside = String::new();
     for c in text.chars() {
         match open {
             // A comment ends with its line.

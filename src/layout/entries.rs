@@ -42,7 +42,8 @@ impl<V: Entry> Kind for BTreeMap<String, V> {
     }
 
     fn of_keys<'de, A: MapAccess<'de>>(mut keys: A) -> Result<Self, A::Error> {
-        let (mut all, mut bases) = (Self::new(), Vec::new());
+        let mut all = Self::new();
+        let mut bases = Vec::new();
         while let Some(name) = keys.next_key_seed(NewName(&all))? {
             match name {
                 Some(name) => drop(all.insert(name, keys.next_value::<Parsed<V>>()?.0)),
@@ -77,7 +78,8 @@ impl<V: Entry> Visitor<'_> for NewName<'_, V> {
         if text == "<<" {
             return Ok(None);
         }
-        let (name, what) = (Name::read(text).map_err(E::custom)?, V::WHAT);
+        let name = Name::read(text).map_err(E::custom)?;
+        let what = V::WHAT;
         if self.0.contains_key(&name) {
             return Err(E::custom(format!(
                 "there are two {what}s with the name {name}: remove or rename one"

@@ -136,8 +136,11 @@ pub(super) fn directory_of(path: &Path) -> Option<&Path> {
     let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc/self/fd"]
         .iter()
         .any(|start| path.starts_with(start));
-    path.parent()
-        .filter(|_| !is_descriptor && !streams().contains_key(path))
+    let parent = path.parent()?;
+    if is_descriptor || streams().contains_key(path) {
+        return None;
+    }
+    Some(parent)
 }
 
 fn streams() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {

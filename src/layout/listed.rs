@@ -46,7 +46,9 @@ impl Layout {
     /// Adds this host if its key shows that it belongs to an entry in `listings`. The name server may list it later.
     pub fn add_own_host(&mut self, name: &str, key: PublicKey) {
         let listing = self.listings.values().find(|host| host.keys.contains(&key));
-        if let Some(listing) = listing.filter(|_| !self.hosts.contains_key(name)) {
+        if let Some(listing) = listing
+            && !self.hosts.contains_key(name)
+        {
             self.hosts.insert(name.to_owned(), listing.clone());
         }
     }
@@ -58,7 +60,8 @@ impl Layout {
         let is_named = |name: &String| self.hosts.get(name).is_some_and(|host| host.srv.is_none());
         let named = listed.extract_if(.., |name, _| is_named(name)).collect();
         let listings = self.listings.values().filter_map(|host| {
-            let (records, keys) = (host.srv.clone()?, host.keys.clone());
+            let records = host.srv.clone()?;
+            let keys = host.keys.clone();
             Some(Listing { records, keys })
         });
         Others::new(own_host, named, listed, listings.collect())

@@ -43,10 +43,8 @@ impl Marks {
             };
         }
         let reply_end = reply_end.unwrap_or_else(|| Self::MARK.to_owned());
-        let (command, has_mark) = (
-            request_end.as_deref().unwrap_or_default(),
-            reply_end.contains(Self::MARK),
-        );
+        let command = request_end.as_deref().unwrap_or_default();
+        let has_mark = reply_end.contains(Self::MARK);
         let cause = if has_mark && !command.contains(Self::MARK) {
             "the program never receives the {mark}; set --request-end (request_end in the layout) to a command that prints it, such as \
              'echo {mark}', or set --reply-end to a fixed line"

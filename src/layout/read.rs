@@ -57,7 +57,8 @@ pub fn parse_checked(
     check_more: impl Fn(&Layout) -> Result<Vec<Misplaced>, Misplaced>,
 ) -> Result<(Layouts, Vec<String>), String> {
     let source = Source { file, text };
-    let (mut layouts, mut doubts) = (Layouts::new(), Vec::new());
+    let mut layouts = Layouts::new();
+    let mut doubts = Vec::new();
     if has_deep_brackets(text) {
         return Err(source.error(None, "the brackets are nested too deeply: close each of them"));
     }
@@ -87,7 +88,9 @@ pub fn parse_checked(
 /// Whether brackets are nested so deeply that the parser would need minutes, since it revisits every open bracket at each comma and
 /// bracket. Only brackets after a comma, a colon or another bracket count; the others are part of a string.
 fn has_deep_brackets(text: &str) -> bool {
-    let (mut open, mut looks, mut before) = (0_usize, 0_usize, b':');
+    let mut open = 0_usize;
+    let mut looks = 0_usize;
+    let mut before = b':';
     let mut bytes = text.bytes().filter(|byte| !byte.is_ascii_whitespace());
     bytes.any(|byte| {
         let is_nested = matches!(std::mem::replace(&mut before, byte), b'[' | b'{' | b',' | b':');

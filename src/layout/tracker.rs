@@ -91,7 +91,8 @@ impl Tracker {
 
     /// Records why the process keeps its old options.
     pub fn refuse(&mut self, cause: &str) {
-        (self.state.outcome, self.state.cause) = (Outcome::Refused, cause.to_owned());
+        self.state.outcome = Outcome::Refused;
+        cause.clone_into(&mut self.state.cause);
     }
 
     /// Records the changes that take effect only after a restart. An empty string means that all were applied.
@@ -101,7 +102,8 @@ impl Tracker {
         } else {
             Outcome::NeedsRestart
         };
-        (self.state.restart, self.state.cause) = (changes, String::new());
+        self.state.restart = changes;
+        self.state.cause = String::new();
     }
 
     /// The state, for the broker.
@@ -128,7 +130,9 @@ impl Watch {
     fn start(file: &Path, cluster: &str, pause: Duration) -> Option<Self> {
         let seen = Arc::new(Mutex::new(Seen::new(read_file(file, "").ok())));
         let (owner, owner_exists) = mpsc::channel();
-        let (path, cluster, shared) = (file.to_owned(), cluster.to_owned(), Arc::clone(&seen));
+        let path = file.to_owned();
+        let cluster = cluster.to_owned();
+        let shared = Arc::clone(&seen);
         let thread = signals::spawn("layout", move || {
             while owner_exists.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 look(&path, &cluster, &shared);
@@ -166,7 +170,8 @@ fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
     let mut seen = lock(seen);
     // The process may have reloaded in the meantime.
     if seen.read == read {
-        (seen.has_changed, seen.stamp) = (has_changed, Some(stamp));
+        seen.has_changed = has_changed;
+        seen.stamp = Some(stamp);
     }
 }
 

@@ -83,7 +83,8 @@ impl ListenerArgs {
             [Some(certificate), Some(key), Some(clients)] => Some([certificate, key, clients]),
             _ => None,
         };
-        let (is_tcp, has_flags_of_tcp) = (matches!(address, ServerAddress::Tcp(_)), tls.is_some() || self.insecure);
+        let is_tcp = matches!(address, ServerAddress::Tcp(_));
+        let has_flags_of_tcp = tls.is_some() || self.insecure;
         if !is_tcp && has_flags_of_tcp {
             return Err(format!(
                 "{address} is the path of a Unix socket, which needs no TLS; for TCP, write HOST:PORT"
@@ -105,16 +106,14 @@ impl ListenerArgs {
             return Err("--server-speaks-first needs --framing raw".to_owned());
         }
         let mode = self.mode.or(keys.mode).unwrap_or(MODE);
-        if let Some(doubt) = Mode::doubt(mode).filter(|_| !is_tcp) {
+        if !is_tcp && let Some(doubt) = Mode::doubt(mode) {
             crate::term::note(&format_args!("warning: {doubt}"));
         }
         let others = other_hosts(&place, layout);
         let mut hit = self.hit;
-        (hit.wait, hit.timeout, hit.ttl) = (
-            hit.wait.or(keys.wait),
-            hit.timeout.or(keys.timeout),
-            hit.ttl.or(keys.ttl),
-        );
+        hit.wait = hit.wait.or(keys.wait);
+        hit.timeout = hit.timeout.or(keys.timeout);
+        hit.ttl = hit.ttl.or(keys.ttl);
         Ok(ListenOptions {
             grace: GRACE,
             clients_max: usize::MAX,
@@ -136,7 +135,7 @@ impl ListenerArgs {
             insecure,
             command: Vec::new(),
             mode,
-            group: self.group.or(keys.group).filter(|_| !is_tcp),
+            group: if is_tcp { None } else { self.group.or(keys.group) },
             framing,
             pool,
             idle: self.idle.or(keys.idle),
