@@ -94,7 +94,7 @@ pub enum RuntimeError {
 }
 
 impl RuntimeError {
-    /// Adds the operation and the path to an error of the system.
+    /// Adds the operation and the path to a system error.
     pub(crate) fn io<E: Into<io::Error>>(doing: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(E) -> Self {
         let path = path.into();
         move |source| Self::Io {

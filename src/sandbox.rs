@@ -29,7 +29,7 @@ use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
 use crate::os::{path_of, remove_tree, signals, start_dir};
 use crate::runtime::TemporaryBase;
 
-/// Follows the message about a failure in a sandbox.
+/// Appended to the message about a failure in a sandbox.
 const ADVICE: &str = "it runs in a sandbox; to list what this refuses: strace -fZ zhit … 2>&1 | grep -E 'EACCES|EPERM'";
 
 /// A sandbox inherits these variables, and each variable that begins with `LC_`.
@@ -46,20 +46,20 @@ pub struct Sandbox {
     system: Vec<PathBuf>,
     /// The user's home directory; empty if it is unknown.
     user_home: PathBuf,
-    /// The names of `allowed.home` below it.
+    /// The paths of `allowed.home`, relative to the home directory.
     in_home: Vec<PathBuf>,
-    /// The directory that has the base.
+    /// The directory that contains `base`.
     parent: PathBuf,
-    /// Has the private directories.
+    /// The directory that contains the private directories.
     base: Mutex<Arc<TemporaryBase>>,
     homes: AtomicU64,
-    /// The number under which a template has its private directory open. `None` if the program may choose SQLite's directory itself, or
-    /// if the limit of open files is too low.
+    /// The descriptor number at which a template keeps its private directory open. `None` if the program may choose
+    /// SQLite's directory itself, or if the limit on open files is too low.
     home_fd: Option<ReservedNumber>,
     has_advised: Once,
 }
 
-/// All that one process needs to enter the sandbox. Keep it until the process has started.
+/// Everything that one process needs to enter the sandbox. Keep it until the process has started.
 #[derive(Debug)]
 pub struct Cell {
     /// The rules, until the process takes them.
@@ -150,19 +150,19 @@ impl Sandbox {
         Ok(sandbox)
     }
 
-    /// Changes a new command, so that it starts in a new private directory with only the allowed variables. Later variables pass. The
-    /// process may also write to `scratch`.
+    /// Sets up a new command to start in a fresh private directory with only the allowed variables. Variables that are
+    /// added later are passed through. The process may also write to `scratch`.
     ///
     /// # Errors
-    /// An error of the system, for people.
+    /// A system error, as a message for the user.
     pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<Cell, String> {
         self.enclose_with(command, Role::Alone, |_| Some((scratch?.to_owned(), Grant::Write)))
     }
 
-    /// The same for a server.
+    /// Like [`enclose`](Self::enclose), for a server.
     ///
     /// # Errors
-    /// An error of the system, for people.
+    /// A system error, as a message for the user.
     pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<Cell, String> {
         self.enclose_with(command, role, |home| match role {
             Role::Alone => None,
@@ -171,7 +171,7 @@ impl Sandbox {
         })
     }
 
-    /// `further` gets the new private directory, and returns one more path for the process.
+    /// `further` receives the new private directory, and may return one more path to grant.
     fn enclose_with(
         &self,
         command: &mut Command,
@@ -197,15 +197,15 @@ impl Sandbox {
         })
     }
 
-    /// The same for a debugger that reads the core file in the `home` of a server.
+    /// Like [`enclose`](Self::enclose), for a debugger that reads the core file in a server's `home`.
     ///
     /// # Errors
-    /// An error of the system.
+    /// A system error.
     pub fn enclose_debugger(&self, command: &mut Command, home: &Arc<Home>) -> io::Result<Cell> {
         self.enclose_in(Arc::clone(home), command, None)
     }
 
-    /// Removes all private directories, as a drop does. The thread of a crash report may still hold this sandbox when the worker exits.
+    /// Removes all private directories, as dropping the sandbox would. A crash report's thread may still hold it when the worker exits.
     pub fn remove_directories(&self) {
         let base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
         if base.is_in_place() {
@@ -328,7 +328,7 @@ impl Sandbox {
         variable.as_encoded_bytes().starts_with(b"LC_") || names.any(|name| variable == name)
     }
 
-    /// Logs the advice of [`explain`] once, for a failure whose text belongs to the server.
+    /// Logs the advice of [`explain`] once, for failures whose message comes from the server.
     pub fn explain_in_log(&self) {
         if self.allowed.keeper.is_none() {
             self.has_advised
@@ -337,7 +337,7 @@ impl Sandbox {
     }
 }
 
-/// Adds to the message about a failure that a `sandbox` may be its cause. Python's pools give their own advice.
+/// Adds a hint to a failure message that the `sandbox` may be the cause. Python pools give their own advice.
 pub fn explain(sandbox: Option<&Arc<Sandbox>>, failure: String) -> String {
     match sandbox.filter(|sandbox| sandbox.allowed.keeper.is_none()) {
         Some(_) if failure.is_empty() => ADVICE.to_owned(),
@@ -376,12 +376,12 @@ impl Home {
         &self.path
     }
 
-    /// For a template, the number under which it must have this directory open. Each copy gets its own directory under that number.
+    /// For a template, the descriptor number at which it must keep this directory open. Each copy finds its own directory at that number.
     pub const fn fd(&self) -> Option<RawFd> {
         self.fd
     }
 
-    /// Whether no cleaner has removed the directory that has all private ones.
+    /// Whether the parent of the private directories is still there. A cleaner may have removed it.
     pub fn is_in_place(&self) -> bool {
         self.base.upgrade().is_some_and(|base| base.is_in_place())
     }

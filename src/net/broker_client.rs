@@ -1,4 +1,4 @@
-//! A connection to the broker of this host, or of another one. That broker also forwards messages to the other hosts.
+//! A connection to the broker of this or another host. That broker also forwards messages to the remaining hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,10 +18,10 @@ use crate::net::{
 use crate::os::clock;
 use crate::runtime::{Identity, RuntimeDir, RuntimePath, expects_broker, has_workers};
 
-/// Pause between two checks whether this host has another name.
+/// Interval between checks for a change of this host's name.
 const NAME_CHECK_PAUSE: Duration = Duration::from_millis(500);
 
-/// Pause between two checks of a handshake. A poll notices neither its progress nor its failure.
+/// Interval between checks of a handshake, because a poll reports neither its progress nor its failure.
 pub const HANDSHAKE_CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// A host, and a message from its broker, or the reason why the host cannot be reached.
@@ -33,28 +33,28 @@ pub struct BrokerClient {
     /// The runtime directory of this host. It may not exist yet.
     runtime_dir: RuntimePath,
     others: Others,
-    /// After a silence of this length, a connection to another host counts as broken.
+    /// A connection to another host counts as broken after this much silence.
     silence_max: Duration,
     /// The host whose broker is connected; `None`: this host.
     other_host: Option<String>,
     link: Link,
     is_connected: bool,
-    /// Whether a message could be sent to this broker.
+    /// Set once a message has been sent to this broker.
     was_reached: bool,
-    /// Since when messages cannot be sent, because there is no connection.
+    /// When sending started to fail for lack of a connection.
     unreachable_since: Option<Moment>,
     /// Why hosts have refused the connection or a message, and what to do about it.
     refusals: BTreeSet<String>,
-    /// When to check next whether this host has another name; `None`: the user has chosen the name.
+    /// When to check next whether this host was renamed; `None` if the user chose the name.
     check_name_at: Option<Moment>,
     /// The first answer to [`Ping::HOSTS`]: a broker's host, and the other hosts of its layout.
     hosts_of_broker: Option<(String, Vec<String>)>,
-    /// For each broker that has answered PING, the other hosts that it knows as drained.
+    /// For each broker that answered PING, the other hosts that it reported as drained.
     drained: BTreeMap<String, Vec<String>>,
     cluster: ClusterCheck,
 }
 
-/// The other hosts, sorted by name, beginning behind this one. So not all hosts turn to the same one.
+/// The other hosts in name order, starting after this one, so that hosts do not all fall back to the same one.
 pub fn hosts_in_turn<'a, T>(own_host: &str, others: &'a BTreeMap<String, T>) -> impl Iterator<Item = &'a String> {
     let later = others.keys().filter(move |host| host.as_str() > own_host);
     let earlier = others.keys().filter(move |host| host.as_str() < own_host);
@@ -62,8 +62,8 @@ pub fn hosts_in_turn<'a, T>(own_host: &str, others: &'a BTreeMap<String, T>) -> 
 }
 
 impl BrokerClient {
-    /// Connects to the broker of this host, whose name is `own_host`. `others` are the brokers of other hosts, and
-    /// [`hosts_in_turn`] their order. After a silence of `silence_max`, a connection to another host counts as broken.
+    /// Connects to the broker of this host, `own_host`. `others` are the brokers of other hosts, which are tried in the
+    /// order of [`hosts_in_turn`]. A connection to another host counts as broken after `silence_max` of silence.
     ///
     /// # Errors
     /// [`NetError`] if no file descriptors are left, or the path of the runtime directory is too long.
@@ -101,7 +101,7 @@ impl BrokerClient {
         self
     }
 
-    /// Follows this host if it gets another name. Do not call this if the user has chosen the name.
+    /// Follows this host if it is renamed. Do not call this if the user chose the name.
     pub const fn follow_host(&mut self) {
         self.check_name_at = Some(Moment::ZERO);
     }
@@ -130,19 +130,19 @@ impl BrokerClient {
         &self.runtime_dir
     }
 
-    /// Whether this host has no runtime directory yet. Then call [`connect_to_host`](Self::connect_to_host) again soon.
+    /// Whether this host has no runtime directory yet. If so, call [`connect_to_host`](Self::connect_to_host) again soon.
     pub const fn lacks_directory(&self) -> bool {
         self.other_host.is_none() && !self.is_connected
     }
 
-    /// Explains for each other host to which large packets get lost. Call this if a message got no answer.
+    /// Returns an explanation for each host to which large packets are being lost. Call this when a message goes unanswered.
     pub fn losses(&self) -> Vec<String> {
         let (stuck, others) = (loss::stuck_addresses(), self.others.iter());
         let losing = others.filter(|(_, remote)| loss::loses_large_packets(&stuck, &remote.address));
         losing.map(|(host, _)| loss::explain(host)).collect()
     }
 
-    /// What a new connection shows about the other host that is connected; `None`: this host's broker is connected.
+    /// Opens a new connection to the connected host to diagnose its silence; `None` if the connected broker is the local one.
     pub fn explain_silence(&self) -> Option<String> {
         let host = self.other_host.as_ref()?;
         let address = &self.others.get(host)?.address;
@@ -160,7 +160,7 @@ impl BrokerClient {
         &self.others
     }
 
-    /// The same, after a look for hosts that have joined or left.
+    /// Like [`others`](Self::others), but first checks for hosts that have joined or left.
     pub fn current_others(&mut self) -> &BTreeMap<String, Remote> {
         self.others.update(&self.runtime_dir);
         &self.others
@@ -177,7 +177,7 @@ impl BrokerClient {
         &self.refusals
     }
 
-    /// What to do, if the other host does not know the key of this process.
+    /// Advice for the user if the other host does not know this process's key.
     pub fn explain_unknown_key(&mut self) -> Option<String> {
         let refusal = self
             .link
@@ -196,8 +196,8 @@ impl BrokerClient {
         }
     }
 
-    /// Connects to the broker of `host`, or of this host if that is `None`. Unread messages of the earlier broker are
-    /// lost. Call this repeatedly, because the runtime directory may not exist at first.
+    /// Connects to the broker of `host`, or of this host for `None`. Unread messages from the previous broker are lost.
+    /// Call this repeatedly, because the runtime directory may not exist at first.
     pub fn connect_to_host(&mut self, host: Option<&str>) -> Result<(), NetError> {
         if self.other_host.as_deref() != host {
             self.note_refusal();
@@ -261,8 +261,8 @@ impl BrokerClient {
         Ok(sent)
     }
 
-    /// Whether there has been no connection for so long that a client should use another host. A dead broker is usually
-    /// replaced within milliseconds, unless this host has no process that starts one.
+    /// Whether the connection has been down for so long that a client should switch to another host. A dead broker is
+    /// usually replaced within milliseconds, unless no process on this host can start one.
     pub fn is_unreachable(&mut self) -> bool {
         let Some(since) = self.unreachable_since else {
             return false;
@@ -270,7 +270,7 @@ impl BrokerClient {
         let absent = clock::now().since(since);
         match self.other_host {
             Some(_) if !self.was_reached => absent >= CONNECT_TIMEOUT && !self.is_promising(),
-            // If that is unknown, there may be one.
+            // If the check fails, assume that a broker may still start.
             None if !expects_broker(&self.runtime_dir).unwrap_or(true) => true,
             _ => absent >= BROKER_ABSENCE_MAX,
         }
@@ -281,8 +281,8 @@ impl BrokerClient {
         self.link.dealer.is_promising()
     }
 
-    /// Waits until the broker of another host has read all messages, or for `longest`. Call this before the process exits. When
-    /// more data arrives for a closed TCP connection, the kernel drops all bytes that it has not sent yet.
+    /// Waits up to `longest` until a remote broker has read all messages. Call this before the process exits: when more
+    /// data arrives on a closed TCP connection, the kernel discards any bytes that it has not sent yet.
     pub fn wait_until_read(&mut self, longest: Duration) -> Result<(), NetError> {
         let nonce = getrandom::u64().unwrap_or(0);
         let Some(host) = self.other_host.clone() else {
@@ -303,7 +303,7 @@ impl BrokerClient {
     /// Sends a message to the broker of `host` without waiting. If another broker is connected, it forwards the
     /// message.
     pub fn send(&mut self, host: &str, message: &Message) -> Result<Sent, NetError> {
-        // A broker takes an order only on its own connections, where it sees the sender's key.
+        // A broker accepts MANAGE only over a direct connection, where it can see the sender's key.
         if (self.other_host.is_none() && host == self.own_host) || matches!(message, Message::Manage(_)) {
             return self.say(message);
         }
@@ -316,8 +316,8 @@ impl BrokerClient {
         self.send(&host, question)
     }
 
-    /// Asks the connected broker for the hosts of its layout, unless a broker has told them. Call this before other questions: a
-    /// broker answers in order, so [`hear`](Self::hear) gets the hosts first.
+    /// Asks the connected broker for the hosts in its layout, unless they are already known. Call this before other
+    /// questions: a broker answers in order, so [`hear`](Self::hear) receives the hosts first.
     pub fn ask_for_hosts(&mut self) -> Result<Sent, NetError> {
         if self.hosts_of_broker.is_some() {
             return Ok(Sent::Done);
@@ -330,13 +330,13 @@ impl BrokerClient {
         self.hosts_of_broker = None;
     }
 
-    /// The host of the broker that has told its hosts, and these other hosts.
+    /// The host of the broker that reported its hosts, and the other hosts that it listed.
     pub fn hosts_of_broker(&self) -> Option<(&str, &[String])> {
         let (broker, hosts) = self.hosts_of_broker.as_ref()?;
         Some((broker, hosts))
     }
 
-    /// The hosts that the brokers have named as drained in their last answers.
+    /// The hosts that the brokers reported as drained in their latest answers.
     pub fn drained_hosts(&self) -> BTreeSet<&String> {
         self.drained.values().flatten().collect()
     }
@@ -346,7 +346,7 @@ impl BrokerClient {
         self.cluster.take_warning()
     }
 
-    /// Returns the next message of the connected broker; `None`: there is none.
+    /// Returns the next message from the connected broker, if there is one.
     pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
         let mut message = self.link.recv()?;
         while message
@@ -358,14 +358,13 @@ impl BrokerClient {
         if let Some(Message::Placement(placement)) = &message
             && placement.refusal == Some(RefusalReason::Leaving)
         {
-            // Another host may have got the address of this one.
+            // Another host may have taken over this one's address.
             self.link.dealer.dial()?;
         }
         Ok(message)
     }
 
-    /// Returns the next message of any broker. The connected broker forwards messages of the others. `None`: there is
-    /// none.
+    /// Returns the next message from any broker, if there is one. The connected broker forwards messages from the others.
     pub fn hear(&mut self) -> Result<Option<HostMessage>, NetError> {
         self.note_refusal();
         while let Some(message) = self.recv()? {
@@ -398,7 +397,7 @@ impl BrokerClient {
         Ok(None)
     }
 
-    /// Like [`hear`](Self::hear), but waits for the next message until this time.
+    /// Like [`hear`](Self::hear), but waits for a message until `until`.
     pub fn hear_until(&mut self, until: Moment) -> Result<Option<HostMessage>, NetError> {
         loop {
             let (message, left) = (self.hear()?, until.since(clock::now()));
@@ -416,12 +415,12 @@ impl BrokerClient {
         &self.link.dealer
     }
 
-    /// Adds the connection to a poll, which ends when there is something to read, or when the broker gets connected.
+    /// Adds the connection to a poll, which returns when there is something to read or the broker connects.
     pub fn watch<'a>(&'a self, poll: &mut Poll<'a>) -> Key {
         self.link.watch(poll, true)
     }
 
-    /// Whether the poll has found that the broker got connected.
+    /// Whether the poll reported a new connection to the broker.
     pub fn has_connected(&mut self, ready: &Ready, key: Key) -> bool {
         self.link.has_connected(ready, key)
     }
@@ -436,7 +435,7 @@ impl BrokerClient {
     pub fn dial_slot(&self, endpoint: &str) -> Result<Option<Link>, NetError> {
         let mut dealer = Dealer::new(self.link.dealer.context())?;
         match &self.other_host {
-            // The sockets of the slots belong to the services' user alone.
+            // Only the services' user can access the slots' sockets.
             None if self.runtime_dir.socket_for_member().is_some() => return Ok(None),
             None => {
                 let members = self.runtime_dir.path().join("members");

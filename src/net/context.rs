@@ -10,18 +10,17 @@ use super::NetError;
 use super::gate::Keyring;
 use crate::net::keys::KeyPair;
 
-/// Most sockets of a broker or worker. A worker has at most 1,024 slots, with two sockets each, and the rest is a
-/// reserve.
+/// The maximum number of sockets in a broker or worker. A worker has at most 1,024 slots with two sockets each; the rest is headroom.
 const SERVER_SOCKETS_MAX: u16 = 4096;
 
-/// Most sockets of a client, including the sockets that libzmq creates itself.
+/// The maximum number of sockets in a client, including those that libzmq creates itself.
 const CLIENT_SOCKETS_MAX: u16 = 64;
 
-/// First pause of a broker or worker before it connects again, in milliseconds. Each process chooses a value from this
-/// range at random. Otherwise a thousand slots would connect to a new broker at the same moment.
+/// The initial reconnect delay of a broker or worker, in milliseconds. Each process picks a random value from this range,
+/// so that a thousand slots do not connect to a new broker at the same moment.
 const SERVER_RECONNECT_MS: RangeInclusive<u32> = 10..=30;
 
-/// The same for clients. A killed broker is replaced within a few milliseconds, and a user waits for the client.
+/// The initial reconnect delay of a client. A killed broker is replaced within a few milliseconds, and a user is waiting.
 const CLIENT_RECONNECT_MS: RangeInclusive<u32> = 3..=5;
 
 /// A libzmq context with one I/O thread. Clones share it.
@@ -47,7 +46,7 @@ impl Context {
         Self::of(SERVER_SOCKETS_MAX, SERVER_RECONNECT_MS)
     }
 
-    /// A context for a client. It has a small table of sockets, because a large one would delay short commands.
+    /// A context for a client. Its socket table is small, because a large one would slow down short commands.
     pub fn small() -> Result<Self, NetError> {
         Self::of(CLIENT_SOCKETS_MAX, CLIENT_RECONNECT_MS)
     }
@@ -56,7 +55,7 @@ impl Context {
         let zmq = zmq_ext::context(sockets_max);
         // If libzmq could not create the context, this call returns the error.
         zmq.set_io_threads(1)?;
-        // Without random numbers, the processes only connect at the same moment.
+        // If no random number is available, the only cost is that processes reconnect at the same moment.
         let random = getrandom::u32().unwrap_or(0);
         let (min, max) = reconnect_ms.into_inner();
         let reconnect_ms = (min + random % (max - min + 1)).cast_signed();

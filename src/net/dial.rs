@@ -1,5 +1,5 @@
-//! Connects to hosts that have several addresses, as browsers do (RFC 8305): the next address is tried after a moment,
-//! or at once if the last one has failed. The first connection wins.
+//! Connects to hosts that have several addresses, as browsers do (RFC 8305): the next address is tried after a short delay,
+//! or immediately if the previous one failed. The first connection wins.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,11 +17,11 @@ use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 use super::{Address, Interest, Poll, Unresolved};
 use crate::os::clock;
 
-/// Pause before the next address is tried, if the earlier ones are silent. It is longer than most round trips, and two
-/// addresses fit into [`CONNECT_TIMEOUT`].
+/// Delay before the next address is tried while the earlier ones are silent. It is longer than most round trips, and short
+/// enough to try two addresses within [`CONNECT_TIMEOUT`].
 const NEXT_AFTER: Duration = Duration::from_millis(200);
 
-/// Most addresses of a name that are tried.
+/// The maximum number of addresses to try for one name.
 const ADDRESSES_MAX: usize = 8;
 
 /// Why no address of a host could be reached: the result of each attempt.
@@ -48,18 +48,16 @@ impl fmt::Display for Attempts<'_> {
     }
 }
 
-/// The text of an error. Its number means nothing to users.
+/// The text of an error without its error number, which means nothing to users.
 pub(super) fn without_number(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error ").next().unwrap_or_default().to_owned()
 }
 
-/// Connects to a server by its name or address. This is for programs other than zhit; a [`Dealer`](super::Dealer)
-/// connects by itself.
+/// Connects to a server by name or address. This is for servers other than zhit; a [`Dealer`](super::Dealer) makes its own connections.
 ///
-/// If there is a single address, this returns at once, and the first read or write reports an error. If there are
-/// several, it waits for the first one that accepts the connection, but no longer than `wait_max`. Then it returns the
-/// oldest attempt, which may still succeed.
+/// With a single address, this returns immediately, and the first read or write reports any error. With several, it waits
+/// up to `wait_max` for one to accept the connection. On timeout it returns the oldest attempt, which may still succeed.
 ///
 /// The socket is non-blocking.
 ///
@@ -68,7 +66,7 @@ pub(super) fn without_number(error: &io::Error) -> String {
 pub fn connect(address: &Address, wait_max: Duration) -> Result<OwnedFd, Unreachable> {
     let addresses = address.addresses()?;
     let is_single = addresses.len() == 1;
-    // So three addresses are tried, even in a short time.
+    // Shorten the delay so that three addresses are tried even if `wait_max` is short.
     let mut race = Race::new(&addresses, NEXT_AFTER.min(wait_max * 2 / 5));
     let until = clock::now() + if is_single { Duration::ZERO } else { wait_max };
     let connected = race.next_connected(until);
@@ -79,7 +77,7 @@ pub fn connect(address: &Address, wait_max: Duration) -> Result<OwnedFd, Unreach
     }
 }
 
-/// The address that accepts a connection first; `None`: none does.
+/// The first address to accept a connection, if any does.
 pub(super) fn first_to_answer(addresses: &[SocketAddr]) -> Option<SocketAddr> {
     let mut race = Race::new(addresses, NEXT_AFTER);
     let connected = race.next_connected(clock::now() + CONNECT_TIMEOUT);
@@ -138,8 +136,7 @@ impl Race {
         }
     }
 
-    /// Starts the attempts that are due, and waits for the next connection; `None`: all have failed, or the time is
-    /// over.
+    /// Starts the attempts that are due and waits for the next connection. Returns `None` if all have failed or time runs out.
     fn next_connected(&mut self, until: Moment) -> Option<(SocketAddr, OwnedFd)> {
         loop {
             let now = clock::now();
@@ -176,14 +173,14 @@ impl Race {
         }
     }
 
-    /// Notes a failure. The next attempt starts at once.
+    /// Records a failure and makes the next attempt due immediately.
     fn fail(&mut self, address: SocketAddr, errno: Errno) {
         self.failed.push((address, errno.into()));
         self.next_at = Moment::ZERO;
     }
 }
 
-/// Begins to connect, without waiting.
+/// Starts a non-blocking connect.
 fn begin(address: SocketAddr) -> Result<OwnedFd, Errno> {
     let family = if address.is_ipv4() {
         AddressFamily::INET
@@ -199,7 +196,7 @@ fn begin(address: SocketAddr) -> Result<OwnedFd, Errno> {
     }
 }
 
-/// The addresses in the order in which to try them: as the name server has sorted them, but IPv6 and IPv4 take turns.
+/// Orders the addresses for connecting: keeps the name server's order, but alternates between IPv6 and IPv4.
 fn in_turn(addresses: &[SocketAddr]) -> VecDeque<SocketAddr> {
     let Some(first) = addresses.first() else {
         return VecDeque::new();

@@ -1,5 +1,4 @@
-//! Decides which keys may connect from other hosts. libzmq asks about each connection (ZAP, RFC 27), and a thread
-//! answers.
+//! Decides which keys may connect from other hosts. libzmq sends a request for each connection (ZAP, RFC 27), and a thread answers it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,13 +13,13 @@ use super::{AnySocket, Context, Interest, NetError, Poll};
 use crate::net::keys::KeyPair;
 use crate::os::{Waker, clock, flood, signals};
 
-/// Address of the questions, according to RFC 27.
+/// The endpoint for ZAP requests, as specified by RFC 27.
 const ENDPOINT: &str = "inproc://zeromq.zap.01";
 
 /// Version of ZAP.
 const VERSION: &[u8] = b"1.0";
 
-/// A question has these frames: version, id, domain, address, identity, mechanism, key.
+/// A ZAP request consists of these frames: version, id, domain, address, identity, mechanism, key.
 const QUESTION_FRAMES: usize = 7;
 
 /// The key of this process, and the keys that may connect to it. Clones share both.
@@ -50,7 +49,7 @@ impl Keyring {
     }
 }
 
-/// The thread that answers the questions. Drop this before the context: then the thread ends.
+/// The thread that answers ZAP requests. Dropping this stops the thread, so drop it before the context.
 #[derive(Debug)]
 pub struct KeyChecker {
     waker: Waker,
@@ -58,7 +57,7 @@ pub struct KeyChecker {
 }
 
 impl KeyChecker {
-    /// Starts the thread. Returns `None` if the context has no key: then libzmq asks no questions.
+    /// Starts the thread. Returns `None` if the context has no key, in which case libzmq sends no requests.
     ///
     /// # Errors
     /// [`NetError`] if no file descriptors are left.
@@ -89,7 +88,7 @@ impl Drop for KeyChecker {
     }
 }
 
-/// Answers questions until `stop` is woken.
+/// Answers ZAP requests until `stop` is woken.
 fn answer(socket: &Polled, keyring: &Keyring, stop: &Waker) {
     loop {
         let mut poll = Poll::new();

@@ -1,8 +1,8 @@
 //! Chooses the addresses at which this machine listens for other hosts.
 //!
-//! The layout has the address that other hosts use. It may be unknown here: Debian's `/etc/hosts` gives 127.0.1.1 to
-//! the machine's own name, and behind a NAT, no interface has the public address. With keys, the socket then listens at
-//! every address. Without keys that would let more machines in than the layout says.
+//! The layout contains the address that other hosts use, which may not be a local one: Debian's `/etc/hosts` maps the
+//! machine's own name to 127.0.1.1, and behind a NAT no interface has the public address. With keys, the socket then
+//! listens on every address. Without keys, that would admit more machines than the layout allows.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -12,13 +12,13 @@ use rustix::net::{AddressFamily, SocketType, socket};
 
 use super::{Address, Remote, Unresolved};
 
-/// A port to which the kernel looks for a route. Nothing is sent there.
+/// An arbitrary port for route lookups. Nothing is sent to it.
 const ANY_PORT: u16 = 9;
 
 /// Where to listen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Places {
-    /// The addresses. An unspecified one stands for all.
+    /// The addresses. An unspecified address means all of them.
     pub addresses: Vec<SocketAddr>,
     /// Why other machines cannot connect there, and what to do.
     pub trouble: Option<String>,
@@ -26,12 +26,11 @@ pub struct Places {
 
 /// Whether this machine has that address.
 ///
-/// Binding a socket would not prove it: `ip_nonlocal_bind` allows that with every address. So this asks the kernel for
-/// the route. IPv4 has no route from an address of another machine, and IPv6 chooses the address itself as the source
-/// if it can.
+/// Binding a socket proves nothing, because `ip_nonlocal_bind` allows any address, so this asks the kernel for a route
+/// instead. IPv4 has no route from another machine's address, and IPv6 picks the address itself as the source if it can.
 ///
 /// # Errors
-/// If this cannot be found out, because no file descriptor is free.
+/// If no file descriptor is free for the check.
 pub fn is_own(address: IpAddr) -> io::Result<bool> {
     let source = if address.is_ipv4() {
         address
@@ -50,7 +49,7 @@ pub fn is_own(address: IpAddr) -> io::Result<bool> {
     }
 }
 
-/// The address at which to listen. `[::]` means all addresses, also if the kernel has no IPv6.
+/// The address to listen on. `[::]` means all addresses, even if the kernel lacks IPv6.
 pub fn usable(address: SocketAddr) -> SocketAddr {
     let lacks_ipv6 =
         || socket(AddressFamily::INET6, SocketType::DGRAM, None).is_err_and(|errno| errno == Errno::AFNOSUPPORT);
@@ -70,9 +69,9 @@ impl Remote {
     /// Where this machine must listen if it is this host.
     ///
     /// # Errors
-    /// Why that is unknown, and what to do.
+    /// Why the addresses cannot be determined, and what to do.
     pub fn places(&self) -> Result<Places, String> {
-        // If it is unknown whether this machine has an address, the attempt to listen there will show it.
+        // If the check fails, assume that the address is local; trying to listen on it will settle the question.
         self.places_among(self.address.addresses(), |ip| is_own(ip).unwrap_or(true))
     }
 
@@ -105,7 +104,7 @@ impl Remote {
         let texts: Vec<String> = found.iter().map(|found| found.ip().to_string()).collect();
         let texts = texts.join(" and ");
         match address {
-            // The address may come later. Until then, the attempt to listen returns the error.
+            // The address may be assigned later. Until then, trying to listen on it reports the error.
             Address::Ip(address) => Ok(at(vec![*address])),
             Address::Name { host, .. } if own.is_empty() => Err(format!(
                 "cannot listen for {host}: this machine does not have its address {texts}; write the address of this \
@@ -123,7 +122,7 @@ impl Remote {
 }
 
 impl Address {
-    /// Whether this address means the same machine everywhere, so only processes on one machine can use it.
+    /// Whether this is a loopback address or name, which only processes on the same machine can use.
     pub fn is_loopback(&self) -> bool {
         match self {
             Self::Ip(address) => address.ip().is_loopback(),
@@ -182,7 +181,7 @@ mod tests {
             // Several hosts on one machine.
             ("127.0.0.7:7420", &["127.0.0.7"], true, "127.0.0.7:7420"),
             ("localhost:7420", &["127.0.0.1"], false, "127.0.0.1:7420"),
-            // The address may come later.
+            // The address may be assigned later.
             ("10.0.0.9:7420", &["10.0.0.9"], false, "10.0.0.9:7420"),
         ] {
             assert_eq!(

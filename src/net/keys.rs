@@ -1,8 +1,8 @@
 //! Keys, which identify hosts, programs and people to other hosts.
 //!
-//! The layout has public keys, such as `zhit1…`. Each secret key is in a file. Both are encoded as Bech32m, whose
-//! checksum finds all typing errors. So a key can also have upper case letters, quotes, white space and invisible
-//! characters, and a comment behind it.
+//! The layout contains public keys, such as `zhit1…`, and each secret key is stored in a file. Both are encoded as Bech32m,
+//! whose checksum catches typos. The parser can therefore tolerate uppercase letters, quotes, whitespace, invisible
+//! characters and a trailing comment.
 
 pub mod file;
 
@@ -23,7 +23,7 @@ impl KeyPair {
     /// Creates a new key.
     ///
     /// # Errors
-    /// The kernel has no random bytes.
+    /// If the kernel cannot supply random bytes.
     pub fn generate() -> Result<Self, getrandom::Error> {
         let mut secret = [0; BYTES];
         getrandom::fill(&mut secret)?;

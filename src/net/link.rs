@@ -17,7 +17,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link that is not connected yet, as far as is known.
+    /// Creates a link that is assumed to be unconnected.
     pub const fn new(dealer: Dealer) -> Self {
         let has_route = false;
         Self { dealer, has_route }
@@ -52,8 +52,8 @@ impl Link {
         Ok(sent)
     }
 
-    /// Returns the next message. `None`: there is none, or [`DROPPED_PER_CALL_MAX`] invalid ones were read. The next
-    /// poll reports further messages.
+    /// Returns the next message, or `None` if there is none or [`DROPPED_PER_CALL_MAX`] invalid ones were read. The next
+    /// poll reports any that remain.
     pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
         for _ in 0..DROPPED_PER_CALL_MAX {
             let Some(received) = self.dealer.recv()? else { break };
@@ -64,20 +64,19 @@ impl Link {
         Ok(None)
     }
 
-    /// Returns a descriptor that becomes readable when something has happened here. Any use of the connection can clear it, so call
-    /// [`watch`](Self::watch) before you wait for it.
+    /// Returns a descriptor that becomes readable when the socket's state changes. Any use of the connection can clear it,
+    /// so call [`watch`](Self::watch) before waiting on it.
     pub fn signal(&self) -> Result<BorrowedFd<'_>, NetError> {
         Ok(self.dealer.zmq.signal()?)
     }
 
-    /// Adds the link to a poll, which ends when there is something to read. If `wanted`, it also ends when the link
-    /// gets connected.
+    /// Adds the link to a poll, which returns when there is something to read. If `wanted` is set, it also returns when the link connects.
     pub fn watch<'a>(&'a self, poll: &mut Poll<'a>, wanted: bool) -> Key {
         let interest = Interest::READ | Interest::WRITE.when(wanted && !self.has_route);
         poll.socket(&self.dealer, interest)
     }
 
-    /// Whether the poll has found that the link got connected.
+    /// Whether the poll reported a new connection.
     pub fn has_connected(&mut self, ready: &Ready, key: Key) -> bool {
         let has_connected = !self.has_route && ready.writable(key);
         self.has_route |= has_connected;

@@ -1,8 +1,8 @@
-//! Finds hosts to which large packets get lost, while small ones arrive.
+//! Detects hosts that receive small packets but not large ones.
 //!
-//! This happens if a link on the way has a smaller MTU than this machine, and a firewall drops the ICMP messages that
-//! report it. Then hosts connect and greet each other, but a large request never arrives. The kernel sends it again and
-//! again, and its list of connections shows that.
+//! This happens when a link on the path has a smaller MTU than this machine, and a firewall drops the ICMP messages that
+//! report it. Hosts can then connect and greet each other, but a large request never arrives. The kernel keeps
+//! retransmitting it, which shows up in its table of connections.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,22 +13,22 @@ use super::{Address, dial};
 /// The lists of TCP connections, for IPv4 and IPv6.
 const CONNECTIONS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 
-/// After this many repetitions in a row, packets count as lost. This takes more than a second.
+/// Packets count as lost after this many consecutive retransmissions, which take more than a second.
 const REPETITIONS_MIN: u32 = 3;
 
 /// Every link carries packets of this size, so fewer unacknowledged bytes prove nothing.
 const BYTES_MIN: u32 = 1220;
 
-/// The timer column says that the kernel will send data again.
+/// The value of the timer column while a retransmission is pending.
 const SENDS_AGAIN: &str = "01";
 
-/// The addresses of hosts that do not acknowledge large data. Empty if the system does not tell.
+/// The addresses of hosts that do not acknowledge large packets. Empty if the kernel's tables cannot be read.
 pub(super) fn stuck_addresses() -> BTreeSet<IpAddr> {
     let lists = CONNECTIONS.iter().filter_map(|path| fs::read_to_string(path).ok());
     lists.flat_map(|list| stuck_peers(&list)).collect()
 }
 
-/// Whether large packets to this host get lost, while it accepts new connections.
+/// Whether large packets to this host are lost even though it accepts new connections.
 pub(super) fn loses_large_packets(stuck: &BTreeSet<IpAddr>, address: &Address) -> bool {
     // If new connections fail, too, the host or its network is down.
     !stuck.is_empty()
@@ -52,7 +52,7 @@ fn stuck_peers(list: &str) -> BTreeSet<IpAddr> {
     list.lines().filter_map(stuck_peer).collect()
 }
 
-/// Parses a line: number, local and remote address, state, queues, timer, repetitions.
+/// Parses a line: number, local and remote address, state, queues, timer, retransmissions.
 fn stuck_peer(line: &str) -> Option<IpAddr> {
     let mut columns = line.split_ascii_whitespace().skip(2);
     let (ip, _port) = columns.next()?.split_once(':')?;

@@ -11,8 +11,8 @@ use zmq::{DONTWAIT, Socket, SocketEvent};
 use super::{Context, NetError};
 use crate::os::tcp;
 
-/// Most monitors of a context that start before anybody asks for them. Each takes two sockets, and a broker may connect
-/// to thousands of hosts at once.
+/// The maximum number of monitors that a context starts before they are asked for. Each takes two sockets, and a broker may
+/// connect to thousands of hosts at the same time.
 const EARLY_MONITORS_MAX: usize = 16;
 
 /// Numbers the monitors of this process, because each needs its own endpoint.
@@ -23,7 +23,7 @@ static MONITORS: AtomicU64 = AtomicU64::new(0);
 pub enum Refusal {
     /// The host does not know the key of this process.
     UnknownKey,
-    /// The handshake broke off. The host has no key or a different one, or a tunnel accepted the connection and found nothing behind it.
+    /// The handshake was aborted. The host has no key or a different one, or a tunnel accepted the connection and found nothing behind it.
     OtherKey,
     /// The host requires a key, but the layout has none for it.
     WantsKey,
@@ -55,12 +55,12 @@ impl Refusal {
 pub(super) struct Monitor {
     events: Socket,
     attempt: Attempt,
-    /// The result of the last attempt that is over.
+    /// The result of the last completed attempt.
     refusal: Option<Refusal>,
     _ticket: Weak<()>,
 }
 
-/// An attempt to reach a host. It has a connection for each key that the host may have.
+/// An attempt to reach a host, with one connection for each key that the host may have.
 #[derive(Default)]
 struct Attempt {
     /// How many connections the host has yet to accept. Any further ones are libzmq's retries after a failure.
@@ -103,7 +103,7 @@ impl Monitor {
         })
     }
 
-    /// The socket is about to make this many connections, in place of the earlier ones.
+    /// Starts a new attempt, in which the socket replaces its earlier connections with `expected` new ones.
     pub(super) fn begin_attempt(&mut self, expected: usize) {
         self.read_events();
         self.attempt = Attempt {
@@ -112,7 +112,7 @@ impl Monitor {
         };
     }
 
-    /// Why the last attempt failed; `None` if it succeeded, or the first one is not over.
+    /// Why the last attempt failed; `None` if it succeeded or the first attempt is still in progress.
     pub(super) fn refusal(&mut self) -> Option<Refusal> {
         self.read_events();
         self.refusal
@@ -144,7 +144,7 @@ impl Monitor {
                 _ => {}
             }
         }
-        // Of two listed keys, the wrong one fails a round trip before the right one succeeds.
+        // When two keys are listed, the wrong one fails a round trip before the right one succeeds.
         if attempt.expected == 0 && attempt.open.is_empty() {
             self.refusal = attempt.failure;
         }

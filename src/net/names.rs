@@ -1,7 +1,7 @@
-//! Asks name servers, and finds out which addresses of a name answer.
+//! Resolves names, and finds out which of a name's addresses answer.
 //!
-//! A separate thread does this for each name, and again every few seconds while the name is in use. libzmq would do it
-//! on its I/O thread, and a slow name server would stop all messages.
+//! Each lookup runs on its own thread, and is repeated every few seconds while the name is in use. libzmq would resolve
+//! names on its I/O thread, where a slow name server would block all messages.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -17,7 +17,7 @@ use crate::os::{clock, signals};
 /// How long a result is used before the name server is asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(2);
 
-/// Pause before another attempt if nothing was found yet.
+/// Delay before retrying a name that has never resolved.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The standard library begins its errors with this text.
@@ -32,22 +32,22 @@ pub(super) static NEAREST: Lookups<SocketAddr> = Lookups::new(find_nearest);
 /// The hosts in the SRV records of each name.
 pub(super) static HOSTS: Lookups<Listed> = Lookups::new(srv::hosts);
 
-/// Why the name server has told nothing about a name.
+/// Why a name has not been resolved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unresolved {
-    /// The first lookup still runs.
+    /// The first lookup is still running.
     #[error("the name server has not answered yet")]
     Pending,
-    /// The last lookup has failed, for this reason.
+    /// The last lookup failed for this reason.
     #[error("{0}")]
     Failed(String),
 }
 
 /// What is known about a name.
 struct Known<T> {
-    /// The last result. If a later lookup fails, it stays: the name server may be unreachable for a while.
+    /// The last successful result. It is kept when a later lookup fails, because the name server may be down temporarily.
     found: Option<T>,
-    /// Why the last lookup has failed.
+    /// Why the last lookup failed.
     error: Option<String>,
     /// When the last lookup started.
     started_at: Moment,
@@ -59,7 +59,7 @@ pub(super) struct Lookups<T: 'static> {
     all: Mutex<BTreeMap<String, Known<T>>>,
     /// Notified after each lookup.
     ended: Condvar,
-    /// Asks the name server, which can take long.
+    /// Queries the name server, which can be slow.
     ask: fn(&str) -> Result<T, String>,
 }
 
@@ -76,7 +76,7 @@ impl<T: Clone + Send> Lookups<T> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known now. Never waits, but starts a lookup if the last one is too old.
+    /// Returns the cached result without waiting, and starts a lookup if it is stale.
     pub(super) fn get(&'static self, name: &str) -> Result<T, Unresolved> {
         let (now, mut all) = (clock::now(), self.all());
         let known = all.entry(name.to_owned()).or_insert(Known {
@@ -99,7 +99,7 @@ impl<T: Clone + Send> Lookups<T> {
         known.result()
     }
 
-    /// The same, but waits up to `timeout` for the first lookup.
+    /// Like [`get`](Self::get), but waits up to `timeout` for the first lookup.
     pub(super) fn get_within(&'static self, name: &str, timeout: Duration) -> Result<T, Unresolved> {
         let known = self.get(name);
         if known.is_ok() {

@@ -1,7 +1,7 @@
 //! The other hosts of a cluster. The layout names some of them; name servers list the others, which come and go.
 //!
-//! The broker of a host asks the name servers, and writes what it knows into the runtime directory. The other processes of
-//! the host read that. So they start quickly, and find the same hosts while a name server does not answer.
+//! A host's broker queries the name servers and writes the results to the runtime directory, where the host's other
+//! processes read them. That way they start quickly, and still find the same hosts while a name server is down.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,17 +21,17 @@ use super::{Remote, Unresolved};
 use crate::os::clock;
 use crate::runtime::{RuntimeDir, RuntimePath, broker_of, expects_broker};
 
-/// The broker's file: the hosts in the SRV records of each name. Members of the services' group cannot open the runtime
-/// directory, so they have a copy beside their socket.
+/// The file in which the broker stores the hosts from each name's SRV records. Members of the services' group cannot open
+/// the runtime directory, so a copy is kept next to their socket.
 const FILE: &str = "hosts";
 
-/// Shortest pause between two looks at that file or at the results of the name server.
+/// Minimum interval between checks of that file or of the name server's results.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// The same while some hosts are unknown. A page may be waiting for them.
+/// The interval while some hosts are unknown, because a caller may be waiting for them.
 const UNKNOWN_LOOK_PAUSE: Duration = Duration::from_millis(100);
 
-/// An entry of the layout that stands for all hosts in some SRV records.
+/// A layout entry that represents all hosts in a set of SRV records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
     /// The name of the records.
@@ -43,13 +43,13 @@ pub struct Listing {
 /// The hosts that a name server lists. Waits up to `timeout` for its first answer.
 ///
 /// # Errors
-/// Why they are unknown. After the first answer, this returns the last one that was not empty.
+/// Why the hosts are unknown. Once a lookup has succeeded, this returns the latest non-empty answer instead.
 pub fn listed(records: &str, timeout: Duration) -> Result<Listed, Unresolved> {
     HOSTS.get_within(records, timeout)
 }
 
 impl Listing {
-    /// The hosts that the broker of this host knows. If there is none, asks the name server, and waits up to `timeout`.
+    /// The hosts known to this host's broker. Without a broker, queries the name server and waits up to `timeout`.
     pub fn hosts(&self, home: &RuntimePath, timeout: Duration) -> Result<Listed, Unresolved> {
         let known = known_by_broker(home).and_then(|mut all| all.remove(&self.records));
         known.map_or_else(|| HOSTS.get_within(&self.records, timeout), Ok)
@@ -76,7 +76,7 @@ pub struct HostsFile {
 }
 
 impl HostsFile {
-    /// Writes the file if the hosts have changed, it was removed, or the last attempt has failed.
+    /// Writes the file if the hosts have changed, the file was removed, or the last attempt failed.
     pub fn update(&mut self, dir: &RuntimeDir, all: BTreeMap<String, Listed>) {
         if all == self.written && !self.has_failed && (all.is_empty() || dir.path().join(FILE).exists()) {
             return;
@@ -100,7 +100,7 @@ fn publish(dir: &RuntimeDir, all: &BTreeMap<String, Listed>) -> io::Result<()> {
     }
 }
 
-/// Writes a file in one step. `group`: its members can read it.
+/// Replaces a file atomically. If `group` is given, its members can read the file.
 fn replace(path: &Path, bytes: &[u8], group: Option<u32>) -> io::Result<()> {
     let next = path.with_extension("new");
     fs::write(&next, bytes)?;

@@ -22,9 +22,9 @@ pub struct Interest(PollEvents);
 impl Interest {
     /// No events. The item keeps its place, and the poll ignores it, even if the other end closes.
     pub const NONE: Self = Self(PollEvents::empty());
-    /// Something to read, or the end of input.
+    /// Data to read, or end of input.
     pub const READ: Self = Self(zmq::POLLIN);
-    /// Room to write, or a closed other end.
+    /// Room to write, or the other end has closed.
     pub const WRITE: Self = Self(zmq::POLLOUT);
 
     /// These events if `wanted`, otherwise none.
@@ -66,7 +66,7 @@ struct Item<'a> {
     interest: Interest,
     /// `None`: a file descriptor.
     socket: Option<&'a Polled>,
-    /// Its place in [`Poll::fds`]; `None`: the poll ignores it.
+    /// The item's index in [`Poll::fds`]; `None` if the poll ignores it.
     place: Option<usize>,
 }
 
@@ -92,7 +92,7 @@ impl<'a> Poll<'a> {
     /// Adds a [`Dealer`] or a [`Router`]. A DEALER is writable while it is connected.
     pub fn socket(&mut self, socket: impl Into<AnySocket<'a>>, interest: Interest) -> Key {
         let AnySocket(socket) = socket.into();
-        // This fails only if asking the socket fails, too.
+        // If this fails, querying the socket's events will fail too.
         let signal = socket.signal().ok();
         let signal = signal.map(|signal| PollFd::from_borrowed_fd(signal, PollFlags::IN));
         self.push(interest, Some(socket), signal)
@@ -126,7 +126,7 @@ impl<'a> Poll<'a> {
     pub fn wait(mut self, timeout: Option<Duration>) -> Result<Ready, NetError> {
         let until = timeout.map(|timeout| clock::now() + timeout);
         let mut left = timeout;
-        // The state of a socket can change without an event for which this waits.
+        // A socket's state can change without producing an event that this poll is waiting for.
         while !self.check(left)? {
             left = until.map(|until| until.since(clock::now()));
             if self.found.is_empty() || left == Some(Duration::ZERO) {
@@ -143,8 +143,9 @@ impl<'a> Poll<'a> {
 
     /// Waits once, and returns whether something is ready. After a signal, `found` is empty.
     ///
-    /// The descriptor of a libzmq socket reports only that its state has changed since the socket was asked. So this asks the
-    /// used sockets before the wait, and the changed sockets afterwards. `zmq_poll` asks all sockets twice.
+    /// A libzmq socket's descriptor only signals that the state has changed since the socket was last queried. This
+    /// therefore queries recently used sockets before the wait, and signalled sockets after it. `zmq_poll` queries every
+    /// socket twice.
     fn check(&mut self, timeout: Option<Duration>) -> Result<bool, NetError> {
         self.found.clear();
         for item in &self.items {
@@ -152,7 +153,7 @@ impl<'a> Poll<'a> {
         }
         let is_ready = self.found.iter().any(|found| !found.is_empty());
         let timeout = if is_ready { Some(Duration::ZERO) } else { timeout };
-        // Without a limit if the time is too long for the system.
+        // A timeout that is too large for the system call becomes no timeout.
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         match rustix::event::poll(&mut self.fds, timeout.as_ref()) {
             Ok(0) => return Ok(is_ready),
@@ -225,7 +226,7 @@ impl Ready {
         self.has(key, zmq::POLLIN)
     }
 
-    /// Whether a write would do something: there is room, or it fails at once.
+    /// Whether a write would not block, because there is room or it would fail immediately.
     pub fn writable(&self, key: Key) -> bool {
         self.has(key, zmq::POLLOUT)
     }
@@ -240,11 +241,11 @@ impl Ready {
     }
 }
 
-/// Asking libzmq for the events of a socket costs a system call, and most sockets of a loop are unused in most turns. The events
-/// change only if the socket is used, or if its [signal](Self::signal) becomes readable.
+/// Caches a socket's events. Querying libzmq costs a system call, and most sockets are idle in most iterations of a loop.
+/// The events change only when the socket is used or its [signal](Self::signal) becomes readable.
 pub(super) struct Polled {
     socket: Socket,
-    /// `None`: they may have changed.
+    /// `None` if the events may have changed.
     events: Cell<Option<PollEvents>>,
 }
 
@@ -254,12 +255,12 @@ impl Polled {
         Self { socket, events }
     }
 
-    /// The descriptor that becomes readable when the events may have changed. Then call [`ask`](Self::ask).
+    /// The descriptor that becomes readable when the events may have changed. When it does, call [`ask`](Self::ask).
     pub(super) fn signal(&self) -> zmq::Result<BorrowedFd<'_>> {
         zmq_ext::signal_of(&self.socket)
     }
 
-    /// The events, unless the signal is readable.
+    /// The events, from the cache if possible. They may be stale if the signal is readable.
     pub(super) fn events(&self) -> zmq::Result<PollEvents> {
         self.events.get().map_or_else(|| self.ask(), Ok)
     }

@@ -53,8 +53,8 @@ impl Address {
         }
     }
 
-    /// The address to use for connections. If a name has several, this is the first one that answers; `None`: that is
-    /// not known yet. Never waits.
+    /// The address to connect to: if a name has several, the first one that answers. Never waits, and returns `None` until
+    /// the address is known.
     pub(super) fn nearest(&self) -> Option<SocketAddr> {
         match self {
             Self::Ip(address) => Some(*address),

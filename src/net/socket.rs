@@ -1,7 +1,7 @@
 //! DEALER and ROUTER sockets for messages of one or two frames: over Unix sockets on a host, over TCP between hosts.
 //!
-//! ZMTP heartbeats run only between hosts, where they detect a cut connection. On a host, the kernel reports the end of
-//! a process at once. libzmq chooses all routing ids, even if a peer asks for one (`libzmq/build.rs`).
+//! ZMTP heartbeats run only between hosts, where they detect a broken connection. Within a host, the kernel reports a
+//! process's exit immediately. libzmq assigns all routing ids, even if a peer requests its own (`libzmq/build.rs`).
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -28,39 +28,39 @@ use super::{Context, NetError, Remote};
 use crate::os::clock;
 use crate::runtime::PlacedFile;
 
-/// Longest pause between two attempts to connect, in milliseconds. A new broker is noticed at most this late.
+/// The maximum reconnect delay in milliseconds, which bounds how late a new broker is noticed.
 const RECONNECT_MS_MAX: i32 = 500;
 
-/// How long a handshake may take, in milliseconds: long enough if a thousand processes start together. Then an idle
-/// connection no longer occupies a file descriptor.
+/// The handshake timeout in milliseconds. It is long enough for a thousand processes that start together, and keeps an idle
+/// connection from holding a file descriptor any longer.
 const HANDSHAKE_MS_MAX: i32 = 5000;
 
-/// Longest time for ZMTP heartbeats in milliseconds. ZMTP encodes it in 16 bits, as tenths of a second.
+/// The maximum ZMTP heartbeat timeout in milliseconds. ZMTP encodes it in 16 bits, as tenths of a second.
 const SILENCE_MS_MAX: i32 = 3_600_000;
 
 /// Encryption adds fewer bytes than this to a frame.
 const CURVE_BYTES: usize = 64;
 
-/// Connections that may wait until the ROUTER accepts them. The kernel refuses more, and libzmq tries again later.
+/// How many connections may wait for the ROUTER to accept them. The kernel refuses any more, and libzmq retries later.
 const BACKLOG: i32 = 1024;
 
-/// After this time without a connection, a socket gets a monitor on request, however many others have one.
+/// After this long without a connection, a socket is given a monitor on request, however many monitors already exist.
 pub(super) const MONITOR_AFTER: Duration = Duration::from_millis(50);
 
-/// Most unusable messages that one call reads and drops. Then the loop continues with other work, even if a peer floods
-/// the socket (rule A1).
+/// The maximum number of unusable messages that one call drops, so that the loop returns to other work even if a peer
+/// floods the socket (rule A1).
 pub const DROPPED_PER_CALL_MAX: usize = 16;
 
-/// Name of this socket in the questions about keys ([`KeyChecker`](super::KeyChecker)). All sockets have the same one.
+/// The ZAP domain, which is the same for all sockets; see [`KeyChecker`](super::KeyChecker).
 const KEY_DOMAIN: &str = "zhit";
 
-/// The property of a message in which libzmq has the sender's key.
+/// The message property in which libzmq stores the sender's key.
 const KEY_PROPERTY: &str = "User-Id";
 
-/// The property in which libzmq has the sender's user, on a Unix socket: `NAME:UID:GID:PID`.
+/// The message property in which libzmq identifies the sender on a Unix socket: `NAME:UID:GID:PID`.
 const PROCESS_PROPERTY: &str = "Peer-Address";
 
-/// Pause before another attempt if a host refuses the connection. Its layout may have changed by then.
+/// Delay before retrying a host that refused the connection. Its layout may have changed by then.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The error of a kernel without IPv6.
@@ -153,7 +153,7 @@ impl Dealer {
         })
     }
 
-    /// Drops further messages if the peer has left this many unread. Call it before [`connect`](Self::connect).
+    /// Limits the send queue to this many messages, and drops any beyond that. Call this before [`connect`](Self::connect).
     pub fn drop_unread(&mut self, messages: i32) -> Result<(), NetError> {
         Ok(self.zmq.set_sndhwm(messages)?)
     }
@@ -177,7 +177,7 @@ impl Dealer {
         Ok(self.zmq.connect(&endpoint(path)?)?)
     }
 
-    /// Ends the connection to a ROUTER of this host.
+    /// Disconnects from a ROUTER on this host.
     pub fn disconnect(&mut self, path: &Path) -> Result<(), NetError> {
         Ok(self.zmq.disconnect(&endpoint(path)?)?)
     }
@@ -188,7 +188,7 @@ impl Dealer {
         self.set_target(remote, silence_max, true)
     }
 
-    /// The same for a slot. Its host has already accepted the key, so the handshake needs no monitor.
+    /// Like [`connect_to`](Self::connect_to), for a slot. Its host has already accepted the key, so the handshake needs no monitor.
     pub(super) fn connect_to_slot(&mut self, remote: &Remote, silence_max: Duration) -> Result<(), NetError> {
         self.set_target(remote, silence_max, false)
     }
@@ -261,8 +261,8 @@ impl Dealer {
         }
     }
 
-    /// Whether the other host is connected, or its first handshake makes progress. With keys, that takes five round trips,
-    /// and each may last [`CONNECT_TIMEOUT`]. Later attempts do not count, so a dead host causes a delay only once.
+    /// Whether the other host is connected, or its first handshake is making progress. With keys, a handshake takes five
+    /// round trips of up to [`CONNECT_TIMEOUT`] each. Later attempts do not count, so a dead host causes a delay only once.
     pub(super) fn is_promising(&mut self) -> bool {
         if self.address().is_none() {
             // The name may be resolved by now. If this fails, the next message tries again.
@@ -271,14 +271,14 @@ impl Dealer {
         let now = clock::now();
         let first = self.target.as_mut().filter(|target| target.is_first_attempt);
         first.is_some_and(|target| {
-            // Looking up the name is a step of its own.
+            // The name lookup counts as a separate step.
             let is_found = target.address.is_some() && target.used_at.since(target.began_at) < CONNECT_TIMEOUT;
             (is_found && now.since(target.used_at) < CONNECT_TIMEOUT) || target.makes_progress(now)
         }) || self.has_route()
     }
 
-    /// Why the other host refuses the connection; `None`: it does not, or the reason is not known yet. This never
-    /// disturbs a connection, so a refusal that came before the monitor shows only after the next attempt.
+    /// Why the other host refuses the connection; `None` if it does not, or the reason is not known yet. This never
+    /// disturbs a connection, so a refusal that happened before the monitor started shows up only after the next attempt.
     pub fn refusal(&mut self) -> Option<Refusal> {
         if self.has_route() {
             self.stop_monitor();
@@ -306,15 +306,14 @@ impl Dealer {
         if sent == Sent::NoRoute {
             self.dial()?;
         } else if let Some(target) = &mut self.target {
-            // The connection works. If the next message finds no route, the queue is full, or libzmq connects again
-            // itself.
+            // The connection works. If the next message finds no route, either the queue is full or libzmq is reconnecting by itself.
             (target.used_at, target.is_first_attempt) = (clock::now(), false);
             self.stop_monitor();
         }
         Ok(sent)
     }
 
-    /// Returns the next message without waiting; `None`: there is none.
+    /// Returns the next message, if any, without waiting.
     pub fn recv(&mut self) -> Result<Option<Received>, NetError> {
         recv_frame(&self.zmq)?
             .map(|first| recv_frames(&self.zmq, first))
@@ -336,7 +335,7 @@ impl Drop for Dealer {
 /// A ROUTER: many connections, each with its [`Peer`].
 pub struct Router {
     pub(super) zmq: Polled,
-    /// The socket files of this ROUTER. The next broker can have other files at the same paths.
+    /// This ROUTER's socket files. The next broker may replace them with its own files at the same paths.
     bound: Vec<PlacedFile>,
     keyring: Option<Keyring>,
     /// Whether other users can connect.
@@ -361,13 +360,12 @@ impl Router {
         })
     }
 
-    /// Drops further messages to a peer that has left this many unread. Call it before the socket listens.
+    /// Limits each peer's send queue to this many messages, and drops any beyond that. Call this before the socket listens.
     pub fn drop_unread(&mut self, messages: i32) -> Result<(), NetError> {
         Ok(self.zmq.set_sndhwm(messages)?)
     }
 
-    /// Listens at `path`, and replaces any socket there. So the caller must hold the lock for this path. A file that is
-    /// not a socket stays.
+    /// Listens at `path`, replacing any socket there, so the caller must hold the lock for this path. Other kinds of file are left alone.
     ///
     /// # Errors
     /// [`NetError::BadPath`], [`NetError::PathTooLong`], [`NetError::NotASocket`], [`NetError::Listen`] or
@@ -381,8 +379,7 @@ impl Router {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(cannot(error)),
         }
-        // Try the path first: an error is returned here, but the zmq crate would panic. libzmq then replaces this
-        // socket.
+        // Try the path first, because the zmq crate would panic where this returns an error. libzmq then replaces the socket.
         drop(UnixListener::bind(path).map_err(cannot)?);
         self.zmq.bind(&endpoint)?;
         let made = path.symlink_metadata().map_err(cannot)?;
@@ -390,7 +387,7 @@ impl Router {
         Ok(())
     }
 
-    /// Also listens at `path`, for the members of a group. Only they may be able to enter the directory.
+    /// Also listens at `path`, for the members of a group. The directory must be closed to everyone else.
     pub fn bind_for_group(&mut self, path: &Path, group: u32) -> Result<(), NetError> {
         self.serves_group = true;
         self.bind(path)?;
@@ -399,8 +396,9 @@ impl Router {
         fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(cannot)
     }
 
-    /// Listens at an address for other hosts. An unspecified IPv6 address also stands for all IPv4 addresses. `keys` are this host's keys in the layout. If there are any, only [some
-    /// clients](Context::admit_only) can connect. A connection counts as broken after a silence of `silence_max`.
+    /// Listens for other hosts at `address`. An unspecified IPv6 address also covers all IPv4 addresses. `keys` are this
+    /// host's keys in the layout; if there are any, only [admitted clients](Context::admit_only) can connect. A connection
+    /// counts as broken after `silence_max` of silence.
     ///
     /// # Errors
     /// [`NetError::KeyNotHere`], [`NetError::Listen`] or [`NetError::Zmq`].
@@ -415,7 +413,7 @@ impl Router {
             // Without this, any client could connect if the thread that checks keys does not run.
             zmq_ext::set_zap_enforce_domain(&self.zmq, true)?;
         }
-        // Try the address first: an error is returned here, but the zmq crate would panic.
+        // Try the address first, because the zmq crate would panic where this returns an error.
         let cannot = |error| NetError::Listen(address.to_string(), error);
         match TcpListener::bind(address) {
             Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.raw_os_error() == Some(NO_IPV6) => {
@@ -431,7 +429,7 @@ impl Router {
 
     /// Stops listening at an address for other hosts. Existing connections continue.
     pub fn unbind_from(&mut self, address: SocketAddr) {
-        // If this fails, the socket did not listen there.
+        // If this fails, the socket was not listening there.
         let _ = self.zmq.unbind(&endpoint_at(address));
     }
 
@@ -474,7 +472,7 @@ impl Router {
         }
     }
 
-    /// Returns the next message and its sender without waiting; `None`: there is none.
+    /// Returns the next message, if any, and its sender without waiting.
     pub fn recv(&mut self) -> Result<Option<(Option<Peer>, Received)>, NetError> {
         let found = self.recv_with_identity()?;
         Ok(found.map(|found| (found.peer, found.received)))
@@ -558,13 +556,13 @@ fn is_own_user(id: &mut Message) -> bool {
     user.is_some_and(|user| user == 0 || user == geteuid().as_raw())
 }
 
-/// Creates a socket with the options of both kinds.
+/// Creates a socket with the options that DEALER and ROUTER share.
 fn make(context: &Context, kind: zmq::SocketType) -> Result<Polled, NetError> {
     let zmq = context.socket(kind)?;
-    // By default, libzmq would wait forever for unsent messages at the exit.
+    // By default, libzmq would wait forever for unsent messages on exit.
     zmq.set_linger(i32::try_from(LINGER.as_millis()).unwrap_or(0))?;
     zmq.set_rcvhwm(RECEIVE_MESSAGES_MAX)?;
-    // No limit: the credit of each Hit limits the bytes, and a limit of messages would lose some.
+    // No limit: each Hit's credit already bounds the bytes, and a limit on messages would drop some.
     zmq.set_sndhwm(0)?;
     set_frame_max(&zmq, FRAME_BYTES_MAX)?;
     zmq.set_reconnect_ivl(context.reconnect_ms)?;
@@ -584,7 +582,7 @@ fn prepare_tcp(zmq: &Socket, address: SocketAddr, silence_max: Duration) -> Resu
         .unwrap_or(i32::MAX)
         .min(SILENCE_MS_MAX);
     zmq.set_ipv6(address.is_ipv6())?;
-    // Otherwise the kernel tries for two minutes, even if the network works again earlier.
+    // Otherwise the kernel keeps trying for two minutes, even if the network recovers sooner.
     zmq.set_connect_timeout(silence_max)?;
     // Heartbeats only close broken connections, so they need not be frequent. Brokers notice a silent host by its
     // missing NEWS.

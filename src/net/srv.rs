@@ -1,5 +1,4 @@
-//! Reads SRV records (RFC 2782), in which a name server lists hosts with their ports. The standard library only knows how to
-//! ask for addresses.
+//! Reads SRV records (RFC 2782), in which a name server lists hosts and their ports. The standard library can only look up addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,37 +18,37 @@ use super::dial::without_number;
 /// The hosts that a name server lists, by name.
 pub type Listed = BTreeMap<String, Address>;
 
-/// Names the name servers (resolv.conf(5)).
+/// The file that lists the name servers (resolv.conf(5)).
 const CONFIGURATION: &str = "/etc/resolv.conf";
 
 /// The port of name servers.
 const PORT: u16 = 53;
 
-/// Most name servers that are asked, as in the C library.
+/// The maximum number of name servers to query, as in the C library.
 const SERVERS_MAX: usize = 3;
 
-/// How often each of them is asked. A question or its answer may get lost.
+/// How many times each server is queried, because a query or its answer may be lost.
 const ROUNDS: usize = 2;
 
 /// How long to wait for an answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// Most messages to read while waiting for an answer. Others belong to earlier questions.
+/// The maximum number of messages to read while waiting for an answer. Those that do not match belong to earlier queries.
 const MESSAGES_MAX: usize = 8;
 
-/// Longest answer over UDP: routers may drop larger packets. The server then asks for TCP.
+/// The maximum size of an answer over UDP, because routers may drop larger packets. For longer answers, the server asks for TCP.
 const UDP_BYTES_MAX: u16 = 1232;
 
-/// Longest answer over UDP from a server that does not know larger ones (RFC 1035).
+/// The maximum size of an answer over UDP from a server that does not support larger ones (RFC 1035).
 const CLASSIC_UDP_BYTES_MAX: u16 = 512;
 
 /// How long to wait for TCP if the answer over UDP looks complete. It is short, because some firewalls drop TCP.
 const CONFIRM_WITHIN: Duration = Duration::from_millis(250);
 
-/// Logs only once that two hosts have the same name, because the name server is asked every few seconds.
+/// Ensures that a duplicate host name is logged only once, because the name server is queried every few seconds.
 static SAME_NAME: Once = Once::new();
 
-/// The hosts in the SRV records of a name. This can take long.
+/// Looks up the hosts in a name's SRV records. This can be slow.
 ///
 /// The name of a host is the first part of its domain name, as in Kubernetes: `zhit-0` for `zhit-0.zhit.default.svc`.
 ///
@@ -96,7 +95,7 @@ impl Configuration {
         }
     }
 
-    /// The hosts in the records of the first name that has some.
+    /// Returns the hosts from the first candidate name that has any records.
     fn find_hosts(&self, name: &str) -> Result<Listed, String> {
         let mut why = format!("the name server has no SRV records for {name}");
         for whole in self.whole_names(name) {
@@ -110,7 +109,7 @@ impl Configuration {
         Err(why)
     }
 
-    /// What a name can mean, in the order in which to try it.
+    /// The fully qualified candidates for a name, in the order in which to try them.
     fn whole_names(&self, name: &str) -> Vec<String> {
         if let Some(whole) = name.strip_suffix('.') {
             return vec![whole.to_owned()];
@@ -123,7 +122,7 @@ impl Configuration {
     }
 }
 
-/// Asks the servers until one answers. The list is empty if it knows no such records.
+/// Queries the servers until one answers. The list is empty if that server has no such records.
 fn ask_all(servers: &[SocketAddr], name: &str) -> Result<Listed, String> {
     let mut why = String::new();
     for server in servers.iter().cycle().take(servers.len() * ROUNDS) {
@@ -165,8 +164,8 @@ fn ask(server: SocketAddr, name: &str) -> io::Result<Listed> {
     Err(io::Error::other("it sends other answers"))
 }
 
-/// The whole list for an answer over UDP. Consul omits records without setting the flag TC, so this asks again over TCP. If
-/// that fails, the first answer counts only if it has room for more hosts.
+/// Completes the list from a UDP answer. Consul omits records without setting the TC flag, so this repeats the query over
+/// TCP. If that fails, the UDP answer is accepted only if it had room for more hosts.
 fn complete(server: SocketAddr, question: &[u8], answer: &[u8]) -> io::Result<Listed> {
     let listed = read(answer)?;
     if listed.is_empty() {
@@ -295,7 +294,7 @@ mod tests {
         (UdpSocket::bind(address).unwrap(), by_tcp)
     }
 
-    /// Counts the hosts from a server that lists so many over UDP, without the flag TC, and so many over TCP, if it has TCP.
+    /// Counts the hosts from a server that lists `over_udp` hosts over UDP without the TC flag, and `over_tcp` over TCP, if it serves TCP.
     fn count_hosts(over_udp: usize, over_tcp: Option<usize>) -> io::Result<usize> {
         let list = |question: &[u8], count: usize| {
             let hosts: Vec<String> = (0..count).map(|number| format!("zhit-{number:03}.shop.svc")).collect();
@@ -325,7 +324,7 @@ mod tests {
 
     #[test(wide("real time"))]
     fn an_answer_that_is_cut_without_a_flag_is_not_the_whole_list() {
-        // So many records fill an answer over UDP.
+        // This many records fill a UDP answer.
         let full = 31;
         assert_eq!(count_hosts(full, Some(50)).unwrap(), 50);
         assert_eq!(count_hosts(3, Some(50)).unwrap(), 50);

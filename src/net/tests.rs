@@ -437,7 +437,7 @@ fn a_connection_needs_keys_that_both_sides_know() {
     admit(None);
     assert_eq!(dealer.send(frame("again")).unwrap(), Sent::Done);
     assert_eq!(receive(&mut router), None);
-    // One call drops only a few of them, so the loop of the receiver goes on. Each wait fails if no message is left.
+    // Each call drops only a few of them, so the receiver's loop keeps running. Each wait fails if no message is left.
     for _ in 0..=DROPPED_PER_CALL_MAX * 3 {
         assert_eq!(dealer.send(frame("flood")).unwrap(), Sent::Done);
     }

@@ -1,17 +1,17 @@
-//! Facts about processes for people: their users, their programs and their memory.
+//! Descriptive facts about processes: their users, programs and memory use.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
 use zhit_core::protocol::limits::NAME_BYTES_MAX;
 
-/// The program that a process runs; empty: unknown.
+/// The name of the program that a process runs, or an empty string if it is unknown.
 pub fn program_name(pid: u32) -> String {
     let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
     String::from_utf8_lossy(name.trim_ascii_end()).into_owned()
 }
 
-/// The number that a process has for itself. It differs from `pid` if the process runs in a container within this one.
+/// A process's id as the process itself sees it. This differs from `pid` if it runs in a container nested in this one.
 pub fn number_in_its_container(pid: u32) -> u32 {
     let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
@@ -25,8 +25,8 @@ pub fn user_of(pid: u32) -> Option<u32> {
     fs::metadata(format!("/proc/{pid}")).ok().map(|found| found.uid())
 }
 
-/// The name of a user of this machine; empty: unknown. This reads only /etc/passwd, because a directory server could take
-/// seconds to answer.
+/// The name of a local user, or an empty string if it is unknown. This reads only /etc/passwd, because a directory server
+/// could take seconds to answer.
 pub fn user_name(uid: u32) -> String {
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
     name_in(&users, uid).unwrap_or_default().to_owned()
@@ -41,11 +41,11 @@ fn name_in(users: &str, uid: u32) -> Option<&str> {
     names.next().filter(|name| name.len() <= NAME_BYTES_MAX)
 }
 
-/// Most processes that count for one total, and most threads of each one whose children count. A measurement must be quick.
+/// To keep a measurement quick, it covers at most this many processes, and follows the children of this many threads in each.
 const PROCESSES_MAX: usize = 256;
 const THREADS_MAX: usize = 64;
 
-/// The resident bytes of some processes and of their descendants. Pages that they share count for each one.
+/// The resident bytes of these processes and their descendants. Shared pages count once per process.
 pub fn resident_bytes(roots: Vec<u32>) -> u64 {
     let pages = |(pid, _)| {
         let sizes = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
@@ -55,7 +55,7 @@ pub fn resident_bytes(roots: Vec<u32>) -> u64 {
     all.filter_map(pages).sum::<u64>() * rustix::param::page_size() as u64
 }
 
-/// Some processes and their descendants, each after its parent and with its number; 0 for the `roots`. The last root comes first.
+/// Lists `roots` and their descendants as `(pid, parent pid)`, parents first. The parent of a root is 0, and the last root comes first.
 pub(super) fn with_descendants(roots: Vec<u32>, processes_max: usize, threads_max: usize) -> Vec<(u32, u32)> {
     let mut pending: Vec<_> = roots.into_iter().map(|pid| (pid, 0)).collect();
     let mut found = Vec::new();
@@ -73,7 +73,7 @@ pub(super) fn with_descendants(roots: Vec<u32>, processes_max: usize, threads_ma
     found
 }
 
-/// Whether the kernel is writing the core file of this process. SIGKILL would cut it off.
+/// Whether the kernel is writing this process's core file, which SIGKILL would truncate.
 pub fn is_dumping_core(pid: u32) -> bool {
     let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
     String::from_utf8_lossy(&status).contains("\nCoreDumping:\t1")

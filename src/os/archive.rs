@@ -1,5 +1,5 @@
-//! A directory of files that are written for people to read later: reports about crashes, and recorded Hits. If there are too
-//! many files, or they are too large or too old, the oldest ones are removed.
+//! A directory of files for users to read later: crash reports and recorded Hits. The oldest files are removed when there
+//! are too many, or they are too large or too old.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -13,22 +13,22 @@ use rustix::fs::{Access, OFlags, access};
 
 use super::clock;
 
-/// The most that an archive keeps.
+/// Limits on what an archive keeps.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchiveLimits {
     /// Number of files.
     pub files: usize,
-    /// Size of all files together.
+    /// Total size of all files.
     pub bytes: u64,
-    /// Time since the last change of a file.
+    /// Time since a file was last modified.
     pub age: Duration,
 }
 
-/// The directory. Its files contain data of users, so only their owner can read them.
+/// The directory. Its files contain user data, so only their owner can read them.
 #[derive(Clone, Debug)]
 pub struct Archive {
     dir: PathBuf,
-    /// End of the names of its files, which begin with the number of a worker. Other files in the directory are never removed.
+    /// The suffix of the file names, which begin with a worker's number. Other files in the directory are never removed.
     suffix: &'static str,
     limits: ArchiveLimits,
 }
@@ -45,12 +45,12 @@ impl Archive {
         Ok(access(&self.dir, Access::WRITE_OK | Access::EXEC_OK)?)
     }
 
-    /// Path of the file with this name, without the suffix.
+    /// The path of a file, given its name without the suffix.
     pub fn path_of(&self, name: &str) -> PathBuf {
         self.dir.join(format!("{name}{}", self.suffix))
     }
 
-    /// Opens the file with this name for writing at its end, and creates it and the directory if they are missing.
+    /// Opens the named file for appending, creating it and the directory if necessary.
     pub fn append(&self, name: &str) -> io::Result<File> {
         self.prepare()?;
         let mut options = OpenOptions::new();
@@ -59,7 +59,7 @@ impl Archive {
         options.open(self.path_of(name))
     }
 
-    /// Removes the files that exceed the limits, the oldest first. `open` files stay.
+    /// Removes the files that exceed the limits, oldest first, except those in `open`.
     pub fn prune(&self, open: &BTreeSet<PathBuf>) {
         let now = clock::system_time();
         let (mut count, mut bytes) = (0, 0);
@@ -74,7 +74,7 @@ impl Archive {
         }
     }
 
-    /// Time of the last change, size and path of each file, the newest first.
+    /// The modification time, size and path of each file, newest first.
     fn files(&self) -> Vec<(SystemTime, u64, PathBuf)> {
         let is_ours = |name: OsString| match name.as_encoded_bytes() {
             [b'w', b'0'..=b'9', rest @ ..] => rest.ends_with(self.suffix.as_bytes()),
@@ -101,7 +101,7 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    /// An archive with files of 10 bytes, which are so many days old.
+    /// An archive of 10-byte files with the given ages in days.
     fn archive(dir: &Path, limits: ArchiveLimits, ages: &[u32]) -> Archive {
         let archive = Archive::new(dir.join("new/archive"), ".txt", limits);
         for age in ages {

@@ -1,5 +1,6 @@
-//! Control groups (`cgroups(7)`): counts their kills, and kills processes of other users. The kernel allows that if a service
-//! manager has delegated the control group of this process to its user, for example with `Delegate=yes` in a systemd unit.
+//! Uses control groups (`cgroups(7)`) to count out-of-memory kills and to kill other users' processes. The kernel allows
+//! the latter if a service manager has delegated this process's control group to its user, for example with `Delegate=yes`
+//! in a systemd unit.
 
 use std::fs;
 use std::io;
@@ -10,23 +11,23 @@ use rustix::io::Errno;
 
 use super::process::has_number;
 
-/// Where control groups of version 2 are mounted, also next to groups of version 1.
+/// Where cgroup v2 is mounted, either alone or alongside v1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 
-/// The control group of killed processes. Dropping this removes it, if they have ended.
+/// The control group of killed processes. Dropping this removes the group, provided that they have exited.
 pub(crate) struct KilledGroup(PathBuf);
 
 impl Drop for KilledGroup {
     fn drop(&mut self) {
-        // If a process still ends, an empty group stays until the service manager removes it.
+        // If a process is still exiting, an empty group remains until the service manager removes it.
         let _ = fs::remove_dir(&self.0);
     }
 }
 
-/// Moves these processes into a new control group, and kills it. Each has a number and a start time.
+/// Moves these processes, given by pid and start time, into a new control group and kills it.
 ///
 /// # Errors
-/// If this process may not do so, or the kernel is older than Linux 5.14.
+/// If this process lacks permission, or the kernel is older than Linux 5.14.
 pub(crate) fn kill(processes: &[(u32, u64)]) -> io::Result<KilledGroup> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -58,7 +59,7 @@ pub fn kills_for_memory() -> Option<u64> {
         .find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
 }
 
-/// The memory that this control group may use; `None`: unknown, or no limit.
+/// This control group's memory limit; `None` if it has none or it is unknown.
 pub(super) fn memory_max() -> Option<u64> {
     let text = fs::read_to_string(own().ok()?.join("memory.max")).ok()?;
     text.trim_end().parse().ok()

@@ -5,19 +5,19 @@ use std::time::{Duration, SystemTime};
 use rustix::time::{ClockId, clock_gettime};
 use zhit_core::protocol::Moment;
 
-/// The time since the boot, including the time in which the machine was suspended (`CLOCK_BOOTTIME`). So a process
-/// notices that it was suspended (rule O5), and no user can set this clock.
+/// The time since boot, including time spent suspended (`CLOCK_BOOTTIME`). This lets a process notice a suspension (rule
+/// O5), and no user can set this clock.
 pub fn now() -> Moment {
     let time = clock_gettime(ClockId::Boottime);
     Moment::from_micros(unsigned(time.tv_sec) * 1_000_000 + unsigned(time.tv_nsec) / 1000)
 }
 
-/// Seconds since 1970, for terms and for people. Users may set this clock, so do not measure spans with it.
+/// Seconds since 1970, for broker terms and for display. Users can set this clock, so do not measure durations with it.
 pub fn unix_seconds() -> u64 {
     unsigned(clock_gettime(ClockId::Realtime).tv_sec)
 }
 
-/// The time that users see, for example in the list of their files.
+/// The wall-clock time, as users see it in file listings, for example.
 pub fn system_time() -> SystemTime {
     let time = clock_gettime(ClockId::Realtime);
     SystemTime::UNIX_EPOCH + Duration::new(unsigned(time.tv_sec), unsigned(time.tv_nsec) as u32)
@@ -28,7 +28,7 @@ fn unsigned(part: i64) -> u64 {
     u64::try_from(part).unwrap_or(0)
 }
 
-/// Waits briefly for a condition that sends no event.
+/// Sleeps briefly, for polling a condition that produces no event.
 #[expect(clippy::disallowed_methods, reason = "for a limited time, before there is a loop")]
 pub fn pause() {
     std::thread::sleep(Duration::from_millis(5));

@@ -1,4 +1,4 @@
-//! Runs the command of `client --hold` or `listen` beside zhit.
+//! Runs the command of `client --hold` or `listen` alongside zhit.
 
 use std::ffi::OsString;
 use std::io;
@@ -26,14 +26,13 @@ pub(crate) struct Command {
     child: Child,
     /// Becomes readable when the command ends.
     end: OwnedFd,
-    /// The highest signal so far. 1: SIGINT, after which the command may continue; 2: a signal that ends it; 3:
-    /// SIGKILL.
+    /// The strongest signal sent so far: 1 for SIGINT, which the command may survive; 2 for a terminating signal; 3 for SIGKILL.
     last_stage: u8,
 }
 
 impl Command {
-    /// Starts the command in the foreground of this terminal, with additional `variables`. Until it ends, typed signals
-    /// such as Ctrl-C are for the command.
+    /// Starts the command in the foreground of this terminal, with additional `variables`. Until it exits, keyboard signals
+    /// such as Ctrl-C are left to the command.
     ///
     /// # Errors
     /// An [`Ended`] with the exit code that a shell uses in this case.
@@ -64,7 +63,7 @@ impl Command {
                 last_stage: 0,
             }),
             Err(error) => {
-                // Without a descriptor, this client would not notice the end of the command.
+                // Without a descriptor, this client would not notice when the command exits.
                 let _ = child.kill();
                 let _ = child.wait();
                 Err(error)
@@ -72,12 +71,12 @@ impl Command {
         }
     }
 
-    /// Asks the command to end.
+    /// Asks the command to exit.
     pub(crate) fn end(&mut self) {
         self.signal_once(2, Signal::TERM);
     }
 
-    /// Sends SIGHUP to the command. Many programs then read their configuration again.
+    /// Sends SIGHUP to the command, which makes many programs reload their configuration.
     pub(crate) fn hang_up(&mut self) {
         self.signal(Signal::HUP);
     }
@@ -92,8 +91,8 @@ impl Command {
             (_, _) => self.signal_once(3, Signal::KILL),
         }
         let exit = self.child.try_wait().ok().flatten().map(exit_of);
-        // A command in another process group, such as timeout(1), does not get typed signals itself.
-        // In a container, the group can have no number here, which rustix does not expect.
+        // A command in another process group, such as timeout(1), does not receive keyboard signals itself. In a container,
+        // the group may have no id in this namespace, which rustix does not expect.
         let pid = unistd::Pid::from_raw(self.child.id().cast_signed());
         let gets_typed_signals = getpgid(Some(pid)) == Ok(getpgrp());
         stop.share_terminal(exit.is_none() && gets_typed_signals);
@@ -109,7 +108,7 @@ impl Command {
     }
 
     fn signal(&mut self, signal: Signal) {
-        // If the command has ended and is reaped, its number may belong to another process.
+        // Once the command has been reaped, its pid may belong to another process.
         if let Ok(None) = self.child.try_wait() {
             let _ = kill_process(Pid::from_child(&self.child), signal);
         }

@@ -1,5 +1,5 @@
-//! The kernel's part of a sandbox: a ruleset of Landlock (landlock(7)), and a filter of system calls. The parent builds both, and the child
-//! enters them as its last step before exec.
+//! The kernel's part of a sandbox: a Landlock ruleset (landlock(7)) and a system call filter. The parent builds both, and
+//! the child applies them as its last step before exec.
 
 #![allow(
     unsafe_code,
@@ -68,12 +68,12 @@ impl Guards {
         Ok(Self { abi, filter })
     }
 
-    /// Whether they keep signals inside the sandbox.
+    /// Whether the guards stop signals from leaving the sandbox.
     pub fn stops_signals(&self) -> bool {
         self.abi >= ABI::V6
     }
 
-    /// The rules for one process. A path that does not exist, or that this user cannot reach, gets no rule.
+    /// Builds the rules for one process. Paths that do not exist or that this user cannot reach are skipped.
     ///
     /// # Errors
     /// If the kernel refuses a rule.
@@ -110,7 +110,7 @@ impl Guards {
     }
 }
 
-/// The rules for one process, and for all that it starts.
+/// The rules for one process and all its descendants.
 #[derive(Debug)]
 pub struct Confinement {
     ruleset: OwnedFd,
@@ -118,12 +118,12 @@ pub struct Confinement {
 }
 
 impl Confinement {
-    /// The ruleset of Landlock. A fork of a process in a sandbox needs nothing else to enter this narrower one.
+    /// The Landlock ruleset. A fork of a sandboxed process needs nothing else to enter this narrower sandbox.
     pub fn ruleset(&self) -> BorrowedFd<'_> {
         self.ruleset.as_fd()
     }
 
-    /// Runs in the child: gives up everything that the rules do not allow, for ever. Makes only bare system calls.
+    /// Runs in the child: permanently gives up everything that the rules do not allow. Makes only raw system calls.
     pub(super) fn enter(&self) -> io::Result<()> {
         let zero = Some(0);
         setrlimit(
@@ -133,7 +133,7 @@ impl Confinement {
                 maximum: zero,
             },
         )?;
-        // This also keeps root from getting its capabilities back at exec.
+        // This also prevents root from regaining its capabilities on exec.
         set_no_new_privs(true)?;
         let none = CapabilitySet::empty();
         let wanted = CapabilitySets {
@@ -153,7 +153,7 @@ impl Confinement {
     }
 }
 
-/// Whether a process runs in a sandbox. Such a process has the [mark](has_mark) and a filter of system calls, and can remove neither.
+/// Whether a process runs in a sandbox. Such a process has the [mark](has_mark) and a system call filter, and can remove neither.
 pub(super) fn is_confined(pid: u32) -> bool {
     if !has_mark(pid) {
         return false;
@@ -164,11 +164,11 @@ pub(super) fn is_confined(pid: u32) -> bool {
     count_filters(pid).is_none_or(|filters| filters > inherited)
 }
 
-/// The number of filters of system calls that a process has; `None`: its status cannot be read.
+/// The number of system call filters on a process; `None` if its status cannot be read.
 fn count_filters(pid: u32) -> Option<u32> {
     let status = std::fs::read(format!("/proc/{pid}/status")).ok()?;
     let status = String::from_utf8_lossy(&status);
-    // Each kernel with Landlock has this line.
+    // Every kernel that supports Landlock reports this line.
     let count = status.lines().find_map(|line| line.strip_prefix("Seccomp_filters:"));
     count.map_or(Some(0), |count| count.trim().parse().ok())
 }

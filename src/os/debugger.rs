@@ -22,7 +22,7 @@ pub enum Debugged {
 }
 
 impl Debugged {
-    /// Looks at all threads of these processes. If one of them is stopped, this takes `HELD_MIN`.
+    /// Checks all threads of these processes. If one is stopped, this takes `HELD_MIN`.
     pub fn of(processes: &[u32]) -> Self {
         let look = || -> Vec<Traced> {
             let threads = processes.iter().flat_map(|pid| threads(*pid));
@@ -57,19 +57,19 @@ impl Debugged {
 struct Traced {
     thread: Vec<u8>,
     is_stopped: bool,
-    /// How often it has stopped running. The number changes if the thread runs between two looks.
+    /// The count of voluntary context switches, which changes if the thread runs between two checks.
     pauses: Vec<u8>,
 }
 
 impl Traced {
-    /// Reads the file `status` of a thread (proc(5)). The name of the thread may contain any bytes.
+    /// Parses a thread's `status` file (proc(5)). The thread's name may contain arbitrary bytes.
     fn parse(status: &[u8]) -> Option<Self> {
         let value = |key: &[u8]| {
             let mut lines = status.split(|byte| *byte == b'\n');
             lines.find_map(|line| line.strip_prefix(key)).map(<[u8]>::trim_ascii)
         };
         let tracer: u32 = str::from_utf8(value(b"TracerPid:")?).ok()?.parse().ok()?;
-        // A server in a sandbox could trace itself, to stop its deadlines.
+        // A sandboxed server could trace itself to suspend its deadlines.
         if tracer == 0 || is_confined(tracer) {
             return None;
         }

@@ -1,14 +1,14 @@
-//! The limit of open files. zhit raises its own soft limit to the hard one. Programs that it starts get the original
-//! soft limit, because `select(2)` fails for descriptors from 1,024 on.
+//! The limit on open files. zhit raises its own soft limit to the hard limit, but restores the original for the programs
+//! that it starts, because `select(2)` fails for descriptors of 1,024 and above.
 
 use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// A thread of a server has its line and a lent connection. The others are for its library.
+/// Each server thread needs its own line and a lent connection. The rest are for its library.
 const FILES_OF_SLOT: u64 = 8;
 
-/// The limit before this process has raised it.
+/// The limit before this process raised it.
 static ORIGINAL: OnceLock<Rlimit> = OnceLock::new();
 
 /// Raises the soft limit of open files to the hard limit.
@@ -27,7 +27,7 @@ pub(crate) fn original_limit() -> Option<Rlimit> {
     ORIGINAL.get().copied()
 }
 
-/// This limit, or a higher one if a server with so many slots needs it.
+/// Returns `limit`, raised if necessary for a server with this many slots.
 pub(crate) fn limit_for_slots(limit: Rlimit, slots: u32) -> Rlimit {
     let needed = (FILES_OF_SLOT * u64::from(slots)).min(limit.maximum.unwrap_or(u64::MAX));
     let current = limit.current.map(|current| current.max(needed));

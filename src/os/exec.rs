@@ -1,5 +1,5 @@
-//! Runs a program in a new process, if necessary with `LISTEN_PID`, the number of its own process (`sd_listen_fds(3)`).
-//! The standard library fixes the environment before the fork, when this number is unknown.
+//! Runs a program in a new process, optionally with `LISTEN_PID` set to that process's id (`sd_listen_fds(3)`). The
+//! standard library cannot do this, because it builds the environment before the fork.
 
 #![allow(unsafe_code, reason = "only `pre_exec` can run code between fork and exec")]
 
@@ -16,20 +16,20 @@ use rustix::process::getpid;
 
 const NAME: &[u8] = b"LISTEN_PID=";
 
-/// The longest number of a process has ten digits. A zero byte follows.
+/// A pid has at most ten digits, followed by a NUL byte.
 const LISTEN_PID_BYTES: usize = NAME.len() + 11;
 
 /// Everything that execve(2) needs.
 pub(super) struct Image {
     arguments: Vec<*const c_char>,
     variables: Vec<*const c_char>,
-    /// `LISTEN_PID=…`; the last one of `variables` may point to it.
+    /// `LISTEN_PID=…`; the last entry of `variables` may point to it.
     listen_pid: Box<[u8; LISTEN_PID_BYTES]>,
     #[expect(dead_code, reason = "the pointers lead to these texts")]
     texts: Vec<CString>,
 }
 
-// SAFETY: the pointers lead to memory that the value itself owns, on the heap, and that nothing else uses.
+// SAFETY: the pointers refer to heap memory that this value owns and nothing else uses.
 unsafe impl Send for Image {}
 // SAFETY: a shared reference gives no access to the memory.
 unsafe impl Sync for Image {}
@@ -49,7 +49,7 @@ impl Image {
         let mut texts = Vec::new();
         let mut point_to = |bytes: Vec<u8>| -> io::Result<*const c_char> {
             let text = CString::new(bytes)?;
-            // The text is on the heap, so it stays where it is when the vector grows.
+            // The string is on the heap, so it does not move when the vector grows.
             let pointer = text.as_ptr();
             texts.push(text);
             Ok(pointer)
@@ -84,8 +84,8 @@ impl Image {
     pub(super) fn run(&mut self) -> io::Error {
         write_number(getpid().as_raw_pid().unsigned_abs(), &mut self.listen_pid[NAME.len()..]);
         let (arguments, variables) = (self.arguments.as_ptr(), self.variables.as_ptr());
-        // SAFETY: both arrays end with a null pointer, and the other pointers lead to texts that end with a zero byte.
-        // The first argument always exists. If the call succeeds, it never returns.
+        // SAFETY: both arrays end with a null pointer, and all other pointers refer to NUL-terminated strings. The first
+        // argument always exists. If the call succeeds, it never returns.
         unsafe { libc::execvpe(*arguments, arguments, variables) };
         io::Error::last_os_error()
     }

@@ -1,10 +1,10 @@
-//! Finds and ends the processes that a handler has started. Some of them leave its process group: `timeout(1)`, `setsid(1)`,
-//! daemons, and programs that run as another user.
+//! Finds and kills the processes that a handler has started. Some of them leave its process group: `timeout(1)`,
+//! `setsid(1)`, daemons, and programs that run as another user.
 //!
-//! While the handler runs, its descendants are found through their parents. When a process exits, its children get
-//! another parent: the worker, because it [adopts](adopt_orphans) them. A variable in their environment tells to which
-//! handler they belong. If a process has no such variable, because `sudo` or the process itself has removed it, it belongs to
-//! the handler whose pipes it holds, or to the only handler that can have started it.
+//! While the handler runs, its descendants are found through their parents. When a process exits, its children are
+//! reparented to the worker, which [adopts](adopt_orphans) them, and an environment variable shows which handler they
+//! belong to. If `sudo` or the process itself removed that variable, the process is attributed to the handler whose pipes
+//! it holds, or to the only handler that could have started it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -36,44 +36,44 @@ const OWNER: &str = "ZHIT_OWNER";
 /// How long to wait for killed processes. Slots do this in their loop (rule A1).
 const END_WAIT: Duration = Duration::from_millis(50);
 
-/// How long to wait for the environment of a program that is just starting. This takes a millisecond, unless the machine is busy.
+/// How long to wait for a starting program's environment to appear. It takes a millisecond unless the machine is busy.
 const START_WAIT: Duration = Duration::from_millis(200);
 
 /// A process with this variable outlives its handler, with everything that it starts.
 pub const KEEP: &str = "ZHIT_KEEP";
 
-/// Most attempts to read something that may change meanwhile.
+/// The maximum number of attempts to read something that may change during the read.
 const TRIES: u32 = 8;
 
-/// Most processes of one search for descendants. They could fork faster than they are found.
+/// The maximum number of processes in one search for descendants, which could fork faster than they are found.
 const WALKED_MAX: usize = 1 << 16;
 
-/// Whether handlers have started all processes that this one adopts. Process 1 of a container also adopts others.
+/// Whether every process that this one adopts was started by a handler. PID 1 of a container adopts others too.
 static ADOPTS_ONLY_OURS: AtomicBool = AtomicBool::new(false);
 
-/// Whether this process has failed to adopt orphans. QEMU's user emulation does not allow it.
+/// Set if this process could not become a subreaper. QEMU's user-mode emulation does not allow it.
 static CANNOT_ADOPT: AtomicBool = AtomicBool::new(false);
 
-/// Makes the kernel give orphans to this process: descendants whose parents have exited. Otherwise they would become
-/// children of process 1. Call this before the first handler starts.
+/// Makes this process the subreaper for its descendants, so that orphans become its children instead of those of PID 1.
+/// Call this before the first handler starts.
 pub fn adopt_orphans() {
-    // A shell may have started processes, and then become this one by exec.
+    // A shell may have started other processes before it exec'd this program.
     let is_alone = std::process::id() != 1 && adopted().is_some_and(|children| children.is_empty());
     let adopts = set_child_subreaper(Some(getpid())).is_ok();
     ADOPTS_ONLY_OURS.store(adopts && is_alone, Ordering::Relaxed);
     CANNOT_ADOPT.store(!adopts, Ordering::Relaxed);
 }
 
-/// Removes adopted processes that have exited from the kernel's table of processes.
+/// Reaps adopted processes that have exited.
 pub fn reap_orphans() {
     for pid in adopted().into_iter().flatten() {
         reap(pid, start_ticks(pid).unwrap_or(0));
     }
 }
 
-/// Reaps the process with this number and start time. This does nothing while it runs, or if another thread has reaped it.
+/// Reaps the process with this pid and start time. Does nothing if it is still running or another thread has reaped it.
 fn reap(pid: u32, started: u64) {
-    // The number may belong to another handler by now, whose exit status its slot needs.
+    // The pid may belong to another handler by now, and that handler's slot needs the exit status.
     if start_ticks(pid).is_none_or(|now| now == started) {
         super::memory::note_end(pid);
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
@@ -87,8 +87,8 @@ pub fn copies() -> MutexGuard<'static, BTreeSet<u32>> {
     COPIES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The adopted processes, except the [`copies`]. The kernel makes them children of the main thread, which starts no processes itself. `None`:
-/// this kernel does not tell.
+/// The adopted processes, except the [`copies`]. The kernel makes them children of the main thread, which starts no
+/// processes itself. Returns `None` if this kernel does not list children.
 fn adopted() -> Option<BTreeSet<u32>> {
     complete(|| {
         let mut children = listed_in(format!("/proc/self/task/{}/children", std::process::id()))?;
@@ -102,7 +102,7 @@ fn adopted() -> Option<BTreeSet<u32>> {
 fn children_of(pid: u32) -> BTreeSet<u32> {
     let read = || {
         let threads: Vec<_> = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten().collect();
-        // If a thread exits meanwhile, the oldest one gets its children. So that one comes last.
+        // If a thread exits meanwhile, the oldest thread inherits its children, so read that one last.
         let lists = threads
             .iter()
             .rev()
@@ -112,7 +112,7 @@ fn children_of(pid: u32) -> BTreeSet<u32> {
     complete(read).unwrap_or_default()
 }
 
-/// The processes in a file `children`.
+/// The processes listed in a `children` file.
 fn listed_in(path: impl AsRef<Path>) -> Option<BTreeSet<u32>> {
     let mut text = String::new();
     // `take` saves two system calls for the size, which these files do not have.
@@ -121,8 +121,8 @@ fn listed_in(path: impl AsRef<Path>) -> Option<BTreeSet<u32>> {
 }
 
 /// Reads a list of children until it is complete. If a child is reaped while the kernel writes the list, the kernel may
-/// leave out another one (proc(5)). The next list then lacks the reaped child. So a list is complete if the next one has
-/// all its processes.
+/// skip another one (proc(5)). The reaped child is then missing from the next read, so a list is complete if the next one
+/// contains all its processes.
 fn complete(read: impl Fn() -> Option<BTreeSet<u32>>) -> Option<BTreeSet<u32>> {
     let mut last = read()?;
     let mut all = last.clone();
@@ -140,8 +140,8 @@ fn complete(read: impl Fn() -> Option<BTreeSet<u32>>) -> Option<BTreeSet<u32>> {
     Some(all)
 }
 
-/// If this process cannot adopt orphans, one of its ancestors or process 1 gets them. These are their running children that are
-/// not older than this process. Most of them have nothing to do with zhit.
+/// If this process cannot adopt orphans, they go to one of its ancestors or to PID 1. Returns those processes' running
+/// children that are not older than this process. Most of them have nothing to do with zhit.
 fn adopted_by_others() -> BTreeMap<u32, Stat> {
     let Some(own) = CANNOT_ADOPT.load(Ordering::Relaxed).then(Stat::own).flatten() else {
         return BTreeMap::new();
@@ -166,7 +166,7 @@ fn orphans() -> BTreeSet<u32> {
 
 /// The process group of a process, even if `/proc` hides it; `None`: it has ended, or its group is outside this container.
 fn group_of(pid: u32) -> Option<u32> {
-    // The function of rustix panics in the second case.
+    // The rustix equivalent panics in the second case.
     let group = getpgid(Some(nix::unistd::Pid::from_raw(i32::try_from(pid).ok()?))).ok()?;
     u32::try_from(group.as_raw()).ok().filter(|group| *group > 0)
 }
@@ -230,7 +230,7 @@ pub fn is_alive(pid: u32) -> bool {
     Stat::of(pid).is_some_and(|stat| !stat.has_ended())
 }
 
-/// Whether a process is in the group of one of the [`copies`]. It can have the mark of the template.
+/// Whether a process is in the group of one of the [`copies`]. Such a process may carry the template's mark.
 fn is_of_copy(pid: u32) -> bool {
     let copies = copies();
     !copies.is_empty() && group_of(pid).is_some_and(|group| copies.contains(&group))
@@ -243,13 +243,13 @@ struct Marks {
 }
 
 impl Marks {
-    /// `None`: the process has ended, or its environment cannot be read: it belongs to another user, or protects its memory
-    /// (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
+    /// Returns `None` if the process has exited, or if its environment is unreadable because it belongs to another user or
+    /// protects its memory (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
     fn of(pid: u32) -> Option<Self> {
         Some(Self::parse(pid, &read_variables(pid)?))
     }
 
-    /// The same, but if the process is just starting a program, waits briefly until that has an environment.
+    /// Like [`of`](Self::of), but if the process is in the middle of an exec, waits briefly for the new environment.
     fn of_started(pid: u32) -> Option<Self> {
         let until = clock::now() + START_WAIT;
         loop {
@@ -263,7 +263,7 @@ impl Marks {
         }
     }
 
-    /// A process in a sandbox could forge its marks, so it has none. It cannot leave its group.
+    /// Ignores the marks of a sandboxed process, which could forge them. Such a process cannot leave its group anyway.
     fn parse(pid: u32, variables: &[u8]) -> Self {
         let variables = if is_confined(pid) { &[] } else { variables };
         let value = |name: &str| {
@@ -277,16 +277,16 @@ impl Marks {
     }
 }
 
-/// The environment of a process. It is empty if the process starts another program meanwhile.
+/// The environment of a process; empty if the process execs during the read.
 fn read_variables(pid: u32) -> Option<Vec<u8>> {
     let (mut file, mut variables) = (File::open(format!("/proc/{pid}/environ")).ok()?, Vec::new());
     file.read_to_end(&mut variables).ok()?;
-    // The file belongs to one program. When that is replaced, the file ends at once, also in the middle.
+    // The open file belongs to one program image. An exec makes it report end of file immediately, even in mid-read.
     let is_whole = file.read_at(&mut [0], 0).ok()? > 0;
     Some(if is_whole { variables } else { Vec::new() })
 }
 
-/// Whether the group of a handler that has exited has more processes.
+/// Whether any processes remain in the group of a handler that has exited.
 pub fn has_orphans_in(group: u32) -> bool {
     orphans()
         .into_iter()
@@ -305,8 +305,7 @@ pub fn outlives_handler(pid: u32) -> bool {
     Marks::of_started(pid).is_some_and(|marks| marks.keep)
 }
 
-/// Whether a handler of this worker has started the process, and the process does not outlive it. The worker is given by
-/// its process number and start time.
+/// Whether a process was started by one of a worker's handlers and does not outlive it. The worker is identified by its pid and start time.
 pub fn belongs_to_worker(pid: u32, (worker, started): (u32, u64)) -> bool {
     let owner = format!("{worker}-{started}-");
     Marks::of(pid).is_some_and(|marks| marks.owner.starts_with(&owner) && !marks.keep)
@@ -318,7 +317,8 @@ pub fn leaders() -> MutexGuard<'static, BTreeSet<u32>> {
     LEADERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether no other handler, and no process that outlives its handler, can have started this orphan: all of them are younger.
+/// Whether only `leader` can have started this orphan, because all other handlers, and all processes that outlive their
+/// handlers, are younger than it.
 fn is_only_of(leader: u32, orphan: u32, orphans: &BTreeSet<u32>) -> bool {
     let Some(started) = start_ticks(orphan) else {
         return false;
@@ -331,7 +331,7 @@ fn is_only_of(leader: u32, orphan: u32, orphans: &BTreeSet<u32>) -> bool {
             .any(|pid| *pid != orphan && is_older(pid) && outlives_handler(*pid))
 }
 
-/// Whether this process may not send signals to that one, because that one belongs to another user.
+/// Whether the process belongs to another user, so that this one may not signal it.
 fn is_protected(pid: u32) -> bool {
     number(pid).is_some_and(|pid| test_kill_process(pid) == Err(Errno::PERM))
 }
@@ -355,7 +355,7 @@ pub struct Family {
     mark: String,
     /// The mark of the template, if the leader is a copy. `/proc` shows this mark until a process starts another program.
     inherited: Option<String>,
-    /// Processes that may still run: number and start time, and why the kernel does not kill the process.
+    /// Processes that may still be running, by pid and start time, each with the reason if the kernel refused to kill it.
     found: BTreeMap<(u32, u64), Option<String>>,
 }
 
@@ -369,7 +369,7 @@ impl Family {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let (worker, started) = *WORKER;
         let mark = format!("{worker}-{started}-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        // If this worker itself outlives a handler that has started it, its own handlers do not.
+        // Even if this worker outlives the handler that started it, its own handlers must not inherit that.
         command.env(OWNER, &mark).env_remove(KEEP);
         Self {
             mark,
@@ -378,7 +378,7 @@ impl Family {
         }
     }
 
-    /// The same for a copy of this family's leader, which gets the variables of `command`.
+    /// Like [`mark`](Self::mark), for a copy of this family's leader. The copy receives the variables of `command`.
     #[must_use]
     pub fn of_copy(&self, command: &mut Command) -> Self {
         let inherited = Some(self.mark.clone());
@@ -388,9 +388,9 @@ impl Family {
         }
     }
 
-    /// Sends a signal to the processes that `leader` has started, except those that outlive it. Returns `true` if the
-    /// whole process group of `leader` may get the signal. Then this leaves out the group, because a signal to the group
-    /// also reaches processes that are just being started.
+    /// Signals the processes that `leader` has started, except those that outlive it. Returns `true` if the signal may be
+    /// sent to the whole process group of `leader`. In that case the group's members are skipped here, because a group
+    /// signal also reaches processes that are just being started.
     #[must_use]
     pub fn signal(&mut self, leader: u32, signal: Signal) -> bool {
         let (found, keeps_some) = descendants(leader);
@@ -421,7 +421,7 @@ impl Family {
         self.found.insert((pid, start_ticks(pid).unwrap_or(0)), None);
     }
 
-    /// Kills the processes that are left after the leader has exited. Waits briefly until they have ended. `pipes`: this
+    /// Kills the processes that remain after the leader has exited, and waits briefly for them to exit. `pipes` are this
     /// process's ends of the handler's pipes.
     pub fn end(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) {
         self.end_all(Some(leader), pipes);
@@ -432,7 +432,7 @@ impl Family {
         self.found.is_empty() || self.end_all(None, &[])
     }
 
-    /// Whether one of the processes that are left cannot be killed, or waits in the kernel. The others only need some time to end.
+    /// Whether a remaining process cannot be killed or is blocked in the kernel. Any others just need time to exit.
     pub fn is_stuck(&self) -> bool {
         let waits = |pid| Stat::of(pid).is_some_and(|stat| stat.state == 'D' && !stat.is_exiting);
         self.found
@@ -457,7 +457,7 @@ impl Family {
             if killed.is_empty() && self.found.len() == count {
                 break;
             }
-            // The children of the ended processes are orphans now. If the time is over, the next attempt kills them.
+            // The children of the killed processes are orphans now. If time has run out, the next attempt kills them.
             self.find_orphans(leader, pipes);
             if clock::now() >= until {
                 break;
@@ -478,8 +478,8 @@ impl Family {
                 Some(marks) if !marks.owner.is_empty() && Some(&marks.owner) != self.inherited.as_ref() => {
                     (marks.owner == self.mark && !is_of_copy(*pid)) || is_in_group()
                 }
-                // If its environment is hidden, it may be a process that outlives the handler. But programs that change their
-                // user, such as `sudo`, do not pass on the variable for that.
+                // A process with a hidden environment might be meant to outlive the handler. However, programs that switch
+                // users, such as `sudo`, do not pass on the variable that requests this.
                 marks => {
                     let is_known = || marks.is_some() || is_protected(*pid);
                     let is_only_ours = |leader| is_known() && is_only_of(leader, *pid, &orphans);
@@ -492,10 +492,10 @@ impl Family {
         }
     }
 
-    /// Kills all processes that were found. Returns the processes that will end. If the kernel has refused a signal, this
-    /// needs a control group, which is returned, too.
+    /// Kills all processes found so far, and returns those that will exit. If the kernel refuses a signal, this falls back
+    /// to a control group and returns that too.
     fn kill(&mut self) -> (Vec<Signalled>, Option<KilledGroup>) {
-        // A shell starts a process first, and then gives it the variables of its command.
+        // A shell forks first, and only then gives the new process its command's variables.
         self.found
             .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
         let found: Vec<_> = self.found.keys().copied().collect();
@@ -523,7 +523,7 @@ impl Family {
 }
 
 impl fmt::Display for Family {
-    /// Lists the processes that still run, for people.
+    /// Lists the processes that are still running.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, ((pid, _), refusal)) in self.found.iter().enumerate() {
             let separator = if place > 0 { ", " } else { "" };
@@ -587,7 +587,7 @@ mod tests {
         };
         assert_eq!(read(&[&[]]), (vec![], 1));
         assert_eq!(read(&[&[1, 2], &[1, 2, 3]]), (vec![1, 2, 3], 2));
-        // Process 1 was reaped after the kernel had written it, so process 2 is missing.
+        // Process 1 was reaped after the kernel listed it, so process 2 was skipped.
         assert_eq!(read(&[&[1, 3], &[2, 3], &[2, 3]]), (vec![1, 2, 3], 3));
         assert_eq!(complete(|| None), None);
     }

@@ -1,8 +1,8 @@
-//! Points at which tests stop or kill this process, or let it panic. Programs for users do not have them.
+//! Fault injection: points at which tests can stop or kill this process, or make it panic. Release builds omit them.
 
 use zhit_core::protocol::Message;
 
-/// The points.
+/// A point at which a fault can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
     /// A slot has recorded a lease, but not sent OPENED.
@@ -29,7 +29,7 @@ pub enum Point {
     Unlinked,
     /// `zhit top` has drawn its screen.
     Drawn,
-    /// A worker has recorded that it kills the broker, but not checked again whether the broker hangs.
+    /// A worker has recorded that it is killing the broker, but not yet rechecked that the broker hangs.
     Killing,
 }
 

@@ -1,4 +1,4 @@
-//! Limits log lines that other processes can cause. Otherwise any process that can connect could fill the disk.
+//! Rate-limits log lines that other processes can trigger. Otherwise any process that can connect could fill the disk.
 
 use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
@@ -6,9 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use tracing::warn;
 use zhit_core::protocol::Moment;
 
-/// Most of these lines per second.
+/// The maximum number of such lines per second.
 const LINES_MAX: u64 = 5;
-/// The same for lines about clients that got no slot or lost it. If a worker dies, each of its slots can lose one.
+/// The limit for lines about clients that were refused a slot or lost one. When a worker dies, each of its slots can lose a client.
 const CLIENT_LINES_MAX: u64 = 1024;
 const SECOND_MICROS: u64 = 1_000_000;
 
@@ -20,7 +20,7 @@ static CLIENT_LIMIT: Mutex<Limit> = Mutex::new(Limit::of(CLIENT_LINES_MAX));
 struct Limit {
     lines_max: u64,
     second: u64,
-    /// Lines of this second, including omitted ones.
+    /// Lines in the current second, including omitted ones.
     lines: u64,
 }
 
@@ -50,14 +50,14 @@ impl Limit {
     }
 }
 
-/// Warns about received data that is not a valid message. `at`: its receiver or sender.
+/// Warns about received data that is not a valid message. `at` names its receiver or sender.
 pub fn warn_dropped(now: Moment, at: impl Display, why: impl Display) {
     if may_log_line(now) {
         warn!(%at, %why, "dropped invalid data");
     }
 }
 
-/// Whether a log line that another process has caused may be written. Call this once for each line.
+/// Whether a log line triggered by another process may be written. Call this once per line.
 pub fn may_log_line(now: Moment) -> bool {
     log_omitted(now);
     LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
@@ -69,8 +69,7 @@ pub fn may_log_client(now: Moment) -> bool {
     CLIENT_LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
 }
 
-/// Logs how many lines were omitted. Loops call this in each turn, so that the number appears even if no further line
-/// follows.
+/// Logs how many lines were omitted. Loops call this on every iteration, so that the count appears even if no further line follows.
 pub fn log_omitted(now: Moment) {
     let pass = |limit: &Mutex<Limit>| limit.lock().unwrap_or_else(PoisonError::into_inner).pass(now);
     let omitted = pass(&LIMIT) + pass(&CLIENT_LIMIT);

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 use rustix::fs::{Mode, OFlags, SeekFrom, major, minor};
 
-/// The numbers of /dev/null, /dev/zero, /dev/random and /dev/urandom.
+/// The device numbers of /dev/null, /dev/zero, /dev/random and /dev/urandom.
 const STATELESS_DEVICES: [(u32, u32); 4] = [(1, 3), (1, 5), (1, 8), (1, 9)];
 
 /// An open descriptor of a process.
 #[derive(Debug)]
 pub struct Descriptor {
-    /// Its number there.
+    /// Its number in that process.
     pub number: RawFd,
     /// The path of its file, or a name such as `pipe:[123]`.
     pub target: PathBuf,
@@ -95,7 +95,7 @@ impl Descriptor {
         }
     }
 
-    /// Opens its file again for reading, at the same position. This also works if the file has been removed or replaced.
+    /// Reopens the file for reading at the same position. This works even if the file has been removed or replaced.
     ///
     /// # Errors
     /// If the process has ended, or the file has lost its permissions.
@@ -108,7 +108,8 @@ impl Descriptor {
     }
 }
 
-/// The name of a mapping that forks of this process would share and write. `could_write`: it also counts if mprotect(2) can allow that.
+/// The name of a writable mapping that forks of this process would share. With `could_write`, a mapping also counts if
+/// mprotect(2) could make it writable.
 ///
 /// # Errors
 /// If the process has ended, or hides its memory.
@@ -135,7 +136,7 @@ pub fn shared_memory(pid: u32, could_write: bool) -> io::Result<Option<String>> 
     Ok(None)
 }
 
-/// The names of the threads of a process, except its first one. A fork lacks them.
+/// The names of a process's threads other than the main thread. A fork does not inherit these threads.
 pub fn other_threads(pid: u32) -> Vec<String> {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()

@@ -6,7 +6,7 @@ use rustix::system::uname;
 /// without them.
 const OLDEST: (u32, u32) = (4, 18);
 
-/// A remark for an error if this kernel is too old.
+/// A note to add to an error message if this kernel is too old.
 pub fn too_old() -> Option<String> {
     explain(&uname().release().to_string_lossy())
 }

@@ -74,7 +74,7 @@ impl Words {
         Ok(Self::new(Source::Mapped(Map::new(file, count)?)))
     }
 
-    /// The `count` numbers from this index on.
+    /// A view of `count` numbers, starting at index `first`.
     #[must_use]
     pub fn part(&self, first: usize, count: usize) -> Self {
         Self {
@@ -111,7 +111,7 @@ impl Words {
             .is_ok()
     }
 
-    /// Returns a number, and stores 0 in the same step.
+    /// Atomically replaces a number with 0 and returns its old value.
     ///
     /// # Panics
     /// If the index is too high.
@@ -174,15 +174,15 @@ impl Map {
 
 impl Drop for Map {
     fn drop(&mut self) {
-        // SAFETY: `new` has made the mapping with this length, and no reference into it outlives `self`. An error would
-        // mean that nothing is mapped, so there is nothing to do.
+        // SAFETY: `new` created the mapping with this length, and no reference into it outlives `self`. An error would mean
+        // that nothing is mapped, so it can be ignored.
         let _ = unsafe { munmap(self.start.as_ptr().cast(), self.count * WORD_BYTES) };
     }
 }
 
 #[cfg(test)]
 thread_local! {
-    /// How many stores this thread's writer still lives. Later stores are lost.
+    /// How many more stores this thread's writer survives. Later stores are lost.
     pub(crate) static STORES_LEFT: std::cell::Cell<usize> = const { std::cell::Cell::new(usize::MAX) };
 }
 

@@ -1,9 +1,9 @@
-//! Measures the memory that some processes have allocated together. Mapped files do not count, and shared pages count once.
+//! Measures the total memory that a set of processes has allocated. Mapped files do not count, and shared pages count once.
 //!
-//! The kernel's counters are cheap, but count a page in each fork. The exact size takes about 10 ms for each GiB. So a
-//! [`Meter`] reads it only if the counters allow that the limit is exceeded.
+//! The kernel's counters are cheap to read, but count a shared page once per fork. Reading the exact size takes about 10 ms
+//! per GiB, so a [`Meter`] does that only when the counters show that the limit may be exceeded.
 //!
-//! It also keeps the [`peak`] of all these processes. That comes from the kernel's own marks, because a measurement misses short peaks.
+//! This module also tracks the [`peak`] of all these processes. It uses the kernel's high-water marks, because sampling misses short peaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,32 +15,32 @@ use super::about::{is_dumping_core, with_descendants};
 use super::family::outlives_handler;
 use super::process::Stat;
 
-/// Most processes of one measurement, and most threads of each one whose children count.
+/// A measurement covers at most this many processes, and follows the children of this many threads in each.
 const PROCESSES_MAX: usize = 4096;
 const THREADS_MAX: usize = 1024;
 
-/// So many measurements may use the same list of processes. A process whose fork has not finished is not in it yet.
+/// How many measurements may reuse one process list. The list can miss a process whose fork had not finished.
 const TREE_USES_MAX: u32 = 16;
 
 static KEEPS_PEAK: AtomicBool = AtomicBool::new(false);
 static PEAK_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// From now on, [`note_end`] has an effect.
+/// Enables [`note_end`].
 pub fn keep_peak() {
     KEEPS_PEAK.store(true, Ordering::Relaxed);
 }
 
-/// The most resident bytes that a measured family or an ended child has had; 0: unknown.
+/// The peak resident bytes of any measured family or exited child; 0 if unknown.
 pub fn peak() -> u64 {
     PEAK_BYTES.load(Ordering::Relaxed)
 }
 
-/// A process or a family has had so many bytes.
+/// Records that a process or family reached this many bytes.
 pub fn note_peak(bytes: u64) {
     PEAK_BYTES.fetch_max(bytes, Ordering::Relaxed);
 }
 
-/// Notes the peak of a child that has exited, and of the largest descendant that it has waited for. Call this before the child is reaped.
+/// Records the peak of an exited child and of the largest descendant that it waited for. Call this before reaping the child.
 #[expect(unsafe_code, reason = "no crate passes the fifth argument of waitid(2)")]
 pub fn note_end(pid: u32) {
     if !KEEPS_PEAK.load(Ordering::Relaxed) {
@@ -64,7 +64,7 @@ struct Counters {
     /// The same without shared memory, which may be a mapped file.
     anonymous_bytes: u64,
     file_bytes: u64,
-    /// The most resident bytes since its last `exec`, and the swapped bytes.
+    /// Peak resident bytes since the last `exec`, plus swapped bytes.
     peak_bytes: u64,
 }
 
@@ -81,14 +81,14 @@ impl Counters {
         })
     }
 
-    /// Whether both describe the same memory, as between `vfork` and `exec`. Then even the exact sizes count each page twice.
-    /// A real fork begins without the pages of files.
+    /// Whether both describe the same memory, as between `vfork` and `exec`, when even the exact sizes count each page
+    /// twice. A real fork starts without file-backed pages.
     const fn is_same_memory(self, parent: Self) -> bool {
         self.file_bytes == parent.file_bytes && self.bytes.abs_diff(parent.bytes) <= parent.bytes / 16
     }
 }
 
-/// Whether two processes have one address space; `None`: the kernel does not tell, as in many containers.
+/// Whether two processes share an address space; `None` if the kernel does not say, as in many containers.
 #[expect(unsafe_code, reason = "no crate has kcmp(2)")]
 fn has_memory_of(pid: u32, parent: u32) -> Option<bool> {
     const KCMP_VM: libc::c_int = 1;
@@ -100,16 +100,16 @@ fn has_memory_of(pid: u32, parent: u32) -> Option<bool> {
 /// The result of a measurement.
 #[derive(Debug)]
 pub enum Usage {
-    /// The processes have at most so many bytes, which is within the limit.
+    /// The processes use at most this many bytes, which is within the limit.
     Within(u64),
-    /// These processes have so many bytes, which exceeds it. Each has its start time, and parents come first.
+    /// These processes use this many bytes, which exceeds the limit. They are listed by pid and start time, parents first.
     Exceeded(u64, Vec<(u32, u64)>),
 }
 
 /// The bytes and the page faults of each process.
 type Marks = BTreeMap<u32, (u64, u64)>;
 
-/// Measures the same family of processes again and again.
+/// Measures one family of processes repeatedly.
 #[derive(Debug, Default)]
 pub struct Meter {
     /// The last exact size, and the marks from before it.
@@ -123,13 +123,13 @@ pub struct Meter {
 #[derive(Debug, Default)]
 struct Tree {
     processes: Vec<(u32, u32)>,
-    /// The roots, and the newest process of the system, before they were found.
+    /// The roots and the system's newest pid just before the search.
     found_for: (Vec<u32>, Option<u32>),
     uses_left: u32,
 }
 
 impl Tree {
-    /// Finds them again, unless no process has started since.
+    /// Returns the processes, searching again unless no process has started since the last search.
     fn current(&mut self, roots: &[u32]) -> &[(u32, u32)] {
         let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let now = (
@@ -171,7 +171,7 @@ impl Meter {
         if self.is_template {
             peaks.for_each(note_peak);
         } else {
-            // The limit holds for the family, and its peaks may have been at the same time.
+            // The limit applies to the whole family, and the processes may have peaked at the same time.
             note_peak(peaks.sum());
         }
         let sum = all.values().map(|counters| counters.bytes).sum();
@@ -195,14 +195,14 @@ impl Meter {
         }
         let bytes = exact_sum(processes.iter().map(|(pid, _)| *pid));
         self.last = Some((bytes, now));
-        // SIGKILL would cut off the core file, and the process grows no more.
+        // SIGKILL would truncate the core file, and a process that is dumping core no longer grows.
         if bytes <= limit || processes.iter().any(|(pid, _)| is_dumping_core(*pid)) {
             return Usage::Within(bytes.min(limit));
         }
         Usage::Exceeded(bytes, processes)
     }
 
-    /// The largest size that is possible after the last exact one. A write to a shared page changes no counter, but is a fault.
+    /// An upper bound on the size, based on the last exact one. A write to a shared page changes no counter, but causes a page fault.
     fn most_since_last(&self, now: &Marks) -> Option<u64> {
         let (exact, before) = self.last.as_ref()?;
         let growth = now.iter().map(|(pid, (bytes, faults))| {
@@ -225,7 +225,7 @@ fn exact_sum(pids: impl Iterator<Item = u32>) -> u64 {
     sum + hidden
 }
 
-/// The share of a process in the pages that it has allocated, and has not given back with `MADV_FREE`.
+/// A process's proportional share of the pages that it has allocated and not released with `MADV_FREE`.
 fn exact_share(pid: u32) -> Option<u64> {
     let totals = read(pid, "smaps_rollup");
     let of = |name| bytes_of(&totals, name);
@@ -238,7 +238,7 @@ fn exact_share(pid: u32) -> Option<u64> {
     })
 }
 
-/// The share of a process in its mappings of shared memory without a name in a file system.
+/// A process's proportional share of its shared mappings that have no name in a file system.
 fn without_files(smaps: &str) -> u64 {
     let (mut counts, mut sum) = (false, 0);
     for line in smaps.lines() {
@@ -251,7 +251,7 @@ fn without_files(smaps: &str) -> u64 {
     sum
 }
 
-/// A file of a process; empty: it has ended, or hides the file. Names in it can have any bytes.
+/// Reads one of a process's `/proc` files; empty if the process has exited or hides the file. Names in it can contain arbitrary bytes.
 fn read(pid: u32, file: &str) -> String {
     let of = |id: u32| {
         String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/task/{id}/{file}")).unwrap_or_default()).into_owned()
@@ -272,13 +272,13 @@ fn bytes_of(text: &str, name: &str) -> Option<u64> {
     Some(value.strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
-/// Whether this kernel tells all that a [`Meter`] needs.
+/// Whether this kernel reports everything that a [`Meter`] needs.
 pub fn can_measure() -> bool {
     let pid = std::process::id();
     Counters::of(pid).is_some() && fs::metadata(format!("/proc/{pid}/task/{pid}/children")).is_ok()
 }
 
-/// Whether this kernel tells the share of a process in its pages, as Linux does from 5.3 on. Otherwise only the largest process counts.
+/// Whether this kernel reports each process's share of its pages, as Linux does from 5.3 on. Otherwise only the largest process counts.
 pub fn can_add_up() -> bool {
     bytes_of(&read(std::process::id(), "smaps_rollup"), "Pss_Anon:").is_some()
 }

@@ -16,7 +16,7 @@ const VARIABLE: &str = "NOTIFY_SOCKET";
 /// Whether the last message was READY.
 static READY: AtomicBool = AtomicBool::new(false);
 
-/// Reports that this process serves. Repeated calls send nothing.
+/// Reports that this process is ready to serve. Repeated calls send nothing.
 pub fn ready() {
     super::role_thread::report_ready();
     if !READY.swap(true, Ordering::AcqRel) {
@@ -24,20 +24,20 @@ pub fn ready() {
     }
 }
 
-/// Reports that another process continues the service. From now on, this process reports nothing: the service manager
-/// accepts messages only from the service's main process.
+/// Reports that another process has taken over the service. After that this process reports nothing, because the service
+/// manager accepts messages only from the service's main process.
 pub fn continued_by(pid: u32) {
     if READY.swap(false, Ordering::AcqRel) {
         notify(format!("MAINPID={pid}\n").as_bytes());
     }
 }
 
-/// Remembers that the service manager regards this process as ready, because an earlier process has reported it.
+/// Records that the service manager already regards this process as ready, because its predecessor reported that.
 pub fn continues() {
     READY.store(true, Ordering::Release);
 }
 
-/// Reports that this process finishes its work and exits.
+/// Reports that this process is finishing its work and will exit.
 pub fn stopping() {
     if READY.swap(false, Ordering::AcqRel) {
         notify(b"STOPPING=1\n");

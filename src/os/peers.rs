@@ -1,4 +1,4 @@
-//! Finds out where a socket of another process leads.
+//! Finds out what another process's socket is connected to.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};

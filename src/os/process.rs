@@ -1,4 +1,4 @@
-//! Looks at processes, and distinguishes them from later ones with the same number.
+//! Inspects processes, and tells them apart from later ones that reuse their pid.
 //!
 //! Some processes cannot be seen: they run in another container, or `/proc` hides them (`hidepid`, `ProtectProc=`). That
 //! does not mean that they have ended.
@@ -29,14 +29,13 @@ use super::{clock, signals};
 /// Length of a clock tick in `/proc`. `USER_HZ` is 100 on all architectures with Linux and Rust.
 const TICK_MS: u64 = 10;
 
-/// More than the file ever has: the name of a command and 52 numbers.
+/// An upper bound on the size of `/proc/PID/stat`, which contains a command name and 52 numbers.
 const STAT_BYTES_MAX: usize = 2048;
 
 /// The state of a process, from `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stat {
-    /// As in ps(1): `R` running, `S` sleeping, `D` waiting in the kernel, `T` stopped, `Z` ended, but not yet collected
-    /// by its parent.
+    /// As in ps(1): `R` running, `S` sleeping, `D` waiting in the kernel, `T` stopped, `Z` exited but not yet reaped.
     pub state: char,
     /// Process id of the parent; 0 if that runs outside this container.
     #[serde(skip)]
@@ -47,9 +46,9 @@ pub struct Stat {
     /// Session; 0 if it began outside this container.
     #[serde(skip)]
     pub session: u32,
-    /// Time in its own code.
+    /// CPU time in user mode.
     pub user_ms: u64,
-    /// Time in the kernel.
+    /// CPU time in the kernel.
     pub system_ms: u64,
     /// Number of threads.
     pub threads: u32,
@@ -59,10 +58,10 @@ pub struct Stat {
     /// Start time, in clock ticks since the boot.
     #[serde(skip)]
     pub start_ticks: u64,
-    /// Whether the process is ending, and runs no more code.
+    /// Whether the process is exiting and will run no more code.
     #[serde(skip)]
     pub is_exiting: bool,
-    /// Whether its program has started without any variable. While a program starts, its variables only seem to be missing.
+    /// Whether the program really started with an empty environment. During an exec, the environment only appears to be empty.
     #[serde(skip)]
     pub has_no_variables: bool,
 }
@@ -81,7 +80,7 @@ impl Stat {
 
     /// The state of the calling process. This allocates no memory, so a child may call it between fork and exec.
     pub fn own() -> Option<Self> {
-        // If QEMU emulates this process and sees the whole path, it invents the file, with another start time than others read.
+        // Given the full path, QEMU's emulation fakes this file, with a start time that differs from what other processes read.
         let directory = open(c"/proc/self", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
         Self::read(directory.as_fd(), c"stat")
     }
@@ -110,33 +109,32 @@ impl Stat {
             faults: number(10)?.saturating_add(number(12)?),
             start_ticks: number(22)?,
             is_exiting: number(9)? & EXITING != 0,
-            // The kernel sets the end of the code after the start and the end of the variables.
+            // The kernel sets `endcode` only after `env_start` and `env_end`.
             has_no_variables: number(27) != Some(0) && number(50) == number(51),
         })
     }
 
-    /// Whether the process has ended. It may still have its number, until its parent collects the exit status.
+    /// Whether the process has exited. It may keep its pid until its parent reaps it.
     pub const fn has_ended(&self) -> bool {
         matches!(self.state, 'Z' | 'X')
     }
 }
 
-/// The moment of a start time in clock ticks since the boot.
+/// Converts a start time in clock ticks since boot to a [`Moment`].
 pub fn moment_of(ticks: u64) -> Moment {
     let per_second = rustix::param::clock_ticks_per_second().max(1);
     Moment::from_micros(ticks.saturating_mul(1_000_000) / per_second)
 }
 
-/// The start time of a process, in clock ticks since the boot; `None`: it does not exist. Numbers of processes are used
-/// again, but not together with the same start time.
+/// The start time of a process in clock ticks since boot; `None` if it does not exist. Pids are reused, but never with the same start time.
 pub fn start_ticks(pid: u32) -> Option<u64> {
     Some(Stat::of(pid)?.start_ticks)
 }
 
-/// Whether another process runs, as far as this process can find out.
+/// Whether another process is running, as far as this process can tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// It runs.
+    /// It is running.
     Runs,
     /// It has ended.
     Ended,
@@ -144,7 +142,7 @@ pub enum Life {
     Unknown(String),
 }
 
-/// Whether the process of this container with this start time runs.
+/// Whether the process with this pid (in this container) and start time is running.
 pub(crate) fn life_of(pid: u32, start_ticks: u64) -> Life {
     match Stat::of(pid) {
         Some(stat) if stat.start_ticks == start_ticks && !stat.has_ended() => Life::Runs,
@@ -155,7 +153,7 @@ pub(crate) fn life_of(pid: u32, start_ticks: u64) -> Life {
     }
 }
 
-/// Whether the process with this start time may still run.
+/// Whether the process with this pid and start time may still be running.
 pub fn is_running(pid: u32, start_ticks: u64) -> bool {
     life_of(pid, start_ticks) != Life::Ended
 }
@@ -179,7 +177,7 @@ pub fn has_ended(process: &ProcessIdentity) -> bool {
     is_here(process) && !is_running(process.pid, process.start_ticks)
 }
 
-/// Whether the process runs in this container, so that its number means the same here.
+/// Whether the process runs in this container, so that its pid is valid here.
 fn is_here(process: &ProcessIdentity) -> bool {
     pid_namespace() == Some(process.namespace)
 }
@@ -192,9 +190,9 @@ fn pid_namespace() -> Option<u32> {
     })
 }
 
-/// The container in which this process runs, as far as numbers of processes are concerned (`pid_namespaces(7)`). The
-/// upper half is the number of the namespace. The kernel may use it again for a later container, so the lower half is the
-/// start time of the container's first process, or 0 if `/proc` hides that.
+/// Identifies a container by its pid namespace (`pid_namespaces(7)`). The upper half is the namespace's number. The kernel
+/// may reuse that for a later container, so the lower half is the start time of the container's first process, or 0 if
+/// `/proc` hides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Container(pub u64);
 
@@ -208,7 +206,7 @@ impl Container {
         })
     }
 
-    /// Whether the calling process is in this container, too, so that process numbers mean the same.
+    /// Whether the calling process is in this container, so that the container's pids are valid here.
     pub fn is_this(self) -> bool {
         Self::of_this_process().is_some_and(|this| {
             let [(namespace, first), (other, other_first)] = [this, self].map(|it| (it.0 >> 32, it.0 as u32));
@@ -217,7 +215,7 @@ impl Container {
     }
 }
 
-/// An open process: signals reach this process, and never a later one with the same number.
+/// A handle to a process. Signals reach this process, never a later one with the same pid.
 #[derive(Debug)]
 pub struct WatchedProcess {
     pid: u32,
@@ -227,13 +225,13 @@ pub struct WatchedProcess {
 }
 
 impl WatchedProcess {
-    /// Opens the process that has this number now.
+    /// Opens the process that currently has this pid.
     ///
     /// # Errors
-    /// `ESRCH` if it does not exist. All other errors mean that it cannot be opened, and may run.
+    /// `ESRCH` if it does not exist. Any other error means that it cannot be opened and may be running.
     pub fn open(pid: u32) -> io::Result<Self> {
         let pidfd = pidfd_open(number(pid).ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
-        // Read this after opening. So the start time belongs to the open process, or to none.
+        // Read this after opening, so that the start time belongs to the opened process or to none.
         let Some(start_ticks) = start_ticks(pid) else {
             let has_ended = ends_within(&pidfd, Duration::ZERO);
             let hidden = || io::Error::other(HIDDEN);
@@ -255,12 +253,12 @@ impl WatchedProcess {
         })
     }
 
-    /// Opens the process with this number and start time.
+    /// Opens the process with this pid and start time.
     ///
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_started(pid: u32, start_ticks: u64) -> io::Result<Self> {
-        // If a thread has the number now, the kernel reports another error than for a free number.
+        // If a thread now has this id, the kernel reports a different error than for an unused pid.
         let process = Self::open(pid).map_err(|error| {
             if is_running(pid, start_ticks) {
                 error
@@ -284,12 +282,12 @@ impl WatchedProcess {
         }
     }
 
-    /// Whether this is the process with this number and start time.
+    /// Whether this is the process with this pid and start time.
     pub const fn is(&self, pid: u32, start_ticks: u64) -> bool {
         self.pid == pid && self.start_ticks == start_ticks
     }
 
-    /// Number of the process.
+    /// The process id.
     pub const fn pid(&self) -> u32 {
         self.pid
     }
@@ -298,7 +296,7 @@ impl WatchedProcess {
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let mut sent = pidfd_send_signal(&self.end, signal);
         if matches!(sent, Err(Errno::NOSYS | Errno::BADF)) {
-            // A child keeps its number until this process reaps it.
+            // A child keeps its pid until this process reaps it.
             sent = number(self.pid).map_or(Err(Errno::SRCH), |pid| kill_process(pid, signal));
         }
         match sent {
@@ -307,7 +305,7 @@ impl WatchedProcess {
         }
     }
 
-    /// Waits for the end of the process, but no longer than this. Returns whether it has ended.
+    /// Waits up to `longest` for the process to exit, and returns whether it did.
     pub fn ends_within(&self, longest: Duration) -> bool {
         ends_within(&self.end, longest)
     }
@@ -317,8 +315,8 @@ impl WatchedProcess {
         self.ends_within(Duration::ZERO)
     }
 
-    /// The exit status of a child: `None` while it runs, and then whether its exit code was 0. Call this only until it
-    /// returns `Some`, because that releases the number.
+    /// Returns `None` while a child is running, and then whether its exit code was 0. Do not call this again after it
+    /// returns `Some`, because that releases the pid.
     pub fn exited(&self) -> Option<bool> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
         let status = waitid(WaitId::Pid(number(self.pid)?), options).transpose()?;
@@ -333,22 +331,22 @@ pub struct Signalled {
     start_ticks: u64,
     /// `None`: the kernel has no pidfds, no descriptor is free, or `/proc` hides the process.
     process: Option<WatchedProcess>,
-    /// Why the kernel has refused the signal.
+    /// Why the kernel refused the signal.
     pub refusal: Option<io::Error>,
 }
 
 impl Signalled {
-    /// Number of the process.
+    /// The process id.
     pub const fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// Its number and start time.
+    /// The pid and start time.
     pub(crate) const fn id(&self) -> (u32, u64) {
         (self.pid, self.start_ticks)
     }
 
-    /// Waits for the end of the process, but no longer than this. Returns whether it has ended.
+    /// Waits up to `longest` for the process to exit, and returns whether it did.
     pub fn ends_within(&self, longest: Duration) -> bool {
         if let Some(process) = &self.process {
             return process.ends_within(longest);
@@ -364,8 +362,7 @@ impl Signalled {
     }
 }
 
-/// Sends a signal to the process with this number and start time, also if the process cannot be opened. `None`: it has
-/// ended.
+/// Signals the process with this pid and start time, even if it cannot be opened. Returns `None` if it has exited.
 pub fn signal_process(pid: u32, start_ticks: u64, signal: Signal) -> Option<Signalled> {
     let (process, sent) = match WatchedProcess::open_started(pid, start_ticks) {
         Ok(process) => {
@@ -387,13 +384,13 @@ pub fn signal_process(pid: u32, start_ticks: u64, signal: Signal) -> Option<Sign
     })
 }
 
-/// Whether the number still belongs to the process with this start time. Only then it may be used for a signal.
+/// Whether the pid still belongs to the process with this start time. Only then is it safe to signal.
 pub(crate) fn has_number(pid: u32, start_ticks: u64) -> bool {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     match life_of(pid, start_ticks) {
         Life::Runs => true,
         Life::Ended => false,
-        // `/proc` hides it. A child keeps its number until this process reaps it.
+        // `/proc` hides the process. A child keeps its pid until this process reaps it.
         Life::Unknown(_) => number(pid).is_some_and(|pid| waitid(WaitId::Pid(pid), options).is_ok()),
     }
 }
@@ -411,25 +408,25 @@ pub(crate) const ELSEWHERE: &str = "it runs in another container";
 /// If no descriptor is free.
 pub fn watch_child(pid: Pid) -> io::Result<OwnedFd> {
     match pidfd_open(pid, PidfdFlags::empty()) {
-        // The kernel is old, or the seccomp profile of the container is.
+        // Either the kernel or the container's seccomp profile is too old.
         Err(Errno::NOSYS | Errno::PERM) => watch_by_thread(pid),
         opened => Ok(opened?),
     }
 }
 
-/// The same without `pidfd_open(2)`: a thread waits for the child.
+/// The fallback without `pidfd_open(2)`: a thread waits for the child.
 fn watch_by_thread(pid: Pid) -> io::Result<OwnedFd> {
     let (ended, mut tell) = io::pipe()?;
     signals::spawn("child", move || {
         // This also returns if another thread reaps the child first.
         let _ = retry_on_intr(|| waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT));
-        // This fails if the descriptor is closed, and the result is not needed.
+        // This fails if the reader was closed, in which case nobody needs the result.
         let _ = tell.write_all(&[0]);
     })?;
     Ok(ended.into())
 }
 
-/// Waits until this process has ended, but no longer than this. Returns whether it has ended.
+/// Waits up to `longest` for the process to exit, and returns whether it did.
 fn ends_within(pidfd: &OwnedFd, longest: Duration) -> bool {
     let mut fds = [PollFd::new(pidfd, PollFlags::IN)];
     retry_on_intr(|| poll(&mut fds, longest.try_into().ok().as_ref())).is_ok_and(|ready| ready > 0)

@@ -6,7 +6,7 @@ use zhit_core::protocol::HitKey;
 
 /// A new key for a Hit, which other users cannot guess.
 pub fn random_key() -> Result<HitKey, String> {
-    /// One system call gets this many keys.
+    /// How many keys one system call fetches.
     const KEYS: usize = 16;
     thread_local!(static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) });
     UNUSED.with_borrow_mut(|unused| {

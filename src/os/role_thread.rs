@@ -24,7 +24,7 @@ pub(super) fn report_ready() {
 pub struct RoleThread {
     stop: Arc<Stop>,
     command: Arc<Stop>,
-    /// Wakes at the end of the role, and at each signal to the command.
+    /// Woken when the role exits, and on every signal to the command.
     waker: Waker,
     result: mpsc::Receiver<Result<(), Failure>>,
 }
@@ -33,7 +33,7 @@ impl RoleThread {
     /// Starts the thread. If `serve` fails, `command` is asked to finish.
     ///
     /// # Errors
-    /// If the system has no thread or no file descriptor left.
+    /// If no more threads or file descriptors are available.
     pub fn start<F>(name: &'static str, command: &Arc<Stop>, serve: F) -> Result<Self, Failure>
     where
         F: FnOnce(&Stop) -> Result<(), Failure> + Send + 'static,
@@ -64,7 +64,7 @@ impl RoleThread {
     /// Like [`start`](Self::start), but returns only when the role has called [`ready`](super::notify::ready) or ended.
     ///
     /// # Errors
-    /// If the system has no thread or no file descriptor left.
+    /// If no more threads or file descriptors are available.
     pub fn start_and_wait<F>(name: &'static str, command: &Arc<Stop>, serve: F) -> Result<Self, Failure>
     where
         F: FnOnce(&Stop) -> Result<(), Failure> + Send + 'static,
@@ -90,17 +90,17 @@ impl RoleThread {
         }
     }
 
-    /// Ends the current wait of the role.
+    /// Interrupts the role's current wait.
     pub fn wake(&self) {
         self.stop.wake();
     }
 
-    /// The result of the role, if it has ended by itself. Then do not call [`end`](Self::end).
+    /// The role's result, if it has exited by itself. In that case, do not call [`end`](Self::end).
     pub fn take_result(&self) -> Option<Result<(), Failure>> {
         self.result.try_recv().ok()
     }
 
-    /// Asks the role to finish, and waits for its end. After the command's second signal, the role stops at once.
+    /// Asks the role to finish and waits for it. A second signal to the command stops the role immediately.
     ///
     /// # Errors
     /// The error of the role.
@@ -117,7 +117,7 @@ impl RoleThread {
         }
     }
 
-    /// Stops the role at once, and waits for its end.
+    /// Stops the role immediately and waits for it to exit.
     ///
     /// # Errors
     /// The error of the role.

@@ -1,11 +1,11 @@
 //! Handles signals: the main thread receives them, and a [`Stop`] passes them to the threads of a role.
 //!
-//! All other threads block signals, so none of their system calls is interrupted. The first SIGINT, SIGTERM or SIGHUP
-//! asks the role to finish, and the second one ends it at once. For servers without a terminal, SIGHUP means "read the
-//! layout again". SIGPIPE only makes the write fail. All other signals keep their default effect.
+//! All other threads block signals, so their system calls are never interrupted. The first SIGINT, SIGTERM or SIGHUP asks
+//! the role to finish, and the second stops it immediately. For servers without a terminal, SIGHUP means "reload the
+//! layout". SIGPIPE only makes the write fail. All other signals keep their default action.
 //!
-//! The main thread starts no processes. So if this process is PID 1 of a container, all children of the main thread are
-//! orphans, and it collects their exit statuses.
+//! The main thread starts no processes. If this process is PID 1 of a container, all of the main thread's children are
+//! therefore orphans, and it reaps them.
 
 use std::fs::File;
 use std::io;
@@ -25,7 +25,7 @@ use zhit_core::protocol::Moment;
 
 use crate::os::{Waker, clock};
 
-/// Signals are handled from this age of the process on. Most clients have ended by then, and save the time for it.
+/// Signal handlers are installed only after this delay. Most clients have exited by then, and avoid the cost.
 const HANDLE_AFTER: Duration = Duration::from_millis(3);
 
 /// How long a role may take after the second signal to kill its processes and remove its files.
@@ -34,7 +34,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(200);
 /// The same signal within this time counts once: timeout(1), for example, signals first the process and then its group.
 const REPEAT_WITHIN: Duration = Duration::from_millis(50);
 
-/// PID 1: it gets all orphans, and only signals that it handles can end it.
+/// PID 1, which inherits all orphans and can be terminated only by signals that it handles.
 const INIT: u32 = 1;
 
 /// `__WNOTHREAD` of wait(2): only children of the calling thread.
@@ -43,8 +43,8 @@ const OWN_CHILDREN: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 /// The signals with handlers. A thread that does not block them can be interrupted.
 const HANDLED: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD];
 
-/// Locked from the start of a role until the signals have their handlers. Until then, a signal would end the process at once if any
-/// thread unblocked it.
+/// Held from the start of a role until the signal handlers are installed. Until then, a signal would kill the process if
+/// any thread unblocked it.
 static WITHOUT_HANDLERS: Mutex<()> = Mutex::new(());
 
 /// Blocks these signals in this thread, and returns the previous signal mask.
@@ -58,12 +58,12 @@ fn block_handled() -> io::Result<SigSet> {
 pub enum Hangup {
     /// The terminal was closed: finish.
     End,
-    /// Read the layout again.
+    /// Reload the layout.
     Reload,
 }
 
 impl Hangup {
-    /// For a broker or worker: finish, if the process has a controlling terminal; otherwise read the layout again.
+    /// For a broker or worker: finish if the process has a controlling terminal, and otherwise reload the layout.
     pub fn of_server() -> Self {
         // /dev/tty can only be opened by processes with a controlling terminal (tty(4)).
         if File::open("/dev/tty").is_ok() {
@@ -80,8 +80,8 @@ pub enum Unfinished {
     /// The role could not be started.
     #[error("cannot start: {0}")]
     Start(#[from] io::Error),
-    /// The role did not end in time after the second signal. The number belongs to the first signal. The role's thread
-    /// still runs, so exit with 128 + n.
+    /// The role did not exit in time after the second signal. Contains the number of the first signal. The role's thread is
+    /// still running, so exit with 128 + n.
     #[error("stopped by signal {0}")]
     Signalled(i32),
 }
@@ -95,7 +95,7 @@ pub struct Stop(Mutex<Requests>);
 struct Requests {
     stage: u8,
     signal: i32,
-    /// Whether the stage is 1 without a signal.
+    /// Set if stage 1 was reached without a signal.
     expects_sigterm: bool,
     shares_terminal: bool,
     has_reload_request: bool,
@@ -113,7 +113,7 @@ impl Stop {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// 0: continue. 1: take no new work, finish the running work, and deregister. 2: stop at once.
+    /// 0: keep running. 1: accept no new work, finish the current work, and deregister. 2: stop immediately.
     pub fn stage(&self) -> u8 {
         self.requests().stage
     }
@@ -123,18 +123,18 @@ impl Stop {
         self.requests().signal
     }
 
-    /// Sets whether a command runs beside this process in the same terminal. The command gets Ctrl-C, too, and may
-    /// continue after it, so this process ignores it.
+    /// Sets whether a command shares this process's terminal. The command also receives Ctrl-C and may survive it, so this
+    /// process ignores it.
     pub fn share_terminal(&self, shares: bool) {
         self.requests().shares_terminal = shares;
     }
 
-    /// Whether SIGHUP has asked for the layout to be read again. This resets the request.
+    /// Returns whether SIGHUP requested a reload of the layout, and clears the request.
     pub fn take_reload(&self) -> bool {
         std::mem::take(&mut self.requests().has_reload_request)
     }
 
-    /// Wakes this waker at each new stage, and now if there was a signal already.
+    /// Wakes `waker` at each new stage, and immediately if a signal has already arrived.
     pub fn register(&self, waker: &Waker) {
         let mut requests = self.requests();
         requests.wakers.push(waker.clone());
@@ -143,7 +143,7 @@ impl Stop {
         }
     }
 
-    /// Goes to the next stage, as if this signal had arrived.
+    /// Advances to the next stage, as if this signal had arrived.
     pub fn raise(&self, signal: i32) {
         let mut requests = self.requests();
         if std::mem::take(&mut requests.expects_sigterm) && signal == SIGTERM {
@@ -165,7 +165,7 @@ impl Stop {
         }
     }
 
-    /// Asks the role to read its layout again.
+    /// Asks the role to reload its layout.
     pub fn reload(&self) {
         let mut requests = self.requests();
         requests.has_reload_request = true;
@@ -178,13 +178,13 @@ impl Stop {
     }
 }
 
-/// Ends this process by a signal, from any thread. So the parent sees the true reason: after Ctrl-C, a shell ends its
-/// loop only if the child was killed by the signal.
+/// Terminates this process with a signal, from any thread, so that the parent sees the real reason: after Ctrl-C, a shell
+/// leaves its loop only if the child was killed by the signal.
 ///
 /// Returns if the signal cannot end the process. This happens to PID 1 of a container.
 pub fn end_by_signal(signal: u8) {
     if std::process::id() != INIT {
-        // Some of these signals write a core dump, but there is no fault to examine.
+        // Some of these signals dump core, but there is no crash to examine.
         let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
         // This fails for invalid signal numbers.
         let _ = signal_hook::low_level::emulate_default_handler(signal.into());
@@ -223,7 +223,7 @@ where
         }
     })?;
     if let Ok(result) = result.recv_timeout(HANDLE_AFTER) {
-        // A waiting Ctrl-C ends this process now, so a shell ends its loop, too.
+        // A pending Ctrl-C kills this process now, so that a shell leaves its loop too.
         before.thread_set_mask().map_err(io::Error::from)?;
         return result.or_else(|panicked| panic::resume_unwind(panicked));
     }
@@ -238,7 +238,7 @@ where
             match signal {
                 SIGCHLD => while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG | OWN_CHILDREN) {},
                 SIGHUP if hangup == Hangup::Reload => stop.reload(),
-                // If a key was typed, the cause is the kernel.
+                // A signal from the keyboard has the kernel as its cause.
                 SIGINT if cause == Cause::Kernel && stop.requests().shares_terminal => {}
                 _ if is_another(&mut last, clock::now(), signal) => stop.raise(signal),
                 _ => {}
@@ -276,8 +276,8 @@ where
     thread
 }
 
-/// Runs `work` while this thread blocks no signal. Use it to start processes: they inherit the mask, and could not be
-/// ended by SIGTERM otherwise.
+/// Runs `work` with all signals unblocked on this thread. Use it to start processes, which inherit the mask and would
+/// otherwise not react to SIGTERM.
 ///
 /// # Errors
 /// The errors of `work`.

@@ -1,5 +1,5 @@
-//! Code that runs in a new process between fork and exec. It connects the life of a handler to its slot's thread (rule
-//! O9), and closes the worker's files there.
+//! Code that runs in a new process between fork and exec. It ties a handler's lifetime to its slot's thread (rule O9), and
+//! closes the worker's files in the child.
 
 #![allow(unsafe_code, reason = "no safe function runs code between fork and exec")]
 
@@ -31,26 +31,26 @@ use crate::os::descriptors::{limit_for_slots, original_limit};
 /// The handler's file descriptor for control lines.
 const CONTROL_FD: libc::c_int = 3;
 
-/// Most sockets that this process takes from a service manager.
+/// The maximum number of sockets to accept from a service manager.
 const INHERITED_MAX: u32 = 64;
 
 /// The first file descriptor after the three standard ones and the one for control lines.
 pub const FIRST_OTHER_FD: RawFd = 4;
 
-/// The variable with the number of the descriptor through which a server borrows connections.
+/// Names the descriptor through which a server borrows connections.
 pub const LENDING_VARIABLE: &str = "ZHIT_LEND";
 
-/// The variable with the number of the descriptor that connects a server in a sandbox to the keeper of its Python pool.
+/// Names the descriptor that connects a sandboxed server to the keeper of its Python pool.
 pub const KEEPER_VARIABLE: &str = "ZHIT_KEEPER_FD";
 
-/// The variable with the number of the descriptor through which a template gets its orders.
+/// Names the descriptor through which a template receives its orders.
 pub const TEMPLATE_VARIABLE: &str = "ZHIT_TEMPLATE";
 
 /// A path that starts the program of this process, even if its file has been replaced since.
 pub fn own_program() -> PathBuf {
     const LINK: &str = "/proc/self/exe";
-    // Under QEMU, the link leads to the emulator, which hides this from open(2) and readlink(2), but not from stat(2). If
-    // this program was started by a relative path, QEMU 7 cannot run the link in another directory.
+    // Under QEMU the link points to the emulator, which hides that from open(2) and readlink(2) but not from stat(2). If
+    // this program was started by a relative path, QEMU 7 cannot execute the link from another directory.
     let opened = File::open(LINK).and_then(|file| file.metadata());
     match (opened, fs::metadata(LINK), fs::read_link(LINK)) {
         (Ok(program), Ok(emulator), Ok(path)) if program.len() != emulator.len() => path,
@@ -64,22 +64,23 @@ pub struct Outfit {
     /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`], [`KEEPER_VARIABLE`] and
     /// [`TEMPLATE_VARIABLE`] name.
     pub files: [OwnedFd; 4],
-    /// A number under which it opens its working directory. This process must hold the number with a file that the child does not need.
+    /// The descriptor number at which the child opens its working directory. This process must reserve the number with a
+    /// file that the child does not need.
     pub directory_fd: Option<RawFd>,
-    /// Two words into which it writes its group and start time before exec. So its processes can be found even if this process dies at
-    /// once (rule L21).
+    /// Two words into which the child writes its group and start time before exec, so that its processes can be found even
+    /// if this process dies immediately (rule L21).
     pub group_record: Option<Words>,
-    /// Whether debuggers that this process starts may read it, which Ubuntu forbids by default (`ptrace_scope`). The permission includes
-    /// all other processes that this one starts.
+    /// Whether debuggers started by this process may inspect the child, which Ubuntu forbids by default (`ptrace_scope`).
+    /// The permission extends to every other process that this one starts.
     pub allows_debuggers: bool,
-    /// Its new limit for core files.
+    /// The child's size limit for core files.
     pub core_files: Option<Rlimit>,
-    /// Whether SIGINT gets its default effect even if this process ignores it, as it does after `zhit worker &` in a script.
+    /// Whether to restore SIGINT's default action even if this process ignores it, as it does after `zhit worker &` in a script.
     pub resets_sigint: bool,
 }
 
 impl Outfit {
-    /// Only these descriptors.
+    /// An outfit with these descriptors and no other settings.
     pub const fn of(files: [OwnedFd; 4]) -> Self {
         Self {
             files,
@@ -94,11 +95,11 @@ impl Outfit {
 
 /// Starts the leader of a new process group. The kernel kills this leader (SIGKILL) when the calling *thread* ends.
 ///
-/// Of `command`, only the words, the variables and the directory count. If it has the variable `LISTEN_FDS`, it gets `LISTEN_PID`, too.
-/// If it has `ZHIT_SLOTS`, it may open enough files for them.
+/// Only the program, arguments, environment and directory of `command` are used. If it sets `LISTEN_FDS`, `LISTEN_PID` is
+/// added. If it sets `ZHIT_SLOTS`, the limit on open files is raised to suit that many slots.
 ///
 /// # Errors
-/// Why the program has not started; `ESRCH` if the parent process has ended meanwhile.
+/// Why the program did not start; `ESRCH` if the parent process exited in the meantime.
 pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Confinement>) -> io::Result<Pid> {
     reserve_control_number();
     let (parent, file_limit) = (getpid(), original_limit());
@@ -182,11 +183,11 @@ pub fn in_own_session(command: &mut Command) {
     }
 }
 
-/// Makes the process of `command` continue the work of this one. It inherits `listener` like a socket of a service manager,
-/// and its standard files. It first writes its number to stdin, which must be a socket: four bytes, in native order.
+/// Makes the process of `command` take over from this one. It inherits the standard streams, and receives `listener` as if
+/// from a service manager. It first writes its pid to stdin, which must be a socket, as four bytes in native order.
 ///
-/// The process becomes a child of the service manager, or of process 1, which learns when it ends. The child that
-/// `command` returns exits at once. Call this after all other changes of `command`.
+/// The process becomes a child of the service manager or of PID 1, which is notified when it exits. The child that
+/// `command` returns exits immediately. Call this after all other changes to `command`.
 ///
 /// # Errors
 /// If a word of the command contains a zero byte.
@@ -222,12 +223,11 @@ pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Res
 fn write_group(group_record: &Words) {
     let Some(stat) = Stat::own() else { return };
     group_record.store(1, stat.start_ticks);
-    // The process leads its group, so both have the same number. Do not take it from /proc, which may belong to another
-    // container.
+    // The process leads its group, so the group id is its pid. Do not read it from /proc, which may belong to another container.
     group_record.store(0, getpid().as_raw_pid().unsigned_abs().into());
 }
 
-/// Runs in the child: the kernel will send it this signal when the thread that has started it ends.
+/// Runs in the child: asks the kernel to send it this signal when the thread that started it exits.
 fn tie(parent: Pid, signal: Signal) -> io::Result<()> {
     set_parent_process_death_signal(Some(signal))?;
     // If the parent ended before the call above, the kernel sends no signal.
@@ -235,10 +235,10 @@ fn tie(parent: Pid, signal: Signal) -> io::Result<()> {
     if is_orphan { Err(Errno::SRCH.into()) } else { Ok(()) }
 }
 
-/// Runs in the child: gives the program the limit of open files that zhit had at its start.
+/// Runs in the child: restores the limit on open files that zhit started with.
 fn restore_file_limit(original: Option<Rlimit>) {
     if let Some(original) = original {
-        // The system always allows to lower a soft limit.
+        // Lowering a soft limit is always allowed.
         let _ = setrlimit(Resource::Nofile, original);
     }
 }
@@ -313,8 +313,8 @@ pub fn inherited_sockets() -> Vec<InheritedSocket> {
     sockets
 }
 
-/// Keeps descriptor 3 of this process in use forever. Otherwise the pipe for a failed exec could get
-/// this number, and the child would replace it by the control pipe.
+/// Keeps descriptor 3 permanently in use. Otherwise the pipe that reports a failed exec could be given this number, and the
+/// child would overwrite it with the control pipe.
 fn reserve_control_number() {
     static RESERVED: Once = Once::new();
     RESERVED.call_once(|| {
@@ -328,8 +328,8 @@ fn reserve_control_number() {
     });
 }
 
-/// Marks all files from this number on as close-on-exec. zhit opens its own files in this way. This is for files that a
-/// parent process has left open, and for libraries. Otherwise a daemon of a handler could keep a lock forever.
+/// Marks all descriptors from `first` upwards as close-on-exec. zhit already opens its own files that way, so this is for
+/// those left open by a parent process or a library. Otherwise a daemon started by a handler could hold a lock forever.
 fn keep_no_files_from(first: RawFd) {
     // SAFETY: close_range(2) takes three numbers and touches no memory. With CLOEXEC it does not close anything yet, so
     // the pipe for a failed exec stays open. Kernels before 5.11 refuse this flag, and then nothing

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use nix::libc;
 
-/// The time since the peer accepted the connection or last sent data. `None`: this is not a TCP socket, or the system
-/// does not tell. The call changes nothing, so the descriptor may belong to another thread, which may have closed it.
+/// The time since the peer accepted the connection or last sent data; `None` if this is not a TCP socket or the system does
+/// not report it. The call changes nothing, so the descriptor may belong to another thread, which may even have closed it.
 pub fn silence_of(socket: RawFd) -> Option<Duration> {
     let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
     // SAFETY: the struct consists of integers, for which zero is valid.

@@ -1,4 +1,4 @@
-//! Removes a directory that a program has filled. It may be very deep, lack permissions, and have links to anywhere.
+//! Removes a directory that a program has filled. It may be very deep, lack permissions, and contain links to anywhere.
 
 use std::ffi::CString;
 use std::fs::{self, Permissions};
@@ -10,13 +10,13 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
-/// Each level needs a descriptor and some stack. Deeper directories move to the top.
+/// Each level needs a descriptor and some stack, so deeper directories are moved to the top.
 const DEPTH_MAX: usize = 32;
 
-/// Removes a directory with all its content, if it exists. Follows no link: if `path` is a link, this removes only the link.
+/// Removes a directory and its contents, if it exists. Never follows symlinks: if `path` is one, only the link is removed.
 ///
 /// # Errors
-/// The first error of the system.
+/// The first system error.
 pub fn remove_tree(path: &Path) -> io::Result<()> {
     let remove = || {
         if path.is_symlink() {
@@ -29,7 +29,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
     ignore_missing(remove()).map(drop)
 }
 
-/// Returns whether a directory has moved to the `top`.
+/// Empties `dir`, and returns whether any directory was moved to `top`.
 fn empty(dir: &OwnedFd, top: &OwnedFd, depth: usize) -> io::Result<bool> {
     let mut has_moved = false;
     for entry in Dir::read_from(dir)? {

@@ -1,5 +1,5 @@
-//! Files that the user names: paths that come from the environment, and reading with a limit. A wrong name can lead to a huge file, or to a
-//! device without an end.
+//! Files that the user names: resolves paths from the environment, and reads with a size limit, because a wrong name can
+//! lead to a huge file or an endless device.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
@@ -27,8 +27,8 @@ pub fn config_places(name: &str) -> Vec<PathBuf> {
     own.into_iter().chain([etc.join(name)]).collect()
 }
 
-/// The path that the user means. Files with variables for services and containers are not read by a shell. So a path from
-/// there can still have its quotes, a carriage return, or `~` for the home directory.
+/// The path that the user meant. Environment files for services and containers are not read by a shell, so a path from one
+/// may still contain quotes, a carriage return, or `~` for the home directory.
 pub fn typed_path(typed: OsString) -> PathBuf {
     let path = PathBuf::from(typed);
     let Some(typed) = path.to_str().filter(|_| path.symlink_metadata().is_err()) else {
@@ -41,7 +41,7 @@ pub fn typed_path(typed: OsString) -> PathBuf {
     }
 }
 
-/// The path of a program that exists: as it is written, or on PATH, where execvp(3) looks for it.
+/// Finds an existing program, either at the given path or on PATH, as execvp(3) does.
 pub fn path_of(program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(PathBuf::from(program)).filter(|path| path.exists());
@@ -57,8 +57,9 @@ pub fn path_of(program: &OsStr) -> Option<PathBuf> {
     files().find(may_run).or_else(|| files().next())
 }
 
-/// The working directory by the name that the user gave it, or else `.`. If the name has a symbolic link to the latest release, each server
-/// starts in the release to which the link leads then. Call this early, because it compares the name with the directory only once.
+/// The working directory as the user named it, or else `.`. If that path contains a symlink to the latest release, each
+/// server starts in whichever release the link points to at the time. Call this early, because it compares the name with
+/// the directory only once.
 pub fn start_dir() -> &'static Path {
     static DIR: OnceLock<Option<PathBuf>> = OnceLock::new();
     let find = || {
@@ -70,10 +71,10 @@ pub fn start_dir() -> &'static Path {
     DIR.get_or_init(find).as_deref().unwrap_or(Path::new("."))
 }
 
-/// The content of a file or pipe. `what`: the kind of file that is expected, for the error.
+/// Reads a file or pipe. `what` describes the expected kind of file, for the error message.
 ///
 /// # Errors
-/// If it cannot be read, or has more than `mib_max` MiB.
+/// If it cannot be read, or is larger than `mib_max` MiB.
 pub fn read_limited(path: &Path, mib_max: usize, what: &str) -> io::Result<Vec<u8>> {
     let (mut bytes, bytes_max) = (Vec::new(), mib_max * 1024 * 1024);
     File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;

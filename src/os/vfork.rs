@@ -1,6 +1,6 @@
-//! Starts a program without a copy of this process's memory, as `posix_spawn(3)` does, but with own steps before the exec.
+//! Starts a program without copying this process's memory, like `posix_spawn(3)`, but with custom steps before the exec.
 //!
-//! After fork(2), each thread of the worker would fault on each page that it writes. That costs more than the life of a small program.
+//! After fork(2), every thread of the worker would fault on each page that it writes, which costs more than a small program's whole run.
 
 #![allow(unsafe_code, reason = "no safe function runs code between vfork and exec")]
 
@@ -19,20 +19,20 @@ use super::signals;
 /// The stack of the child. It needs a few KiB, and twice the longest path.
 const STACK_BYTES: usize = 96 * 1024;
 
-/// The exit code of a child whose program has not started.
+/// The exit code of a child whose program failed to start.
 const NOT_STARTED: c_int = 127;
 
 struct Child<'a> {
     image: Image,
     prepare: &'a dyn Fn() -> io::Result<()>,
-    /// Gets the number of an error. Shared memory would not do, because QEMU makes a real fork.
+    /// Carries the error number to the parent. Shared memory would not work, because QEMU performs a real fork.
     failure: PipeWriter,
 }
 
 /// Starts a child, which calls `prepare` and then runs `image`. The program blocks no signal, and SIGPIPE has its default effect.
 ///
 /// # Safety
-/// `prepare` shares the memory of this process, whose other threads go on. It must not allocate, lock or panic.
+/// `prepare` shares this process's memory while the other threads keep running. It must not allocate, lock or panic.
 pub(super) unsafe fn start(image: Image, prepare: &dyn Fn() -> io::Result<()>) -> io::Result<Pid> {
     let (mut failures, failure) = io::pipe()?;
     // The size of this type is the alignment of a stack.

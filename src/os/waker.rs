@@ -27,13 +27,13 @@ impl Waker {
         fd.map(|fd| Self(Arc::new(fd))).map_err(|errno| NoEventfd(errno.into()))
     }
 
-    /// Ends the current wait of the other thread, or the next one. Never blocks.
+    /// Interrupts the other thread's current or next wait. Never blocks.
     pub fn wake(&self) {
         // This fails only if the counter is full, and then the waker is awake already.
         let _ = rustix::io::write(&self.0, &1u64.to_ne_bytes());
     }
 
-    /// Waits until it is awake, and resets it. This is for threads that wait for nothing else.
+    /// Blocks until the waker is woken, then resets it. This is for threads that wait for nothing else.
     pub fn wait(&self) {
         // After an interruption, the caller checks its condition and waits again.
         let _ = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], None);
@@ -42,7 +42,7 @@ impl Waker {
 
     /// Resets the waker. Never blocks.
     pub fn drain(&self) {
-        // This fails if there was no call of `wake`, which is fine.
+        // This fails if `wake` was not called, which is fine.
         let _ = rustix::io::read(&self.0, &mut [0u8; 8]);
     }
 }

@@ -1,5 +1,5 @@
-//! Notices changes of files and directories. It compares their metadata at each call, so a change is seen as soon as it is made, on
-//! each kind of file system.
+//! Detects changes to files and directories. It compares their metadata on every call, so it sees a change as soon as it is
+//! made, on any kind of file system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
@@ -9,34 +9,34 @@ use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
-/// Most files and directories to watch. Each page waits for a look at all of them, which takes some microseconds for each.
+/// The maximum number of files and directories to watch. Every caller waits for a scan of them all, at a few microseconds each.
 pub const WATCHED_FILES_MAX: usize = 10_000;
 
-/// Directories in which tools keep what they make or download.
+/// Directories in which tools store generated or downloaded files.
 const IGNORED_NAMES: [&str; 3] = ["__pycache__", "node_modules", VIM_PROBE];
 
 /// Vim creates this file to test whether it may write to a directory.
 const VIM_PROBE: &str = "4913";
 
-/// Ends of the names of backups, swap files, logs and crash reports.
+/// Suffixes of backups, swap files, logs and crash reports.
 const IGNORED_ENDS: [&str; 8] = ["~", "#", ".swp", ".swx", ".tmp", ".pyc", ".log", ".zhit.txt"];
 
 /// Device and inode.
 type FileId = (u64, u64);
 
-/// What differs after a write, a rename over the file, or chmod: its id, size and ctime.
+/// A file's id, size and ctime. The stamp changes after a write, a chmod, or a rename over the file.
 type Stamp = (FileId, u64, i64, i64);
 
-/// A change since the last look.
+/// A change since the last scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// One of the files that are new, changed or removed.
     pub path: PathBuf,
-    /// Whether one of the named paths is missing now, as while a linker replaces a program.
+    /// Whether one of the named paths is currently missing, for example while a linker replaces a program.
     pub is_incomplete: bool,
 }
 
-/// Some paths, and their files at the last look.
+/// The watched paths, and the state of their files at the last scan.
 #[derive(Debug)]
 pub struct WatchedFiles {
     paths: Vec<PathBuf>,
@@ -45,15 +45,15 @@ pub struct WatchedFiles {
     /// The files of stdout and stderr.
     streams: Vec<FileId>,
     stamps: BTreeMap<PathBuf, Stamp>,
-    /// Whether the last look has reached the limit.
+    /// Whether the last scan reached the limit.
     is_crowded: bool,
 }
 
 impl WatchedFiles {
-    /// Takes the first look. In directories, `outputs` are ignored, or else the log of a change would be the next change.
+    /// Performs the first scan. `outputs` are ignored within directories, because logging a change would otherwise cause the next one.
     ///
     /// # Errors
-    /// For people: there are more than [`WATCHED_FILES_MAX`] files.
+    /// A message for the user if there are more than [`WATCHED_FILES_MAX`] files.
     pub fn new(paths: Vec<PathBuf>, outputs: Vec<PathBuf>) -> Result<Self, String> {
         let streams = [std::io::stdout().as_fd(), std::io::stderr().as_fd()].map(|fd| fd.try_clone_to_owned());
         let streams = streams.into_iter().flatten().flat_map(|fd| File::from(fd).metadata());
@@ -72,7 +72,7 @@ impl WatchedFiles {
         Ok(files)
     }
 
-    /// Looks at all files; `None`: they are as at the last look.
+    /// Scans all files; returns `None` if nothing has changed since the last scan.
     pub fn take_change(&mut self) -> Option<Change> {
         let (now, crowded) = self.look();
         if let Some(dir) = crowded.filter(|_| !self.is_crowded) {
@@ -91,10 +91,10 @@ impl WatchedFiles {
         })
     }
 
-    /// The files now, and the named directory in which the limit was reached.
+    /// Returns the current stamps, and the named directory in which the limit was reached, if any.
     fn look(&self) -> (BTreeMap<PathBuf, Stamp>, Option<&Path>) {
         let outputs = self.outputs.iter().flat_map(fs::metadata).map(|found| id_of(&found));
-        // It also gets the directories that were read, because links can form a circle.
+        // Visited directories are added to this set too, because symlinks can form a cycle.
         let mut skipped: BTreeSet<FileId> = outputs.chain(self.streams.iter().copied()).collect();
         let (mut stamps, mut room, mut crowded) = (BTreeMap::new(), WATCHED_FILES_MAX, None);
         for named in &self.paths {

@@ -22,13 +22,13 @@ use crate::os::{clock, typed_path};
 /// The longest name of a socket in the directory; see [`RuntimeDir::slot_socket`].
 const SOCKET_NAME_LONGEST: &str = "members/w99999.99999";
 
-/// Longest path of the directory. It leaves room for a slash and the longest name.
+/// The maximum length of the directory's path. It leaves room for a slash and the longest name.
 pub(super) const DIR_BYTES_MAX: usize = SOCKET_PATH_BYTES_MAX - 1 - SOCKET_NAME_LONGEST.len();
 
 /// Name of the broker's socket.
 pub(super) const BROKER_SOCKET: &str = "broker.sock";
 
-/// How often to try if other processes create and remove the directory at the same time.
+/// How many attempts to make while other processes are creating and removing the directory.
 const TRIES: u32 = 8;
 
 /// How long to wait for a program that cleans up old files in the directory.
@@ -36,7 +36,7 @@ const CLEANER_WAIT: Duration = Duration::from_secs(1);
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Types of file systems in memory (statfs(2)).
+/// Magic numbers of in-memory file systems (statfs(2)).
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 const RAMFS_MAGIC: u64 = 0x8584_58f6;
 
@@ -63,8 +63,8 @@ impl RuntimePath {
             }
         }
         let base = match base {
-            // A slash at the end would follow a symbolic link, so remove it. The path must be absolute, because other
-            // processes use it, too.
+            // Remove any trailing slash, which would cause a symlink to be followed. The path must be absolute, because
+            // other processes use it too.
             Some(base) => std::path::absolute(base.components().collect::<PathBuf>())
                 .map_err(RuntimeError::io("find the absolute path of", base))?,
             None => PathBuf::from(format!("/tmp/zhit-{}", geteuid().as_raw())),
@@ -96,7 +96,7 @@ impl RuntimePath {
         self.0.join(BROKER_SOCKET)
     }
 
-    /// The path without cluster and host, as `$ZHIT_RUNTIME_DIR` has it.
+    /// The path without cluster and host, in the form of `$ZHIT_RUNTIME_DIR`.
     pub(super) fn base(&self) -> &Path {
         self.0.ancestors().nth(2).unwrap_or(&self.0)
     }
@@ -210,7 +210,7 @@ impl RuntimeDir {
         self.place.path()
     }
 
-    /// The path without cluster and host, as `$ZHIT_RUNTIME_DIR` has it.
+    /// The path without cluster and host, in the form of `$ZHIT_RUNTIME_DIR`.
     pub fn base(&self) -> &Path {
         self.place.base()
     }
@@ -231,15 +231,15 @@ impl RuntimeDir {
         self.path().join(format!("members/{}.{}", slot.worker, slot.number))
     }
 
-    /// A part of the id of this boot of the machine. Some containers have ids of their own. If `/proc` hides the id
-    /// (`ProcSubset=pid`), this is 0, and the directory must be in memory.
+    /// Part of the machine's boot id. Some containers have their own ids. If `/proc` hides the id (`ProcSubset=pid`), this
+    /// is 0, and the directory must be on an in-memory file system.
     pub fn boot(&self) -> Result<u64, RuntimeError> {
         let unknown = || RuntimeError::NoBootId(self.path().to_owned());
         let zero = || self.is_in_memory().then_some(0);
         BOOT.map(|id| id as u64).or_else(zero).ok_or_else(unknown)
     }
 
-    /// Whether a reboot empties the directory. So all its files are from this boot.
+    /// Whether a reboot empties the directory, which means that all its files date from this boot.
     pub(super) fn is_in_memory(&self) -> bool {
         let system = fstatfs(&self.dir).map(|system| u64::try_from(system.f_type));
         matches!(system, Ok(Ok(TMPFS_MAGIC | RAMFS_MAGIC)))
@@ -252,8 +252,8 @@ impl AsFd for RuntimeDir {
     }
 }
 
-/// Opens one level of the directory. It must be a directory of this user, no symbolic link, and not writable for
-/// others. `None`: it does not exist, and `create` is false. `path` is the whole path, for messages.
+/// Opens one level of the directory. It must be a real directory (not a symlink) that belongs to this user and is not
+/// writable by others. Returns `None` if it does not exist and `create` is false. `path` is the full path, for messages.
 pub(super) fn open_level(
     parent: BorrowedFd<'_>,
     name: &OsStr,
@@ -271,7 +271,7 @@ pub(super) fn open_level(
     let found = match &opened {
         Ok(dir) => fstat(dir),
         Err(Errno::NOENT) => return Ok(None),
-        // Find out what it is. That explains more than the error of the system.
+        // Find out what kind of file it is, which explains more than the system error does.
         Err(_) => statat(parent, name, AtFlags::SYMLINK_NOFOLLOW),
     };
     let found = found.map_err(RuntimeError::io("read the metadata of", path))?;

@@ -1,6 +1,6 @@
 //! The file that marks a host as drained. It outlives brokers, but not a reboot. Only the broker may write it.
 //!
-//! The first line has the id of the boot, and the rest names the operator.
+//! The first line contains the boot id, and the rest names the operator.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -16,7 +16,7 @@ const FILE: &str = "drained";
 /// Room for the operator's name, and for the first line.
 const BYTES_MAX: u64 = 2 * NOTE_BYTES_MAX as u64;
 
-/// The drain of this host; `None`: it was not drained since the last boot.
+/// This host's drain; `None` if it has not been drained since the last boot.
 pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
     let mut bytes = Vec::new();
     let read = files::open(dir, FILE, OFlags::RDONLY).and_then(|file| {
@@ -28,7 +28,7 @@ pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
     let Some((boot, by)) = text.split_once('\n') else {
         return Ok(None);
     };
-    // In memory, the ids do not matter. They differ if only one of two brokers could read the id.
+    // On an in-memory file system, boot ids are irrelevant. They differ if only one of two brokers could read the id.
     let is_current = dir.is_in_memory() || boot == format!("{:x}", dir.boot()?);
     Ok(is_current.then(|| stored_drain(by)))
 }
@@ -40,7 +40,7 @@ fn stored_drain(by: &str) -> Drain {
     }
 }
 
-/// Stores that this operator has drained the host; `None` stores the end of the drain.
+/// Records that the operator `by` drained the host; `None` clears the drain.
 pub fn store_drain(dir: &RuntimeDir, by: Option<&str>) -> Result<(), RuntimeError> {
     let path = dir.path().join(FILE);
     let file = dir.open_path().join(FILE);

@@ -28,8 +28,7 @@ pub(super) fn open(dir: impl AsFd, name: &str, flags: OFlags) -> io::Result<Opti
     is_file.then_some(Some(file)).ok_or_else(not_a_file)
 }
 
-/// Creates a file that is complete when it gets its name: `fill` writes it before that. If the name exists already,
-/// that file stays.
+/// Creates a file atomically: `fill` writes it before it is linked under its name. If the name already exists, that file is kept.
 pub(super) fn create<T>(dir: impl AsFd, name: &str, fill: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
     let hidden = format!(".{:016x}", getrandom::u64()?);
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
@@ -43,7 +42,7 @@ pub(super) fn create<T>(dir: impl AsFd, name: &str, fill: impl FnOnce(&File) -> 
     made
 }
 
-/// A file at its path. Another process may remove it, or put another file there.
+/// A particular file and its path. Another process may remove the file or replace it.
 #[derive(Clone, Debug)]
 pub struct PlacedFile {
     path: PathBuf,
@@ -62,7 +61,7 @@ impl PlacedFile {
         Self { path, id }
     }
 
-    /// Numbers of its device and of the file.
+    /// The device and inode numbers.
     pub const fn id(&self) -> (u64, u64) {
         self.id
     }
@@ -72,7 +71,7 @@ impl PlacedFile {
         &self.path
     }
 
-    /// Whether the path still leads to this file. If that cannot be found out, the answer is yes.
+    /// Whether the path still leads to this file. Returns `true` if that cannot be determined.
     pub fn is_in_place(&self) -> bool {
         match self.path.symlink_metadata() {
             Ok(found) => id(&found) == self.id,
@@ -93,7 +92,7 @@ fn id(found: &Metadata) -> (u64, u64) {
     (found.dev(), found.ino())
 }
 
-/// A directory of this process. Others see by its lock that it is in use. Dropping it removes the directory and its files.
+/// A directory owned by this process, whose lock shows others that it is in use. Dropping it removes the directory and its files.
 #[derive(Debug)]
 pub(super) struct LockedDir {
     path: PathBuf,
@@ -102,8 +101,8 @@ pub(super) struct LockedDir {
 }
 
 impl LockedDir {
-    /// Creates a directory. `lock` locks it, and returns whether it could. `None`: the name is taken, or another process
-    /// has removed the directory before it was locked.
+    /// Creates a directory. `lock` locks it and returns whether that succeeded. Returns `None` if the name is taken, or
+    /// another process removed the directory before it was locked.
     pub(super) fn make(path: PathBuf, lock: fn(&File) -> bool) -> io::Result<Option<Self>> {
         match DirBuilder::new().mode(0o700).create(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(None),

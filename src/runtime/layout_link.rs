@@ -11,7 +11,7 @@ const LINK: &str = "layout";
 /// Creates the link to this file, or removes the link. Only the broker may call this.
 pub fn link_layout(dir: &RuntimeDir, file: Option<&Path>) {
     let link = dir.path().join(LINK);
-    // If either step fails, the advice of other commands only lacks the path.
+    // If either step fails, other commands merely omit the path from their advice.
     let _ = fs::remove_file(&link);
     if let Some(file) = file {
         let _ = symlink(file, link);

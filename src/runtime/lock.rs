@@ -1,8 +1,8 @@
-//! The lock file of a host. It shows which process is the broker, which one starts a broker, and which workers run.
+//! A host's lock file. It shows which process is the broker, which one is starting a broker, and which workers are running.
 //!
-//! Each role has a byte of the file, and its process locks that byte. The kernel tells others the number of this
-//! process, and releases its locks when it ends. But it also releases them when the process closes *any* descriptor of
-//! the file (rule L1). So each process opens the file once, through this module, and never closes it.
+//! Each role corresponds to a byte of the file, which its process locks. The kernel reports that process's pid to others,
+//! and releases its locks when it exits. However, it also releases them when the process closes *any* descriptor for the
+//! file (rule L1), so each process opens the file once, through this module, and never closes it.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -25,8 +25,8 @@ const LOCK: &str = "host.lock";
 /// Highest number of a worker. The longest socket path has room for five digits (`dir.rs`).
 pub(super) const WORKERS_MAX: u32 = 65_535;
 
-/// Most processes that may start a broker at the same time. There is more than one only if the others were stopped
-/// (rule L4).
+/// The maximum number of processes that may start a broker at the same time. There is more than one only if the others were
+/// stopped (rule L4).
 const STARTERS_MAX: u32 = 15;
 
 /// Byte 16 would be worker 0. Workers are numbered from 1.
@@ -131,9 +131,9 @@ impl HostLock {
         }
     }
 
-    /// Locks a starter's byte, so that this process may start a broker (rule L3). If there has been no broker for some
-    /// seconds, the process with the first byte may have been stopped. So each second makes one more byte available
-    /// (rule L4).
+    /// Locks a starter byte, which allows this process to start a broker (rule L3). If there has been no broker for a few
+    /// seconds, the process that holds the first byte may have been stopped, so one more byte becomes available every
+    /// second (rule L4).
     pub fn try_starter_byte(self, seconds_without: u64) -> Result<Option<RoleLock>, RuntimeError> {
         let available = u32::try_from(seconds_without).unwrap_or(u32::MAX).saturating_add(1);
         for byte in 1..=available.min(STARTERS_MAX) {
@@ -144,7 +144,7 @@ impl HostLock {
         Ok(None)
     }
 
-    /// Whether another process starts a broker, or is about to become the broker.
+    /// Whether another process is starting a broker, or is about to become the broker.
     pub fn has_starter(self) -> Result<bool, RuntimeError> {
         Ok(self.lock_in(1, STARTERS_MAX)?.is_some())
     }
@@ -154,8 +154,7 @@ impl HostLock {
         Ok(!self.own_bytes().is_empty() || self.lock_in(0, Role::worker(WorkerId(WORKERS_MAX)).0)?.is_some())
     }
 
-    /// The process that has this role. It is 0 if the process runs in another container, where its number means nothing
-    /// here.
+    /// The pid of the process that holds this role; 0 if it runs in another container, whose pids are not valid here.
     pub fn process_with(self, role: Role) -> Result<Option<u32>, RuntimeError> {
         if self.own_bytes().contains(&role.0) {
             return Ok(Some(std::process::id()));
@@ -163,7 +162,7 @@ impl HostLock {
         Ok(self.lock_in(role.0, role.0)?.map(|(_, pid)| pid))
     }
 
-    /// All running workers, with the numbers of their processes.
+    /// All running workers and their pids.
     pub fn workers(self) -> Result<Vec<(WorkerId, u32)>, RuntimeError> {
         let first = Role::worker(WorkerId(1)).0;
         let own_bytes = self.own_bytes();
@@ -171,7 +170,7 @@ impl HostLock {
             .range(first..)
             .map(|byte| (*byte, std::process::id()))
             .collect();
-        // The kernel reports one lock of a range. So this asks again about the bytes before and after that lock.
+        // The kernel reports only one lock per range, so query again on either side of each lock found.
         let mut ranges = vec![(first, Role::worker(WorkerId(WORKERS_MAX)).0)];
         while let Some((from, to)) = ranges.pop() {
             if from <= to
@@ -186,7 +185,7 @@ impl HostLock {
         Ok(found.into_iter().map(worker).collect())
     }
 
-    /// A byte of this range that another process has locked, and the number of that process.
+    /// A byte in this range that another process has locked, and that process's pid.
     fn lock_in(self, first: u32, last: u32) -> Result<Option<(u32, u32)>, RuntimeError> {
         let mut lock = range(libc::F_WRLCK, first, last);
         fcntl(&self.0.file, FcntlArg::F_GETLK(&mut lock))
@@ -220,7 +219,7 @@ pub(super) fn range(kind: i32, first: u32, last: u32) -> libc::flock {
     }
 }
 
-/// Whether this host has a broker, or a process that may start one. If not, it is useless to wait for its broker.
+/// Whether this host has a broker, or a process that may start one. If not, there is no point in waiting for its broker.
 pub fn expects_broker(place: &RuntimePath) -> Result<bool, RuntimeError> {
     if place.socket_for_member().is_some() {
         // This process cannot see the locks, so there may be one.
@@ -239,7 +238,7 @@ pub fn has_workers(place: &RuntimePath) -> Result<bool, RuntimeError> {
     Ok(workers.is_some_and(|workers| !workers.is_empty()))
 }
 
-/// Whether a process listens at this socket. A killed process leaves the file.
+/// Whether a process is listening on this socket. A killed process leaves the file behind.
 fn is_served(socket: &Path) -> bool {
     // If the process does not accept connections, connecting would wait for it.
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
@@ -250,7 +249,8 @@ fn is_served(socket: &Path) -> bool {
     !matches!(tried, Err(rustix::io::Errno::CONNREFUSED | rustix::io::Errno::NOENT))
 }
 
-/// The process of this host's broker; 0 if it runs in another container, or this process may not see it. `None`: there is no broker.
+/// The pid of this host's broker, or `None` if there is none. The pid is 0 if the broker runs in another container or is
+/// hidden from this process.
 pub fn broker_of(place: &RuntimePath) -> Result<Option<u32>, RuntimeError> {
     if let Some(socket) = place.socket_for_member() {
         return Ok(is_served(&socket).then_some(0));

@@ -14,7 +14,7 @@ const LOG: &str = "broker.log";
 /// The previous log file.
 const OLD_LOG: &str = "broker.log.1";
 
-/// Most bytes in each of the two files.
+/// The maximum size of each of the two files.
 const LOG_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Writes whole lines to the log. Other processes may write to the same file.
@@ -22,7 +22,7 @@ const LOG_BYTES_MAX: u64 = 1024 * 1024;
 pub struct HostLog {
     dir: RuntimeDir,
     file: File,
-    /// Whether `file` has the warning that the next file cannot be opened.
+    /// Set once the warning that the next file cannot be opened has been written to `file`.
     has_warned: bool,
 }
 

@@ -17,7 +17,7 @@ use super::state::{WorkerFile, WorkerInfo, worker_name, worker_of};
 use crate::os::Life;
 use crate::os::clock::pause;
 
-/// How often to read or create files that another process changes at the same time.
+/// How many attempts to make on files that another process is changing at the same time.
 const TRIES: u32 = 5;
 
 /// The entry of this process as a worker. Dropping it removes the entry.
@@ -26,15 +26,15 @@ pub struct Presence {
     member: Member,
     lock: HostLock,
     file: WorkerFile,
-    /// Its lock shows that this worker lives, even if the state file is missing.
+    /// Its lock shows that this worker is alive, even if the state file is missing.
     scratch: LockedDir,
-    // This is dropped last, so another worker gets the number only when the files are gone.
+    // Dropped last, so that another worker can take the number only after the files are gone.
     #[expect(dead_code, reason = "other processes see the lock")]
     role: RoleLock,
 }
 
 impl Presence {
-    /// Enters the host with the lowest free number.
+    /// Registers this process as a worker, with the lowest free number.
     pub fn enter(dir: &RuntimeDir, info: &WorkerInfo) -> Result<Self, RuntimeError> {
         let lock = HostLock::open(dir)?;
         for number in 1..=WORKERS_MAX {
@@ -46,7 +46,7 @@ impl Presence {
             // Zero means "no incarnation" elsewhere.
             let member = Member::new(id, Incarnation(random.max(1)));
             let path = dir.path().join("scratch").join(worker_name(member));
-            // A broker may remove the new directory as left by a dead worker. Then try again.
+            // A broker may mistake the new directory for a dead worker's and remove it. If so, try again.
             let make = |_| LockedDir::make(path.clone(), |dir| dir.lock().is_ok()).transpose();
             let scratch = (0..TRIES).find_map(make);
             let scratch = scratch.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()));
@@ -76,7 +76,7 @@ impl Presence {
         self.scratch.path()
     }
 
-    /// Whether other processes see this worker. If not, its files were removed, and it must enter again (rule L22).
+    /// Whether other processes can see this worker. If not, its files were removed and it must register again (rule L22).
     pub fn is_in_place(&self) -> bool {
         self.lock.is_in_place() && self.file.is_in_place()
     }
@@ -136,11 +136,11 @@ impl Workers {
     }
 }
 
-/// Whether a worker lives. Its locks tell this, also if it runs in another container.
+/// Whether a worker is alive. Its locks show this even if it runs in another container.
 ///
-/// A free byte of the lock file does not mean that the worker has ended: another program may have removed the file, and
-/// then the byte is locked in the removed one. So the lock of the worker's own directory counts more. If that
-/// was removed, too, the process itself decides.
+/// A free byte in the lock file does not prove that the worker has exited: another program may have removed the file,
+/// leaving the lock on the removed one. The lock on the worker's own directory therefore takes precedence. If that
+/// directory was removed too, this checks the process itself.
 pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
     let error = match File::open(scratch_of(dir, member)) {
         Ok(scratch) => {
@@ -160,7 +160,7 @@ pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
         // A worker removes its directory when it exits.
         _ if WorkerFile::has_left(dir, member) => Life::Ended,
         Err(error) => Life::Unknown(error.to_string()),
-        // A worker with this number lives, but it may be a later one.
+        // A worker with this number is alive, but it may be a later one.
         Ok(_) => Life::Unknown(format!("its directory in scratch cannot be opened: {error}")),
     }
 }
@@ -201,8 +201,8 @@ pub fn clean_up_after(dir: &RuntimeDir, dead: &[Member]) -> Result<(), RuntimeEr
             let is_dead = |owner| dead.contains(&owner) && life_of_worker(dir, owner) == Life::Ended;
             let is_theirs = |owner| room == "scratch" && is_dead(owner);
             let id = socket_of(&name).filter(|id| dead.iter().any(|member| member.worker == *id));
-            // Another worker may have the number by now. Then the sockets are in use. Otherwise, hold the number until
-            // the socket is removed, so that no worker takes it meanwhile.
+            // Another worker may have taken the number by now, in which case the sockets are in use. Otherwise, hold the
+            // number until the socket is removed, so that no worker takes it in the meantime.
             let number = lock.zip(id).map(|(lock, id)| lock.try_take(Role::worker(id)));
             let held_number = number.transpose()?.flatten();
             if held_number.is_some() || worker_of(&name).is_some_and(is_theirs) {
@@ -213,7 +213,7 @@ pub fn clean_up_after(dir: &RuntimeDir, dead: &[Member]) -> Result<(), RuntimeEr
     Ok(())
 }
 
-/// Removes a file or directory. `shown`: its path for messages.
+/// Removes a file or directory. `shown` is its path in messages.
 fn remove(path: &Path, shown: &Path) {
     let removed = fs::remove_file(path).or_else(|_| crate::os::remove_tree(path));
     if let Err(error) = removed

@@ -1,6 +1,6 @@
-//! Finds the hosts whose processes run on this machine, from the kernel's list of Unix sockets. The list has the sockets
-//! of all users, wherever their runtime directories are. Sockets of other network namespaces, such as those of most
-//! containers, are not in it.
+//! Uses the kernel's list of Unix sockets to find the hosts whose processes run on this machine. The list includes the
+//! sockets of all users, wherever their runtime directories are, but not those in other network namespaces, such as most
+//! containers.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,7 +17,7 @@ use super::services::how_to_join;
 use super::{TemporaryBase, layout_of_broker};
 use crate::term::shell;
 
-/// The list. Each line ends with the path, and no other column has a slash.
+/// The kernel's list of Unix sockets. Each line ends with the path, and no other column contains a slash.
 const SOCKETS: &str = "/proc/net/unix";
 
 /// Advice for a host without a broker.
@@ -35,13 +35,13 @@ impl fmt::Display for StartWorker {
     }
 }
 
-/// Most other hosts that a message names.
+/// The maximum number of other hosts to name in a message.
 const SHOWN_MAX: usize = 3;
 
-/// A host whose broker or workers run.
+/// A host whose broker or workers are running.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Running {
-    /// As `$ZHIT_RUNTIME_DIR` has it.
+    /// In the form of `$ZHIT_RUNTIME_DIR`.
     base: PathBuf,
     cluster: String,
     host: String,
@@ -83,8 +83,8 @@ impl Running {
         Ok(Self::all_in(&String::from_utf8_lossy(&list)))
     }
 
-    /// Finds a path at which this process can use the directory. Services with `PrivateTmp=yes` and containers have other
-    /// files at the same path. `None`: the directory is here, but no broker or worker uses it.
+    /// Finds a path through which this process can use the directory. Services with `PrivateTmp=yes` and containers see
+    /// different files at the same path. Returns `None` if the directory is visible but no broker or worker uses it.
     fn with_path_here(self, socket: &Path) -> Option<(Self, Sight)> {
         let runs_in = |base: &Path| expects_broker(&RuntimePath::new(Some(base), &self.cluster, &self.host)?);
         // If the directory belongs to another user, this is an error.
@@ -105,8 +105,8 @@ impl Running {
         })
     }
 
-    /// The beginning of a command that uses this host instead of `place`, for a process of the user `us`. `owner`: the
-    /// user of the host's processes, if that is known. Without the broker's `layout`, the command would not reach other hosts.
+    /// The start of a command with which user `us` can use this host instead of `place`. `owner` is the user who runs the
+    /// host's processes, if known. Without the broker's `layout`, the command would not reach other hosts.
     fn command(&self, place: &RuntimePath, layout: Option<&Path>, owner: Option<(u32, String)>, us: u32) -> String {
         let mut words = Vec::new();
         if let Some((uid, name)) = owner
@@ -120,7 +120,7 @@ impl Running {
         }
         words.push("zhit".to_owned());
         words.extend(layout.map(|file| format!("--layout {}", shell::quote(file))));
-        // The file may have several clusters.
+        // The file may define several clusters.
         if self.cluster != place.cluster() || layout.is_some() {
             words.push(format!("--cluster {}", self.cluster));
         }
@@ -138,13 +138,13 @@ enum Sight {
     Plain,
     /// Through `/proc/PID/root` of a process that runs there.
     ThroughProcess,
-    /// No path leads there that this user may follow.
+    /// Not through any path that this user may follow.
     Hidden,
 }
 
-/// The root directories of the processes of zhit, as far as this user may see them.
+/// The root directories of the zhit processes that this user can see.
 fn roots() -> impl Iterator<Item = PathBuf> {
-    // Reading `cmdline` would wait for each process of the machine that waits for its disk.
+    // Reading `cmdline` would block on every process on the machine that is waiting for disk I/O.
     let is_zhit = |process: &Path| std::fs::read(process.join("comm")).is_ok_and(|name| name.starts_with(b"zhit"));
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes = processes.map(|process| process.path());
@@ -160,8 +160,8 @@ fn owner(base: &Path) -> Option<(u32, String)> {
     Some((uid, user.map_or_else(|| format!("#{uid}"), |user| user.name)))
 }
 
-/// For a command that has found no broker at `place`: how to use the brokers that run here with another runtime
-/// directory, user, cluster or host name. `None`: there is no other broker, or the system does not tell.
+/// For a command that found no broker at `place`, explains how to use the brokers that run here under another runtime
+/// directory, user, cluster or host name. Returns `None` if there are none, or the sockets cannot be listed.
 pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     let all = Running::all().ok()?.into_iter();
     let all = all.filter_map(|(host, socket)| host.with_path_here(&socket));
@@ -169,7 +169,7 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
         other.base != place.base() || other.cluster != place.cluster() || other.host != place.host()
     });
     let (mut usable, hidden): (Vec<_>, Vec<_>) = others.partition(|(_, sight)| *sight != Sight::Hidden);
-    // The cluster that the command was to use comes first.
+    // List the requested cluster first.
     usable.sort_by_key(|(other, _)| other.cluster != place.cluster());
     let us = geteuid().as_raw();
     let command = |(other, _): &(Running, Sight)| {

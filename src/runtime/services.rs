@@ -1,8 +1,8 @@
 //! The runtime directory of this machine's services, `/run/zhit`.
 //!
-//! Only the services' user can open the directories below it. If only its group may enter it, brokers have a
-//! second socket there for the members of the group, `/run/zhit/CLUSTER@HOST.sock`. So commands of these users find
-//! the services without a setting. The broker limits what they may do (`broker/run.rs`).
+//! Only the services' user can open the directories below it. If the directory is open to its group and to nobody else,
+//! brokers create a second socket there for the group's members, `/run/zhit/CLUSTER@HOST.sock`, so that their commands find
+//! the services without configuration. The broker limits what they may do (`broker/run.rs`).
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, IsTerminal as _};
@@ -35,14 +35,14 @@ const STARTING: &str = ".starting";
 /// How long a client waits for workers of its user that are starting.
 const START_WITHIN: Duration = Duration::from_secs(5);
 
-/// Pauses in a terminal before a client looks for workers that are starting. A person can paste several commands at once, and a
-/// worker that was started a moment earlier needs some milliseconds to lock the file.
+/// How many times a client in a terminal pauses before it looks for starting workers. A user can paste several commands
+/// together, and a worker that was started just before needs a few milliseconds to lock the file.
 const PAUSES_IN_TERMINAL: u32 = 4;
 
 /// The lock of this process.
 static START: Mutex<Option<File>> = Mutex::new(None);
 
-/// The directory, if there is one.
+/// The metadata of `base`, if it is the services' directory and exists.
 fn found(base: &Path) -> Option<Metadata> {
     let is_services = base == Path::new(BASE);
     let found = is_services.then(|| fs::symlink_metadata(base).ok()).flatten();
@@ -63,8 +63,8 @@ fn may_enter(base: &Path) -> bool {
     accessat(CWD, base, Access::EXEC_OK, AtFlags::EACCESS).is_ok()
 }
 
-/// Announces that this process is about to be a worker or a broker. So clients of its user wait for it, and do not send their
-/// requests to the services of this machine.
+/// Announces that this process is about to become a worker or a broker, so that its user's clients wait for it instead of
+/// sending their requests to this machine's services.
 pub fn announce_start() {
     if dir::chosen_base().is_some() || found(Path::new(BASE)).is_none() {
         return;
@@ -76,7 +76,7 @@ pub fn announce_start() {
     *START.lock().unwrap_or_else(PoisonError::into_inner) = file.filter(|file| fcntl(file, lock).is_ok());
 }
 
-/// Ends the announcement, because this process has its role.
+/// Withdraws the announcement, because this process now holds its role.
 pub(super) fn has_started() {
     START.lock().unwrap_or_else(PoisonError::into_inner).take();
 }
@@ -124,15 +124,14 @@ impl RuntimePath {
         Self::new(Some(base), cluster, host)
     }
 
-    /// Path and group of the broker's socket for other users; `None`: there is none here.
+    /// The path and group of the broker's socket for other users, if this directory has one.
     pub fn group_socket(&self) -> Option<(PathBuf, u32)> {
         let found = found(self.base()).filter(serves_group)?;
         let name = format!("{}@{}.sock", self.cluster(), self.host());
         Some((self.base().join(name), found.gid()))
     }
 
-    /// The broker's socket for this process, if the directory belongs to the services, and this process only to a member
-    /// of their group.
+    /// The broker's group socket, if the directory belongs to the services and this process is only a member of their group.
     pub fn socket_for_member(&self) -> Option<PathBuf> {
         let is_member = found(self.base()).is_some_and(|found| !is_ours(&found)) && may_enter(self.base());
         self.group_socket().filter(|_| is_member).map(|(path, _)| path)
@@ -149,7 +148,7 @@ impl RuntimeDir {
     }
 }
 
-/// The command that lets this process use the services in this directory. `None`: that is not what it lacks.
+/// The command that gives this process access to the services in this directory; `None` if group membership is not what it lacks.
 pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let found = found(base).filter(|found| serves_group(found) && !is_ours(found) && !may_enter(base))?;
     let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;

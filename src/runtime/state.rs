@@ -1,8 +1,8 @@
 //! State files: what other processes must know about a worker or broker that hangs or has died.
 //!
-//! A state file is an array of 64-bit numbers in native order. One process maps it into memory and writes it, and
-//! others read it. While the writer lives, readers rely on single numbers only (rule L8). The sizes of all parts come
-//! first, so files of other releases are readable: additional numbers are ignored, and missing ones are 0.
+//! A state file is an array of 64-bit numbers in native byte order. One process maps it into memory and writes it, and
+//! others read it. While the writer is alive, readers rely only on individual numbers (rule L8). The sizes of all parts
+//! come first, so files from other releases remain readable: extra numbers are ignored, and missing ones read as 0.
 
 mod broker;
 mod slots;
@@ -32,11 +32,11 @@ mod head {
     pub(super) const RECORDS: usize = 3;
     /// Id of the boot in which the file was created.
     pub(super) const BOOT: usize = 4;
-    /// Process of the writer.
+    /// The writer's pid.
     pub(super) const PID: usize = 5;
     /// Start time of that process, in clock ticks since the boot.
     pub(super) const STARTED: usize = 6;
-    /// When the writer's loop last turned, in microseconds since the boot.
+    /// When the writer's loop last ran, in microseconds since boot.
     pub(super) const TURNED: usize = 7;
 }
 
@@ -75,7 +75,7 @@ impl StateFile {
         Self::begin((0..count).map(|_| 0).collect(), shape)
     }
 
-    /// Creates a file that is complete when it gets its name (rule L7).
+    /// Creates a file atomically, so that it is complete by the time it appears under its name (rule L7).
     fn create(dir: &RuntimeDir, name: &str, shape: Shape, fill: impl FnOnce(&Self)) -> Result<Self, RuntimeError> {
         let (path, boot) = (dir.path().join(name), dir.boot()?);
         let made = files::create(dir, name, |file| {
@@ -93,8 +93,8 @@ impl StateFile {
         made.map_err(RuntimeError::io("create", path))
     }
 
-    /// Opens a file; `None`: it does not exist, has another kind, or is from an earlier boot. `is_current` decides this
-    /// for a file with another boot id, because the writer may run in a container with an id of its own.
+    /// Opens a file; `None` if it does not exist, is of another kind, or is from an earlier boot. If the boot id differs,
+    /// `is_current` decides, because the writer may run in a container with its own id.
     fn open(
         dir: &RuntimeDir,
         name: &str,
@@ -117,7 +117,7 @@ impl StateFile {
         Ok(state.map(|state| Self { place, ..state }))
     }
 
-    /// Interprets these words as a file; `None`: they have another kind, or are fewer than their header says.
+    /// Interprets these words as a file; `None` if it is of another kind, or shorter than its header says.
     fn parse(magic: u64, words: Words) -> Option<Self> {
         let size = |word| usize::try_from(words.load(word)).ok();
         let shape = Shape {
@@ -127,7 +127,7 @@ impl StateFile {
             records: size(head::RECORDS)?,
         };
         let wanted = shape.record.checked_mul(shape.records)?.checked_add(shape.header)?;
-        // Without a length, the number of records could be arbitrarily large.
+        // With a record size of zero, the number of records could be arbitrarily large.
         let is_whole = shape.header > head::TURNED && shape.record > 0 && wanted <= words.count();
         let place = None;
         (shape.magic == magic && is_whole).then_some(Self { words, shape, place })
@@ -180,18 +180,18 @@ impl Words {
         self.store(word + 1, number as u64);
     }
 
-    /// A text that has `room` words.
+    /// Reads a string that occupies `room` words.
     fn text(&self, word: usize, room: usize) -> String {
         let length = usize::try_from(self.load(word)).unwrap_or(0).min((room - 1) * 8);
         let bytes = (1..room).flat_map(|next| self.load(word + next).to_le_bytes());
         String::from_utf8(bytes.take(length).collect()).unwrap_or_default()
     }
 
-    /// Stores a text: its length, then its bytes. A text that is too long is cut off.
+    /// Stores a string as its length followed by its bytes, truncating it if necessary.
     fn store_text(&self, word: usize, room: usize, text: &str) {
         let bytes = text.as_bytes();
         let bytes = bytes.get(..(room - 1) * 8).unwrap_or(bytes);
-        // Store the length last, so that readers never get half of a text.
+        // Store the length last, so that readers never see a partial string.
         self.store(word, 0);
         for (next, bytes) in (word + 1..).zip(bytes.chunks(8)) {
             let mut number = [0; 8];

@@ -1,4 +1,4 @@
-//! The temporary runtime directory of `zhit client --local`, and the directory in which the sandboxes of a worker have theirs.
+//! The temporary runtime directory of `zhit client --local`, and the parent of a worker's sandbox directories.
 //!
 //! A process that is killed leaves its directory behind. The next client removes it, unless it may still be in use: its
 //! owner holds a lock on it, and the handlers' processes have a `$ZHIT_DIR` in it.
@@ -14,7 +14,7 @@ use rustix::process::geteuid;
 use super::files::{LockedDir, PlacedFile};
 use crate::os::{Stat, remove_tree};
 
-/// Start of each directory's name. The number of its process follows.
+/// The prefix of each directory's name, which is followed by the owner's pid.
 const PREFIX: &str = "zhit-local-";
 const SANDBOX_PREFIX: &str = "zhit-sandbox-";
 
@@ -34,7 +34,7 @@ impl TemporaryBase {
         Self::named(parent, PREFIX)
     }
 
-    /// The same for sandboxes.
+    /// Like [`make`](Self::make), for sandboxes.
     pub fn for_sandboxes(parent: &Path) -> io::Result<Self> {
         Self::named(parent, SANDBOX_PREFIX)
     }
@@ -50,7 +50,7 @@ impl TemporaryBase {
         Self::create(parent, prefix, format!("{prefix}{}", std::process::id()))
     }
 
-    /// Creates the successor of a directory for sandboxes that was removed. Other users have seen the old name, so the new one is random.
+    /// Replaces a sandbox directory that was removed. Other users have seen the old name, so the new one is random.
     pub fn for_sandboxes_again(parent: &Path) -> io::Result<Self> {
         Self::create(parent, SANDBOX_PREFIX, random_name(SANDBOX_PREFIX)?)
     }
@@ -91,7 +91,7 @@ fn random_name(prefix: &str) -> io::Result<String> {
     ))
 }
 
-/// Number of the process whose directory has this name.
+/// The pid in a directory's name.
 fn owner(name: &str, prefix: &str) -> Option<u32> {
     name.strip_prefix(prefix)?.split('.').next()?.parse().ok()
 }
@@ -99,12 +99,12 @@ fn owner(name: &str, prefix: &str) -> Option<u32> {
 /// Removes the directory of a dead process, if it belongs to this user and is not in use.
 fn clear(path: &Path, name: &str, pid: u32) {
     let belongs_to_user = |found: fs::Metadata| found.is_dir() && found.uid() == geteuid().as_raw();
-    // If it has the number of this process, an earlier process with that number has left it.
+    // A directory with this process's pid was left by an earlier process with the same pid.
     let may_live = pid != std::process::id() && Stat::of(pid).is_some_and(|stat| !stat.has_ended());
     if may_live || !path.symlink_metadata().is_ok_and(belongs_to_user) {
         return;
     }
-    // The owner may run in another container, where it has another number. But its lock is visible here.
+    // The owner may run in another container, under another pid, but its lock is still visible here.
     let Ok(dir) = File::open(path) else { return };
     // A symbolic link at this path may lead elsewhere.
     let is_here = |found: fs::Metadata| PlacedFile::new(path.to_owned(), &found).is_in_place();
@@ -137,7 +137,7 @@ mod tests {
 
     use super::*;
 
-    /// Higher than the number of any process (`PID_MAX_LIMIT`).
+    /// Higher than any pid (`PID_MAX_LIMIT`).
     const GONE: u32 = 1 << 22;
 
     fn names(dir: &Path) -> Vec<String> {

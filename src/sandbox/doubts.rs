@@ -1,4 +1,4 @@
-//! The warnings at the start of a sandbox: it opens too much, or less than its user expects.
+//! Startup warnings about a sandbox that allows too much, or less than its user expects.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -13,13 +13,13 @@ use crate::term::shell;
 /// Linux reads this much of a script's first line.
 const FIRST_LINE_BYTES: u64 = 256;
 
-/// Programs look for files in these directories below `HOME`, and often go on silently without them.
+/// Programs look for files in these directories below `HOME`, and often continue silently without them.
 const SEARCHED_IN_HOME: [&str; 4] = [".fonts", ".local/share/fonts", ".config", ".cache"];
 
-/// A path as the user wrote it, and without links.
+/// A path as the user wrote it, and its canonical form.
 type Named<'a> = (&'a PathBuf, PathBuf);
 
-/// All warnings. `runtime`: the runtime directory. `base` has the private directories.
+/// Returns all warnings. `runtime` is the runtime directory, and `base` contains the private directories.
 pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &Path, base: &Path) -> Vec<String> {
     let allowed = &sandbox.allowed;
     let writable = named(&allowed.write);
@@ -70,7 +70,7 @@ pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &
     doubts
 }
 
-/// Whether the command names this path, or has its program or one of its files there. Such a path needs no `HOME`.
+/// Whether the command mentions this path, or its program or one of its files is inside it. Such a path needs no `HOME`.
 fn is_own(path: &Path, words: &[OsString]) -> bool {
     let (Ok(real), name) = (path.canonicalize(), path.components().as_path().to_string_lossy()) else {
         return false;
@@ -82,7 +82,7 @@ fn is_own(path: &Path, words: &[OsString]) -> bool {
         || program.iter().chain(&files_of(words)).any(is_inside)
 }
 
-/// The warning if programs would look for this allowed path below their `HOME`.
+/// Returns a warning if programs would look for this allowed path below their `HOME`.
 fn not_in_home(path: &Path, sandbox: &Sandbox) -> Option<String> {
     let name = path
         .strip_prefix(&sandbox.user_home)
@@ -103,7 +103,7 @@ fn named(paths: &[PathBuf]) -> Vec<Named<'_>> {
         .collect()
 }
 
-/// The warning if one of the `open` paths overlaps a file of zhit.
+/// Returns a warning if one of the `open` paths overlaps one of zhit's own files.
 fn exposure(open: &[Named<'_>], what: &str, own: &Path) -> Option<String> {
     let own = own.canonicalize().ok()?;
     let (path, _) = open
@@ -115,7 +115,7 @@ fn exposure(open: &[Named<'_>], what: &str, own: &Path) -> Option<String> {
     ))
 }
 
-/// The warning if the sandbox cannot use an allowed path by this name.
+/// Returns a warning if the sandbox cannot use an allowed path by this name.
 fn without_effect((path, real): &Named<'_>, writable: &[PathBuf]) -> Option<String> {
     let is_covered = writable.iter().any(|dir| real.starts_with(dir));
     let why = if !is_covered && paths::resolve(&std::path::absolute(path).ok()?, writable).is_none() {
@@ -149,7 +149,7 @@ fn files_of(words: &[OsString]) -> Vec<PathBuf> {
     all.filter(|file| file.is_file()).collect()
 }
 
-/// The warning if no `open` path has this file.
+/// Returns a warning if no `open` path contains this file.
 fn closed(file: &Path, open: &[Named<'_>]) -> Option<String> {
     let real = file.canonicalize().ok()?;
     let file = shell::quote(file);

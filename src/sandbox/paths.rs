@@ -16,8 +16,8 @@ const SYSTEM: &str = "
     /proc /sys/devices/system/cpu /sys/devices/system/node /sys/fs/cgroup /sys/kernel/mm/transparent_hugepage
     /dev/zero /dev/random /dev/urandom";
 
-/// The resolver, and the certificates of authorities. systemd-resolved replaces the target of /etc/resolv.conf, and a rule for a file does
-/// not cover its successor. So this has its directory.
+/// Resolver configuration and CA certificates. systemd-resolved replaces the target of /etc/resolv.conf, and a rule for a
+/// file does not cover its replacement, so the whole directory is listed.
 const OF_NETWORK: &str = "
     /etc/resolv.conf /etc/hosts /etc/host.conf /etc/gai.conf /etc/services /etc/protocols /run/systemd/resolve
     /etc/ssl/certs /etc/ca-certificates /etc/pki/tls/certs /etc/pki/ca-trust";
@@ -42,8 +42,8 @@ fn expand(pattern: &str) -> Vec<PathBuf> {
     entries.filter(fits).map(|entry| entry.path()).collect()
 }
 
-/// The absolute `path` without links. `None`: it leads through one of the `writable` directories, which have no links either. A sandbox
-/// could put a link there, and so choose what the next sandbox may use.
+/// Resolves the symlinks in an absolute `path`. Returns `None` if it leads through one of the `writable` directories, which
+/// must already be resolved: a sandbox could plant a link there and so choose what the next sandbox may use.
 pub(super) fn resolve(path: &Path, writable: &[PathBuf]) -> Option<PathBuf> {
     let parts = |path: &Path| -> Vec<PathBuf> { path.iter().rev().map(PathBuf::from).collect() };
     let (mut done, mut rest, mut links) = (PathBuf::new(), parts(path), 0);
@@ -77,7 +77,7 @@ pub(super) fn outermost(mut links: Vec<Link<'_>>) -> Vec<Link<'_>> {
     links
 }
 
-/// The links for the relative ones of these paths. `dir`: where they begin.
+/// The links for those of `paths` that are relative. They are resolved against `dir`.
 pub(super) fn links<'a, 'b>(paths: impl Iterator<Item = &'a PathBuf>, dir: &'b Path) -> Vec<Link<'b>> {
     let mut names = Vec::new();
     for path in paths {

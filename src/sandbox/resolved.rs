@@ -11,7 +11,7 @@ use crate::os::confinement::Grant;
 
 #[derive(Debug)]
 pub(super) struct Resolved {
-    /// The directory in which relative paths begin.
+    /// The directory against which relative paths are resolved.
     pub(super) dir: PathBuf,
     writable: Vec<PathBuf>,
     /// Each allowed path, its target, and what a process may do there.
@@ -19,7 +19,7 @@ pub(super) struct Resolved {
 }
 
 impl Resolved {
-    /// `dir` must be absolute. `in_home`: further paths to read.
+    /// `dir` must be absolute. `in_home` lists additional readable paths.
     pub(super) fn new(allowed: &Allowed, in_home: &[PathBuf], dir: &Path) -> Self {
         let Allowed { read, write, list, .. } = allowed;
         let writable: Vec<_> = write

@@ -11,7 +11,7 @@ const SIGPIPE: u8 = 13;
 /// An error that a command prints. Its exit code is 2, unless it is an [`Ended`].
 pub type Failure = Box<dyn Error + Send + Sync>;
 
-/// An error with another exit code than 2.
+/// An error with an exit code other than 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
 pub struct Ended {
@@ -28,8 +28,7 @@ impl Ended {
         Self { exit, why }.into()
     }
 
-    /// The error if stdout cannot be written. If its reader has exited (`| head`), the process ends silently, as by
-    /// SIGPIPE.
+    /// The error for a failed write to stdout. If the reader has exited (`| head`), the process exits silently, as if by SIGPIPE.
     pub fn unwritten(error: &io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::with(Exit::Signal(SIGPIPE), ""),

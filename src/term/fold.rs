@@ -245,7 +245,7 @@ mod tests {
                 let count = [3, 0, 1, 1, 2][kind];
                 meant.extend_from_slice(&own[..count]);
                 if kind == 0 {
-                    // An unreachable host stands for all of its workers.
+                    // An unreachable host represents all of its workers.
                     listed.push(host.clone());
                 } else {
                     listed.extend_from_slice(&own[..count]);

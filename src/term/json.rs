@@ -8,7 +8,7 @@ use zhit_core::text::Choice;
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Format {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
     /// JSON objects, one per line.

@@ -1,5 +1,5 @@
-//! The log of brokers and workers on stderr, and the output of their servers. Their loops must never wait for the reader of stderr.
-//! If it cannot take a line at once, the line waits in a queue, and a thread writes it.
+//! Writes the log of brokers and workers, and their servers' output, to stderr. Their loops must never wait for its reader,
+//! so a line that cannot be written immediately is queued, and a thread writes it.
 
 mod queue;
 
@@ -14,24 +14,24 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use self::queue::{Author, Queue};
 use super::stdio::Output;
 
-/// The target of lines that a server has written. They appear at each log level, because they can explain a crash.
+/// The log target for a server's output. These lines appear at every log level, because they can explain a crash.
 pub const SERVER_OUTPUT: &str = "server";
 
-/// The target of the few lines by which `zhit serve` reports what it does.
+/// The log target for the few lines in which `zhit serve` reports what it is doing.
 pub const FOREGROUND: &str = "serve";
 
 /// If poll(2) reports a pipe as writable, a write of this size does not block (`PIPE_BUF`).
 pub const AT_ONCE_BYTES_MAX: usize = 4096;
 
-/// At the exit, a slow reader has this time for the waiting lines.
+/// How long to wait on exit for a slow reader to take the queued lines.
 pub const FLUSH_MAX: Duration = Duration::from_secs(5);
 
-/// The same if a signal has asked for an exit at once.
+/// The shorter wait if a signal asked for an immediate exit.
 pub const HURRIED_FLUSH_MAX: Duration = Duration::from_millis(200);
 
 struct State {
     queue: Queue,
-    /// Whether the thread runs. It exits when the queue is empty.
+    /// Whether the writer thread is running. It exits when the queue is empty.
     has_writer: bool,
 }
 
@@ -61,7 +61,7 @@ pub fn pass_on(output: &[u8]) {
     add(Author::Server, output);
 }
 
-/// Sets whether zhit's own lines begin with `zhit: `, which tells them from the lines of [`pass_on`].
+/// Sets whether zhit's own lines begin with `zhit: `, to distinguish them from those of [`pass_on`].
 pub fn mark_own_lines(marks: bool) {
     lock().queue.marks_own_lines = marks;
 }
@@ -101,7 +101,7 @@ fn add(author: Author, text: &[u8]) {
 fn write_queue() {
     loop {
         let mut state = lock();
-        // Other processes may write to the same pipe, and only a write of this size stays in one piece.
+        // Other processes may write to the same pipe, and only writes up to this size are atomic.
         let lines = state.queue.take(AT_ONCE_BYTES_MAX);
         if lines.is_empty() {
             state.has_writer = false;

@@ -21,13 +21,13 @@ const APPEARS_AFTER: Duration = Duration::from_secs(1);
 /// If nothing is transferred yet, the bar appears after this time and shows the reason.
 const WAIT_APPEARS_AFTER: Duration = Duration::from_secs(2);
 
-/// Without a terminal, a line says after this time why nothing is transferred yet.
+/// Without a terminal, a single line explains after this long why nothing has been transferred yet.
 const WAIT_NOTED_AFTER: Duration = Duration::from_secs(10);
 
-/// Shortest time between two drawings.
+/// Minimum interval between redraws.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
 
-/// Shortest time between two lines, if stderr is not a terminal.
+/// Minimum interval between lines if stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(1);
 
 const HIDDEN: &str = "";
@@ -39,10 +39,10 @@ const WORKING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {eta} left  {elapsed}
 /// When to show a progress bar on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Progress {
-    /// On a terminal, after a second. Elsewhere a single line, if the process waits long.
+    /// On a terminal, after a second. Elsewhere, a single line if the process has to wait for long.
     #[default]
     Auto,
-    /// On a terminal at once. Elsewhere as a line each second.
+    /// On a terminal, immediately. Elsewhere, one line per second.
     Always,
     /// Never.
     Never,
@@ -104,9 +104,9 @@ impl Extent {
 enum Place {
     Nowhere,
     Screen(ProgressBar),
-    /// Each time as a new line that begins with this label.
+    /// Each update is a new line that begins with this label.
     Lines(String),
-    /// Once as a line that begins with this label, if nothing is transferred by then.
+    /// A single line that begins with this label, printed only if the wait lasts long.
     Note(String),
 }
 
@@ -138,7 +138,7 @@ impl Bar {
         Self::beside_input(progress, label, now, false)
     }
 
-    /// The same for a command whose input may come from the keyboard.
+    /// Like [`new`](Self::new), for a command whose input may come from the keyboard.
     pub fn beside_input(progress: Progress, label: &str, now: Moment, is_typed: bool) -> Self {
         let is_free = || progress == Progress::Always || !(is_typed || feeds_pipeline());
         let on_screen = Screen::stderr().is_terminal() && !is_dumb(std::env::var("TERM").ok().as_deref());
@@ -240,7 +240,7 @@ impl Bar {
             }
             Place::Lines(label) => {
                 self.next_draw_at = now + LINE_EVERY;
-                // If this fails, the transfer goes on.
+                // If this fails, the transfer continues.
                 let _ = writeln!(Output::Stderr, "{label}  {text}");
             }
             Place::Note(label) => {
@@ -328,7 +328,7 @@ fn is_in_foreground() -> bool {
     rustix::termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
 }
 
-/// A size for people: `512 B`, `1.50 MiB`.
+/// A human-readable size: `512 B`, `1.50 MiB`.
 pub fn bytes(count: u64) -> String {
     indicatif::BinaryBytes(count).to_string()
 }

@@ -1,6 +1,6 @@
-//! The standard streams, without buffers. Node and some CI runners leave them non-blocking for their child processes.
-//! Then a read or write can fail because the other side is slow, and the standard library returns this error. This module
-//! waits and tries again.
+//! Unbuffered standard streams. Node and some CI runners leave them non-blocking for their child processes, so a read or
+//! write can fail merely because the other side is slow. The standard library returns that error; this module waits and
+//! retries.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};

@@ -42,7 +42,7 @@ impl<T: Into<String>> From<T> for Cell {
 /// A part of a line with the same colour.
 pub type Piece = (String, Paint);
 
-/// Cuts a line that is longer than so many columns. The last column then has `…`.
+/// Truncates a line that is wider than `columns`, ending it with `…`.
 pub fn fit(line: Vec<Piece>, columns: usize) -> Vec<Piece> {
     if width(&line) <= columns {
         return line;
@@ -60,7 +60,7 @@ pub fn fit(line: Vec<Piece>, columns: usize) -> Vec<Piece> {
     cut
 }
 
-/// Adds spaces, so that the next piece begins after so many columns.
+/// Pads the line with spaces to a width of `columns`.
 pub fn pad(line: &mut Vec<Piece>, columns: usize) {
     let missing = columns.saturating_sub(width(line));
     line.push((" ".repeat(missing), Paint::Plain));
@@ -70,7 +70,7 @@ fn width(line: &[Piece]) -> usize {
     line.iter().map(|(text, _)| measure_text_width(text)).sum()
 }
 
-/// Shares the room: each part gets what it wants, or an equal share and what others leave.
+/// Divides `room` among the parts. Each receives what it wants, up to an equal share plus whatever the others leave unused.
 pub fn share(wanted: &[usize], mut room: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..wanted.len()).collect();
     order.sort_by_key(|at| wanted[*at]);
@@ -82,8 +82,8 @@ pub fn share(wanted: &[usize], mut room: usize) -> Vec<usize> {
     shares
 }
 
-/// Cuts a text that is wider than so many columns. Brackets at its end stay, because a client's user and process are there,
-/// behind the label.
+/// Truncates a text that is wider than `columns`. A trailing part in parentheses is kept, because that is where a client's
+/// user and process follow its label.
 fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     if measure_text_width(text) <= columns {
         return text.into();
@@ -97,7 +97,7 @@ fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     }
 }
 
-/// The start of a text that fits into so many columns. Each start is measured as a whole, because characters can be wider
+/// The longest prefix that fits into `columns`. Each prefix is measured as a whole, because characters can be wider
 /// together than the sum of their widths, as in ❤️.
 pub(super) fn start_within(text: &str, columns: usize) -> &str {
     if measure_text_width(text) <= columns {
@@ -122,8 +122,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Creates a table with these headings. Columns are aligned to the left; those with `>` before the heading to the
-    /// right.
+    /// Creates a table with these headings. Columns are left-aligned, unless the heading starts with `>`.
     pub fn new(headings: &[&str]) -> Self {
         let column = |heading: &&str| match heading.strip_prefix('>') {
             Some(heading) => (Alignment::Right, Cell::painted(heading, Paint::Faint)),
@@ -163,13 +162,13 @@ impl Table {
         widths
     }
 
-    /// The width that shows all cells whole.
+    /// The width needed to show every cell in full.
     pub fn width(&self) -> usize {
         self.widths().iter().map(|width| width + GAP).sum::<usize>() - GAP
     }
 
-    /// The lines of the table. If they are wider than so many columns, the widest cells are cut. Lines can still be too
-    /// long, because short cells stay whole.
+    /// The lines of the table. If they are wider than `columns`, the widest cells are truncated. Lines can still be too
+    /// long, because short cells are never truncated.
     pub fn lines(&self, columns: usize) -> Vec<Vec<Piece>> {
         let mut widths = self.widths();
         let shares = share(&widths, columns.saturating_sub(GAP * (widths.len() - 1)));
@@ -206,7 +205,8 @@ impl Table {
         lines.collect()
     }
 
-    /// The same for a table whose last column has reasons. If the terminal is too narrow for one, it stands below its row.
+    /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that does not fit the
+    /// terminal is printed below its row.
     pub fn render_with_reasons(mut self, screen: Screen) -> String {
         let (widths, last) = (self.widths(), self.alignments.len() - 1);
         let before: usize = widths[..last].iter().map(|width| width + GAP).sum();

@@ -6,10 +6,10 @@ use zhit_core::text::one_line;
 use super::style::Screen;
 use super::table::{Cell, Piece, start_within};
 
-/// The start of each line after the first one.
+/// The indentation of every line after the first.
 pub(super) const INDENT: &str = "  ";
 
-/// The text in lines of so many columns. A line ends between words, unless a word is longer than the line.
+/// Wraps the text to `columns`. Lines break between words, unless a word is longer than the line.
 pub fn wrap(text: &Cell, columns: usize) -> Vec<Piece> {
     let whole = one_line(text.text());
     let (mut lines, mut rest, mut indent) = (Vec::new(), &*whole, "");

@@ -60,8 +60,8 @@ pub fn default_path() -> PathBuf {
     config_places(NAME).swap_remove(0)
 }
 
-/// Returns the key of this user, or else of this machine. The machine's key can be for other users. If this user may
-/// not read it, this is an error only if a key `is_needed`.
+/// Returns this user's key, or failing that the machine's key. The machine's key may be meant for other users, so lacking
+/// permission to read it is an error only if `is_needed` is set.
 ///
 /// # Errors
 /// [`KeyFileError`] if a file exists, but cannot be used.
@@ -69,7 +69,7 @@ pub fn find(is_needed: bool) -> Result<Option<(PathBuf, KeyPair)>, KeyFileError>
     for path in config_places(NAME) {
         match read(&path) {
             Ok(pair) => return Ok(Some((path, pair))),
-            // A broken link is meant to be the key.
+            // A dangling symlink shows that a key was meant to be here.
             Err(KeyFileError::Missing(path)) if !(is_needed && path.is_symlink()) => {}
             Err(KeyFileError::Denied(path)) if !is_needed && path != default_path() => {}
             Err(error) => return Err(error),

@@ -11,7 +11,7 @@ use seccompiler::{
     sock_filter,
 };
 
-/// Calls from 424 on have the same number on all processors.
+/// System calls numbered 424 and up have the same number on all architectures.
 const SYS_FCHMODAT2: c_long = 452;
 
 /// The newest call that this list has considered: mseal(2). Higher numbers include new ways to change attributes, and all calls of x32.
@@ -46,13 +46,13 @@ const REFUSED: &[c_long] = &[
     libc::SYS_inotify_init1, libc::SYS_fanotify_init, libc::SYS_syslog,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_inotify_init,
-    // Ways around this filter, and into the kernel.
+    // Ways to bypass this filter or attack the kernel.
     libc::SYS_io_uring_setup, libc::SYS_bpf, libc::SYS_perf_event_open, libc::SYS_userfaultfd, libc::SYS_unshare, libc::SYS_setns,
-    // All processes stay in one group, so one signal ends them, however fast they fork.
+    // All processes must stay in one group, so that one signal kills them however fast they fork.
     libc::SYS_setsid, libc::SYS_setpgid,
 ];
 
-/// The calls that open a file, and their argument with the flags.
+/// The calls that open a file, each with the index of its flags argument.
 const OPENS: &[(c_long, u8)] = &[
     (libc::SYS_openat, 2),
     #[cfg(target_arch = "x86_64")]
@@ -80,8 +80,8 @@ const CLONE_FLAGS: [c_int; 8] = [
     libc::CLONE_PARENT,
 ];
 
-/// The second byte of an ioctl(2) names its family. These families can change a file that is only readable: all systems, their
-/// versions, XFS, FAT, Btrfs, Bcachefs and F2FS.
+/// The second byte of an ioctl(2) request identifies its family. These families can modify a file that is only readable:
+/// generic file system calls, file versions, XFS, FAT, Btrfs, Bcachefs and F2FS.
 const FILE_SYSTEM_IOCTLS: [u8; 7] = [b'f', b'v', b'X', b'r', 0x94, 0xbc, 0xf5];
 
 const F_SETDELEG: c_int = 1040;
@@ -89,21 +89,21 @@ const PTRACE_TRACEME: c_int = 0;
 const IOPRIO_WHO_PROCESS: c_int = 1;
 const SOCKET_TYPE_MASK: u64 = 0xf;
 
-/// A test of an argument: its place, the comparison, and the value. The kernel reads only 32 bits of each argument that is tested here.
+/// A test of an argument: its index, the comparison and the value. The kernel reads only 32 bits of each argument tested here.
 type Test = (u8, SeccompCmpOp, c_int);
 
 #[derive(Debug)]
 pub(super) struct Filter(BpfProgram);
 
 impl Filter {
-    /// `guards_truncation`: Landlock refuses to truncate files, as it does from ABI 3 on.
+    /// `guards_truncation` says whether Landlock restricts truncation, as it does from ABI 3 on.
     pub(super) fn new(allows_network: bool, ignores_chmod: bool, guards_truncation: bool) -> Result<Self, String> {
         let rest = compile(refusals(allows_network, guards_truncation));
         let rest = rest.map_err(|error| format!("cannot build the filter of system calls: {error}"))?;
         Ok(Self([other_answers(ignores_chmod), rest].concat()))
     }
 
-    /// Makes only bare system calls.
+    /// Makes only raw system calls.
     pub(super) fn apply(&self) -> io::Result<()> {
         seccompiler::apply_filter(&self.0).map_err(|_| io::Error::last_os_error())
     }
@@ -121,7 +121,7 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
             refuse(call, &[]);
         }
     }
-    // One half of a pair for datagrams can send to any path.
+    // A socket from a datagram pair can still send to any path.
     refuse(libc::SYS_socketpair, &[(0, Ne, libc::AF_UNIX)]);
     for kind in [libc::SOCK_DGRAM, libc::SOCK_RAW] {
         refuse(libc::SYS_socketpair, &[(1, MaskedEq(SOCKET_TYPE_MASK), kind)]);
@@ -133,9 +133,9 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
         refuse(call, &[(0, Ne, of_process)]);
         refuse(call, &[(1, Ne, 0)]);
     }
-    // timeout(1) assumes that it has got a new group. Its signal to this group would end the server.
+    // timeout(1) assumes that it is in a new process group. Signalling the actual group would kill the server.
     refuse(libc::SYS_kill, &[(0, Eq, 0)]);
-    // The worker would be the tracer, and would stop the deadlines for it. Landlock covers all other requests.
+    // The worker would become the tracer and suspend the process's deadlines. Landlock covers all other requests.
     refuse(libc::SYS_ptrace, &[(0, Eq, PTRACE_TRACEME)]);
     for flag in CLONE_FLAGS {
         refuse(libc::SYS_clone, &[(0, MaskedEq(flag.unsigned_abs().into()), flag)]);
@@ -152,7 +152,7 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
     }
     let has_flags = |mask: c_int| MaskedEq(mask.unsigned_abs().into());
     for &(call, flags) in OPENS {
-        // This mode needs no right of Landlock, and allows ioctls.
+        // This access mode needs no Landlock right, yet allows ioctls.
         refuse(call, &[(flags, has_flags(libc::O_ACCMODE), libc::O_ACCMODE)]);
         if !guards_truncation {
             refuse(
@@ -188,7 +188,7 @@ fn compile(refusals: Vec<(c_long, Vec<Test>)>) -> Result<BpfProgram, BackendErro
     SeccompFilter::new(rules, SeccompAction::Allow, refusal, std::env::consts::ARCH.try_into()?)?.try_into()
 }
 
-/// The start of the filter, which `seccompiler` cannot express: the refusals with another result than `EPERM`. None of these calls runs.
+/// The start of the filter, which `seccompiler` cannot express: calls that return something other than `EPERM`. None of them is executed.
 fn other_answers(ignores_chmod: bool) -> BpfProgram {
     let instruction = |code: u32, k, jf| sock_filter {
         code: code as u16,

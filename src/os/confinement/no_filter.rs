@@ -1,4 +1,4 @@
-//! Stands for `filter.rs` on processors whose system calls it does not list.
+//! Replaces `filter.rs` on architectures whose system calls it does not list.
 
 #[derive(Debug)]
 pub(super) enum Filter {}

@@ -1,5 +1,4 @@
-//! The state file of the broker, `broker.state`. The next broker takes it over (rule L10). It has a record for each of
-//! the latest leases.
+//! The broker's state file, `broker.state`, with one record for each recent lease. The next broker takes it over (rule L10).
 
 use std::time::Duration;
 
@@ -21,13 +20,13 @@ const MAGIC: u64 = 0x5a48_4954_4252_4b01;
 const MADE: usize = 8;
 /// Term of the broker. Each broker has a higher one.
 const TERM: usize = 9;
-/// 1: a worker has started the broker.
+/// 1 if a worker started the broker.
 const ELECTED: usize = 10;
 /// Digest of the broker's layout, two words.
 const LAYOUT: usize = 11;
-/// 1: the broker serves.
+/// 1 if the broker is serving.
 const SERVES: usize = 13;
-/// The last incident with a broker (`leadership/incident.rs`), a text.
+/// The last incident with a broker (`leadership/incident.rs`), as a string.
 const INCIDENT: usize = 14;
 /// How many leases all brokers of this file have recorded.
 const LEASES: usize = INCIDENT + INCIDENT_WORDS;
@@ -83,7 +82,7 @@ impl BrokerFile {
         })
     }
 
-    /// Begins a new term. The broker does not serve yet.
+    /// Begins a new term. The broker is not serving yet.
     pub fn begin(&self, elected: bool) -> Term {
         let header = self.0.header();
         let term = next_term(Term(header.load(TERM)), clock::unix_seconds());
@@ -94,7 +93,7 @@ impl BrokerFile {
         term
     }
 
-    /// Records that the broker serves, with this layout.
+    /// Records that the broker is serving with this layout.
     pub fn serve(&self, layout: [u8; 16]) {
         self.0.words.store_bytes(LAYOUT, layout);
         self.0.header().store(SERVES, 1);
@@ -110,12 +109,12 @@ impl BrokerFile {
         self.0.header().store(SERVES, 0);
     }
 
-    /// Records that the broker's loop has turned.
+    /// Records an iteration of the broker's loop.
     pub fn record_turn(&self, now: Moment) {
         self.0.set_turned(now);
     }
 
-    /// When the broker's loop last turned.
+    /// When the broker's loop last ran.
     pub fn turned_at(&self) -> Moment {
         self.0.turned_at()
     }
@@ -139,10 +138,10 @@ impl BrokerFile {
         self.0.words.store_text(INCIDENT, INCIDENT_WORDS, text);
     }
 
-    /// The latest leases, in order. The list has all leases since the returned time.
+    /// The most recent leases, in order. The list includes every lease since the returned time.
     pub fn leases(&self) -> (Vec<LeaseRecord>, Moment) {
         let count = self.0.header().load(LEASES);
-        // If a broker died while it wrote a lease, the oldest record is damaged. So leave it out.
+        // Skip the oldest record, which is corrupt if a broker died while writing a lease.
         let first = count.saturating_sub(LEASES_KEPT as u64 - 1);
         let read = |number| {
             let record = self.0.record((number % LEASES_KEPT as u64) as usize);
@@ -162,7 +161,7 @@ impl BrokerFile {
         (all, forgotten_until.unwrap_or_default().max(made_at))
     }
 
-    /// Identifies the file, and so the directory. After a reboot, or if the directory was wiped, there is another id,
+    /// Identifies the file, and therefore the directory. The id changes after a reboot or if the directory is wiped,
     /// because the records of earlier leases are lost (rule O5).
     pub fn id(&self) -> DirId {
         let header = self.0.header();
@@ -191,8 +190,8 @@ impl BrokerFile {
     }
 }
 
-/// Opens the file. A worker that lives now has started after the last boot. So the boot id in its file is current, even if
-/// this process has another one.
+/// Opens the file. Any living worker started after the last boot, so the boot id in its file is current, even if this
+/// process sees a different one.
 fn open(dir: &RuntimeDir) -> Result<Option<StateFile>, RuntimeError> {
     let boot = |words: &Words| words.load(head::BOOT);
     StateFile::open(dir, FILE, MAGIC, |file| {
@@ -214,19 +213,19 @@ pub fn next_term(stored: Term, unix_seconds: u64) -> Term {
 /// The state of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerState {
-    /// Number of its process.
+    /// Its pid.
     pub pid: u32,
     /// Start time of that process, in clock ticks since the boot.
     pub start_ticks: u64,
     /// Its term.
     pub term: Term,
-    /// Whether a worker has started it.
+    /// Whether a worker started it.
     pub elected: bool,
-    /// Whether it serves, or served until it died.
+    /// Whether it is serving, or was when it died.
     pub serves: bool,
     /// Digest of its layout; zeros: it has none.
     pub layout: [u8; 16],
-    /// When its loop last turned.
+    /// When its loop last ran.
     pub turned_at: Moment,
     /// The last incident with a broker.
     pub incident: String,
@@ -240,7 +239,7 @@ impl BrokerState {
         let Some(pid) = holder.transpose()?.flatten() else {
             return Ok(None);
         };
-        // The number is 0 for a process that this container cannot see. Then the file is all that is known.
+        // The pid is 0 for a process that this container cannot see. In that case the file has to be trusted.
         let is_current = |state: &Self| pid == 0 || state.pid == number_in_its_container(pid);
         Ok(BrokerFile::find(dir)?.map(|file| file.state()).filter(is_current))
     }

@@ -12,11 +12,11 @@ use zhit_core::state::{SlotState, Step};
 
 use crate::os::{Words, clock, moment_of};
 
-/// When the slot's loop last turned, in microseconds since the boot.
+/// When the slot's loop last ran, in microseconds since boot.
 const TURNED: usize = 0;
 /// 1: the handler hangs.
 const HUNG: usize = 1;
-/// State of the newest Hit: 0 (there is none), `SERVES`, or `OVER` plus the reason of its end.
+/// State of the newest Hit: 0 (there is none), `SERVES`, or `OVER` plus the reason why it ended.
 const STATE: usize = 2;
 /// Key of the Hit, two words.
 const KEY: usize = 3;
@@ -32,20 +32,20 @@ const GROUP: usize = 9;
 const ENDED: usize = 11;
 /// Process groups of spare processes (`--warm`), in the form of `GROUP`; 0: the place is free.
 const AHEAD: usize = 12;
-/// One more place than spare processes, because a process that serves a Hit keeps its place.
+/// One more entry than there are spare processes, because a process keeps its entry while it serves a Hit.
 const AHEAD_PLACES: usize = WARM_MAX as usize + 1;
 /// Process id of the client; 0: unknown.
 const CLIENT: usize = AHEAD + AHEAD_PLACES * 2;
-/// The label that the client has given its Hit, a text.
+/// The label that the client gave its Hit, as a string.
 const LABEL: usize = CLIENT + 1;
 const LABEL_WORDS: usize = 1 + LABEL_BYTES_MAX.div_ceil(8);
-/// How many requests the server still runs or has not read, although they have ended for the client.
+/// How many requests have ended for the client, but are still running or unread in the server.
 const LATE: usize = LABEL + LABEL_WORDS;
-/// Process group of the last handler that ends or has ended, and when it began to, in microseconds since the boot; 0: the newest
-/// Hit still goes on.
+/// The process group of the last handler that is ending or has ended, and when it began to end, in microseconds since boot.
+/// The time is 0 while the newest Hit is still active.
 const ENDED_GROUP: usize = LATE + 1;
 const ENDED_AT: usize = ENDED_GROUP + 1;
-/// The trace of the client's page, two words.
+/// The trace id of the client's web request, two words.
 const TRACE: usize = ENDED_AT + 1;
 pub(super) const WORDS: usize = TRACE + 2;
 
@@ -87,14 +87,14 @@ impl SlotFile {
         }
     }
 
-    /// Records that the Hit ends now, and which process group has served it. The server may still free the Hit's state. Call this
-    /// before the end itself is recorded.
+    /// Records that the Hit is ending now, and which process group served it. The server may still be freeing the Hit's
+    /// state. Call this before recording the end itself.
     pub fn record_end(&self, now: Moment) {
         self.0.store(ENDED_GROUP, self.0.load(GROUP));
         self.0.store(ENDED_AT, now.as_micros());
     }
 
-    /// Records that the slot's loop has turned.
+    /// Records an iteration of the slot's loop.
     pub fn record_turn(&self, now: Moment) {
         self.0.store(TURNED, now.as_micros());
     }
@@ -104,7 +104,7 @@ impl SlotFile {
         self.0.store(HUNG, hung.into());
     }
 
-    /// Records how many requests the server still has to end, although their deadline has passed.
+    /// Records how many requests the server has yet to finish although their deadline has passed.
     pub fn set_late(&self, count: u32) {
         self.0.store(LATE, count.into());
     }
@@ -120,7 +120,7 @@ impl SlotFile {
         self.0.store_bytes(TRACE, trace.0);
     }
 
-    /// The Hit that the slot serves; `None`: it serves none.
+    /// The Hit that the slot is serving, if any.
     pub fn served(&self) -> Option<ServedHit> {
         self.newest().filter(|_| self.0.load(STATE) == SERVES)
     }
@@ -163,7 +163,7 @@ impl SlotFile {
         self.0.store(GROUP, group.into());
     }
 
-    /// When the process was started that serves the Hit; `None`: unknown, or not started yet.
+    /// When the process that serves the Hit started; `None` if that is unknown or it has not started yet.
     pub fn process_started_at(&self) -> Option<Moment> {
         self.0.group(GROUP).map(|(_, ticks)| moment_of(ticks))
     }
@@ -173,7 +173,7 @@ impl SlotFile {
         self.0.part(GROUP, 2)
     }
 
-    /// The same for a spare process; `None`: all places are taken.
+    /// Like [`group`](Self::group), for a spare process; `None` if all entries are taken.
     pub fn group_ahead(&self) -> Option<Words> {
         let mut places = (0..AHEAD_PLACES).map(|place| self.0.part(AHEAD + place * 2, 2));
         places.find(|place| place.load(0) == 0)
@@ -183,24 +183,24 @@ impl SlotFile {
 /// The stages of a Hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HitStage {
-    /// It runs a request.
+    /// A request is running.
     Runs,
-    /// It waits for a request.
+    /// The Hit is waiting for a request.
     Waits,
-    /// The client has gone, and the server frees the Hit's state.
+    /// The client has gone, and the server is freeing the Hit's state.
     Ends,
     /// The Hit has ended.
     Ended,
 }
 
-/// A Hit that a slot serves or has served last, for reports to people.
+/// The Hit that a slot is serving or served last, for use in reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedHit {
     /// Id of the Hit.
     pub hit: HitId,
     /// Process group of its handler or server; 0: it has none yet.
     pub group: u32,
-    /// Number of the request that the handler runs, or has run last; 0: none.
+    /// The number of the request that the handler is running or ran last; 0 if there is none.
     pub request: u64,
     /// The stage of the Hit.
     pub stage: HitStage,
@@ -208,11 +208,11 @@ pub struct ServedHit {
     pub client: u32,
     /// The label that the client has chosen.
     pub label: String,
-    /// The trace of its page.
+    /// The trace id of its web request.
     pub trace: TraceId,
-    /// The thread that serves it, as gdb shows it; 0: unknown. The state file does not have it.
+    /// The thread that serves it, as gdb shows it; 0 if unknown. Not stored in the state file.
     pub thread: u64,
-    /// The method that it runs; empty: unknown. The state file does not have it either.
+    /// The method that it is running; empty if unknown. Not stored in the state file.
     pub method: String,
 }
 
@@ -221,7 +221,7 @@ pub(super) fn groups_ahead(slot: Words) -> impl Iterator<Item = (u32, u64)> {
     (0..AHEAD_PLACES).filter_map(move |place| slot.group(AHEAD + place * 2))
 }
 
-/// When the slot's loop last turned, and whether its handler hangs.
+/// When the slot's loop last ran, and whether its handler hangs.
 pub(super) fn activity(slot: &Words) -> (Moment, bool) {
     (Moment::from_micros(slot.load(TURNED)), slot.load(HUNG) != 0)
 }

@@ -168,7 +168,7 @@ fn damaged_files_are_refused_and_longer_ones_are_readable() {
     assert_eq!(state_of(&next), state_of(&file));
 }
 
-/// Rule O9: the broker ends these processes if their worker dies.
+/// Rule O9: the broker kills these processes if their worker dies.
 #[test]
 fn the_file_names_the_process_groups_of_servers_and_spare_processes() {
     let file = mortal(usize::MAX);

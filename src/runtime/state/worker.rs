@@ -19,16 +19,16 @@ const MAGIC: u64 = 0x5a48_4954_5752_4b01;
 const INCARNATION: usize = 8;
 /// 1: the worker votes on its broker.
 const VOTES: usize = 9;
-/// 1: the worker has exited in order.
+/// 1 if the worker exited cleanly.
 const LEFT: usize = 10;
 /// Session of the worker and its handlers.
 const SESSION: usize = 11;
-/// Name of the pool, a text.
+/// The pool's name, as a string.
 const POOL: usize = 12;
 const POOL_WORDS: usize = 1 + NAME_BYTES_MAX.div_ceil(8);
 /// The worker's vote against its broker; 0: none.
 const VOTE: usize = POOL + POOL_WORDS;
-/// The last incident with a broker (`leadership/incident.rs`), a text.
+/// The last incident with a broker (`leadership/incident.rs`), as a string.
 const INCIDENT: usize = VOTE + 1;
 /// Process group of the handler that runs a broadcast, and the start time of its leader.
 const BROADCAST_GROUP: usize = INCIDENT + INCIDENT_WORDS;
@@ -38,7 +38,7 @@ const BROADCASTS: usize = BROADCAST_GROUP + 2;
 const BROADCAST: usize = BROADCASTS + 1;
 /// Process groups of the last servers, in the form of `BROADCAST_GROUP`.
 const SERVER_GROUP: usize = BROADCAST + BROADCASTS_IN_STATE_FILE * 3;
-/// The container in which the numbers of these processes are valid; 0: written by a release that did not tell.
+/// The container in which these pids are valid; 0 if the file comes from a release that did not record it.
 const CONTAINER: usize = SERVER_GROUP + SERVERS_IN_STATE_FILE * 2;
 /// 1: another worker has logged the Hits that this one served when it died.
 const LOGGED: usize = CONTAINER + 1;
@@ -108,13 +108,13 @@ impl WorkerFile {
         Ok(StateFile::open(dir, &path(member), MAGIC, may_live)?.map(Self))
     }
 
-    /// Whether the file of a worker says that it has exited in order. This needs no other information about the worker.
+    /// Whether a worker's file says that it exited cleanly. This needs no other information about the worker.
     pub(in crate::runtime) fn has_left(dir: &RuntimeDir, member: Member) -> bool {
         let file = StateFile::open(dir, &path(member), MAGIC, |_| true);
         file.ok().flatten().is_some_and(|file| file.header().load(LEFT) != 0)
     }
 
-    /// Whether the process that the file names is known to run, and has not given up this entry.
+    /// Whether the process named in the file is known to be running, and has not given up this entry.
     pub(in crate::runtime) fn has_process(dir: &RuntimeDir, member: Member) -> bool {
         let file = StateFile::open(dir, &path(member), MAGIC, |_| false).ok().flatten();
         let state = file
@@ -124,7 +124,7 @@ impl WorkerFile {
         state.is_some_and(|state| !state.left && is_running(state.pid, state.start_ticks))
     }
 
-    /// Whether this is the worker's entry now. If its files were removed, the worker gets another one.
+    /// Whether this is the worker's current entry. A worker whose files were removed creates a new one.
     pub fn is_current(&self) -> bool {
         self.is_in_place() && self.0.header().load(LEFT) == 0
     }
@@ -155,18 +155,18 @@ impl WorkerFile {
         slots.filter_map(|(number, slot)| Some((number, SlotFile(slot).served()?)))
     }
 
-    /// The same for Hits that this process group served, and that ended at most `span` ago.
+    /// Like [`served`](Self::served), for Hits that this process group served and that ended at most `span` ago.
     pub fn just_ended(&self, group: u32, span: Duration) -> impl Iterator<Item = (u32, ServedHit)> {
         let slots = (1..).zip(self.0.records());
         slots.filter_map(move |(number, slot)| Some((number, SlotFile(slot).just_ended(group, span)?)))
     }
 
-    /// Records that the loop of the control thread has turned.
+    /// Records an iteration of the control thread's loop.
     pub fn record_turn(&self, now: Moment) {
         self.0.set_turned(now);
     }
 
-    /// When the loop of the control thread last turned.
+    /// When the control thread's loop last ran.
     pub fn turned_at(&self) -> Moment {
         self.0.turned_at()
     }
@@ -176,7 +176,7 @@ impl WorkerFile {
         self.0.header().load(VOTES) != 0
     }
 
-    /// Whether the numbers of the worker's processes mean the same in this container.
+    /// Whether the pids of the worker's processes are valid in this container.
     pub fn is_in_this_container(&self) -> bool {
         let container = self.0.header().load(CONTAINER);
         container == 0 || Container(container).is_this()
@@ -208,12 +208,12 @@ impl WorkerFile {
         self.0.header().store_text(INCIDENT, INCIDENT_WORDS, text);
     }
 
-    /// Whether the caller is the first worker that logs the Hits of this dead one. Older releases log none.
+    /// Claims the job of logging this dead worker's Hits, and returns whether the caller was first. Older releases log none.
     pub fn may_log_hits(&self) -> bool {
         self.0.shape.header > LOGGED && self.0.header().replace(LOGGED, 0, 1)
     }
 
-    /// Records that the worker exits in order.
+    /// Records that the worker is exiting cleanly.
     pub fn leave(&self) {
         self.0.header().store(LEFT, 1);
     }
@@ -224,7 +224,7 @@ impl WorkerFile {
         header.store(BROADCAST_GROUP, 0);
         header.store(broadcast(number) + 2, 0);
         header.store_bytes(broadcast(number), id.0);
-        // The broadcast counts from here on. Until then, its words belong to the free place.
+        // This store publishes the broadcast. Until now, readers treated its entry as the free one.
         header.store(BROADCASTS, number + 1);
     }
 
@@ -242,7 +242,7 @@ impl WorkerFile {
         self.0.words.part(BROADCAST_GROUP, 2)
     }
 
-    /// The same for a server: the first free place, or the place of an earlier server.
+    /// The words for a server's group and start time: the first free entry, or else that of an earlier server.
     pub fn server_group(&self, number: u64) -> Words {
         let place = |place| self.0.words.part(SERVER_GROUP + place * 2, 2);
         let mut places = (0..SERVERS_IN_STATE_FILE).map(place);
@@ -258,17 +258,16 @@ impl WorkerFile {
         })
     }
 
-    /// For each slot, when its loop last turned, and whether its handler hangs.
+    /// For each slot, when its loop last ran and whether its handler hangs.
     pub fn slots(&self) -> impl Iterator<Item = (Moment, bool)> {
         self.0.records().map(|slot| slots::activity(&slot))
     }
 
-    /// Everything in the file; `None`: it belongs to another worker. `alive` is always false, because the file does not
-    /// tell.
+    /// Everything in the file; `None` if it belongs to another worker. `alive` is always false, because the file cannot show that.
     pub fn state(&self, member: Member) -> Option<WorkerState> {
         let header = self.0.header();
         let count = header.load(BROADCASTS);
-        // One place is always free. The next broadcast is written there.
+        // One entry is always free, for writing the next broadcast.
         let ran = (count.saturating_sub(BROADCASTS_IN_STATE_FILE as u64 - 1)..count).map(|number| RanBroadcast {
             id: BroadcastId(header.bytes(broadcast(number))),
             over: header.load(broadcast(number) + 2) != 0,
@@ -306,7 +305,7 @@ impl WorkerFile {
         let file = file?;
         let mut state = file.state(member)?;
         if !file.is_in_this_container() {
-            // Here, these numbers would belong to other processes.
+            // In this container, these ids would refer to other processes.
             state.groups.clear();
             state.slots.iter_mut().for_each(|slot| slot.group = None);
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{BufRead, Read};
 
-/// Most bytes that wait: a burst of 50,000 lines of 600 bytes. Further lines are dropped, and a note has their number.
+/// The maximum number of queued bytes: enough for a burst of 50,000 lines of 600 bytes. Further lines are dropped and counted in a note.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The queue keeps this much memory after a burst.
@@ -12,7 +12,7 @@ const KEPT_BYTES: usize = 16 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Author {
     Zhit,
-    /// Its text stays unchanged, and may end within a line.
+    /// A server's text is passed on unchanged, and may end in mid-line.
     Server,
 }
 
@@ -48,9 +48,9 @@ impl Queue {
         }
     }
 
-    /// Removes as many whole lines as fit into `bytes_max`, or else one longer line. Empty: nothing waits.
+    /// Removes as many whole lines as fit into `bytes_max`, or else one longer line. The result is empty if nothing is queued.
     pub(super) fn take(&mut self, bytes_max: usize) -> Vec<u8> {
-        // If lines were accepted again at once, a flood would give a note for every few lines.
+        // If lines were accepted again immediately, a flood would produce a note every few lines.
         if self.dropped > 0 && self.bytes() <= WAITING_BYTES_MAX / 2 {
             let dropped = std::mem::take(&mut self.dropped);
             let note = format!("({dropped} lines are missing: the reader of this log was too slow)\n");

@@ -8,7 +8,7 @@ use super::*;
 const ROWS: u16 = 3;
 const COLUMNS: u16 = 100;
 
-/// A screen in memory. indicatif has one, too, but with its feature, `cargo test` would compile zhit again.
+/// An in-memory screen. indicatif has one too, but enabling that feature would make `cargo test` recompile zhit.
 #[derive(Clone, Debug, Default)]
 struct Screen(Arc<Mutex<String>>);
 
