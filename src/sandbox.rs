@@ -266,7 +266,8 @@ impl Sandbox {
                 home.fd = self.home_fd.as_ref().map(ReservedNumber::get);
             }
             Role::CopyOf(template) => {
-                (home.resolved, home.program) = (template.resolved.clone(), template.program.clone());
+                home.resolved.clone_from(&template.resolved);
+                home.program.clone_from(&template.program);
             }
         }
         let resolved = home.resolved.as_deref();
@@ -361,7 +362,8 @@ pub struct Home {
 
 impl Home {
     fn new(path: PathBuf, base: &Arc<TemporaryBase>) -> Self {
-        let (base, program) = (Arc::downgrade(base), OnceLock::new());
+        let base = Arc::downgrade(base);
+        let program = OnceLock::new();
         Self {
             path,
             base,

@@ -120,7 +120,8 @@ impl BrokerClient {
         {
             self.runtime_dir = self.runtime_dir.with_host(&dir)?;
             self.link = Link::new(Dealer::new(self.link.dealer.context())?);
-            (self.is_connected, self.unreachable_since) = (false, None);
+            self.is_connected = false;
+            self.unreachable_since = None;
         }
         Ok(())
     }
@@ -137,7 +138,8 @@ impl BrokerClient {
 
     /// Returns an explanation for each host to which large packets are being lost. Call this when a message goes unanswered.
     pub fn losses(&self) -> Vec<String> {
-        let (stuck, others) = (loss::stuck_addresses(), self.others.iter());
+        let stuck = loss::stuck_addresses();
+        let others = self.others.iter();
         let losing = others.filter(|(_, remote)| loss::loses_large_packets(&stuck, &remote.address));
         losing.map(|(host, _)| loss::explain(host)).collect()
     }
@@ -203,7 +205,9 @@ impl BrokerClient {
             self.note_refusal();
             self.link = Link::new(Dealer::new(self.link.dealer.context())?);
             self.other_host = host.map(str::to_owned);
-            (self.is_connected, self.was_reached, self.unreachable_since) = (false, false, None);
+            self.is_connected = false;
+            self.was_reached = false;
+            self.unreachable_since = None;
         }
         self.check_name()?;
         if self.is_connected {
@@ -255,7 +259,10 @@ impl BrokerClient {
         let named = self.cluster.with_name(message, self.other_host.is_some());
         let sent = self.link.send(named.as_ref().unwrap_or(message))?;
         match sent {
-            Sent::Done => (self.was_reached, self.unreachable_since) = (true, None),
+            Sent::Done => {
+                self.was_reached = true;
+                self.unreachable_since = None;
+            }
             Sent::NoRoute => _ = self.unreachable_since.get_or_insert_with(clock::now),
         }
         Ok(sent)
@@ -400,7 +407,8 @@ impl BrokerClient {
     /// Like [`hear`](Self::hear), but waits for a message until `until`.
     pub fn hear_until(&mut self, until: Moment) -> Result<Option<HostMessage>, NetError> {
         loop {
-            let (message, left) = (self.hear()?, until.since(clock::now()));
+            let message = self.hear()?;
+            let left = until.since(clock::now());
             if message.is_some() || left.is_zero() {
                 return Ok(message);
             }

@@ -65,7 +65,8 @@ impl ClusterCheck {
 
     fn on_reached(&mut self, host: &str, cluster: &str) {
         if self.reached.len() < WARNINGS_MAX && self.reached.insert(cluster.to_owned()) {
-            let (own, other) = (&self.own, one_line(cluster));
+            let own = &self.own;
+            let other = one_line(cluster);
             self.warnings.push_back(format!(
                 "reached host {host} of cluster {other}, but your layout is for cluster {own}; if these are different clusters, give \
                  each its own ports, otherwise set cluster: {other} in your layout"

@@ -135,7 +135,10 @@ impl Monitor {
                     attempt.open.push(socket);
                 }
                 Some((SocketEvent::DISCONNECTED, socket)) => attempt.open.retain(|open| *open != socket),
-                Some((SocketEvent::HANDSHAKE_SUCCEEDED, _)) => (attempt.failure, self.refusal) = (None, None),
+                Some((SocketEvent::HANDSHAKE_SUCCEEDED, _)) => {
+                    attempt.failure = None;
+                    self.refusal = None;
+                }
                 Some((SocketEvent::HANDSHAKE_FAILED_AUTH, _)) => attempt.failure = Some(Refusal::UnknownKey),
                 // A host with another key cannot decrypt the greeting, and disconnects.
                 Some((SocketEvent::HANDSHAKE_FAILED_NO_DETAIL | SocketEvent::HANDSHAKE_FAILED_PROTOCOL, _)) => {

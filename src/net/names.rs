@@ -78,7 +78,8 @@ impl<T: Clone + Send> Lookups<T> {
 
     /// Returns the cached result without waiting, and starts a lookup if it is stale.
     pub(super) fn get(&'static self, name: &str) -> Result<T, Unresolved> {
-        let (now, mut all) = (clock::now(), self.all());
+        let now = clock::now();
+        let mut all = self.all();
         let known = all.entry(name.to_owned()).or_insert(Known {
             found: None,
             error: None,
@@ -116,7 +117,10 @@ impl<T: Clone + Send> Lookups<T> {
         if let Some(known) = self.all().get_mut(name) {
             known.is_running = false;
             match found {
-                Ok(found) => (known.found, known.error) = (Some(found), None),
+                Ok(found) => {
+                    known.found = Some(found);
+                    known.error = None;
+                }
                 Err(error) => known.error = Some(error),
             }
             self.ended.notify_all();

@@ -64,7 +64,10 @@ fn known_by_broker(home: &RuntimePath) -> Option<BTreeMap<String, Listed>> {
         let dir = RuntimeDir::open_existing(home).ok()??;
         (dir.path().join(FILE), expects_broker(home).unwrap_or(true))
     };
-    let bytes = fs::read(path).ok().filter(|_| is_current)?;
+    let bytes = fs::read(path).ok()?;
+    if !is_current {
+        return None;
+    }
     serde_json::from_slice(&bytes).ok()
 }
 
@@ -87,7 +90,8 @@ impl HostsFile {
                 "cannot write the list of hosts: {error}; commands on this host may miss new hosts until the broker can write it"
             );
         }
-        (self.written, self.has_failed) = (all, result.is_err());
+        self.written = all;
+        self.has_failed = result.is_err();
     }
 }
 
@@ -151,7 +155,8 @@ impl Others {
             return;
         }
         self.look_at = now + LOOK_PAUSE;
-        let (mut all, mut is_complete) = (BTreeMap::new(), true);
+        let mut all = BTreeMap::new();
+        let mut is_complete = true;
         for listing in &self.listings {
             let Ok(listed) = listing.hosts(home, Duration::ZERO) else {
                 is_complete = false;

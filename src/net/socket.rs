@@ -307,7 +307,8 @@ impl Dealer {
             self.dial()?;
         } else if let Some(target) = &mut self.target {
             // The connection works. If the next message finds no route, either the queue is full or libzmq is reconnecting by itself.
-            (target.used_at, target.is_first_attempt) = (clock::now(), false);
+            target.used_at = clock::now();
+            target.is_first_attempt = false;
             self.stop_monitor();
         }
         Ok(sent)
@@ -633,7 +634,9 @@ fn recv_frame(zmq: &Socket) -> Result<Option<Message>, NetError> {
 
 /// Reads the other frames of a message. libzmq delivers complete messages, so all frames are there.
 fn recv_frames(zmq: &Socket, first: Message) -> Result<Received, NetError> {
-    let (mut frames, mut bytes, mut more) = (1, first.len(), first.get_more());
+    let mut frames = 1;
+    let mut bytes = first.len();
+    let mut more = first.get_more();
     let mut fits = first.len() <= FRAME_BYTES_MAX;
     let header = zmq_ext::into_bytes(first);
     let mut body = None;

@@ -71,7 +71,9 @@ struct Configuration {
 
 impl Configuration {
     fn parse(text: &str) -> Self {
-        let (mut servers, mut search, mut dots_min) = (Vec::new(), Vec::new(), 1);
+        let mut servers = Vec::new();
+        let mut search = Vec::new();
+        let mut dots_min = 1;
         for line in text.lines() {
             let mut words = line.split_ascii_whitespace();
             match words.next() {

@@ -59,7 +59,9 @@ pub fn resident_bytes(roots: Vec<u32>) -> u64 {
 pub(super) fn with_descendants(roots: Vec<u32>, processes_max: usize, threads_max: usize) -> Vec<(u32, u32)> {
     let mut pending: Vec<_> = roots.into_iter().map(|pid| (pid, 0)).collect();
     let mut found = Vec::new();
-    while let Some((pid, parent)) = pending.pop().filter(|_| found.len() < processes_max) {
+    while let Some((pid, parent)) = pending.pop()
+        && found.len() < processes_max
+    {
         found.push((pid, parent));
         let threads = fs::read_dir(format!("/proc/{pid}/task"))
             .into_iter()

@@ -194,7 +194,8 @@ fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
 
 /// Finds the [`descendants`] with a function that lists the children of a process.
 fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<(u32, Stat)>, bool) {
-    let (mut found, mut keeps_some) = (Vec::new(), false);
+    let mut found = Vec::new();
+    let mut keeps_some = false;
     let mut seen = BTreeSet::from([leader]);
     let mut next = Vec::from_iter(children_of(leader));
     // A process that exits during one round leaves orphans for the next.
@@ -204,7 +205,9 @@ fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<
         if next.is_empty() {
             break;
         }
-        while let Some(pid) = next.pop().filter(|_| seen.len() < WALKED_MAX) {
+        while let Some(pid) = next.pop()
+            && seen.len() < WALKED_MAX
+        {
             let Some(stat) = seen.insert(pid).then(|| Stat::of(pid)).flatten() else {
                 continue;
             };
@@ -279,7 +282,8 @@ impl Marks {
 
 /// The environment of a process; empty if the process execs during the read.
 fn read_variables(pid: u32) -> Option<Vec<u8>> {
-    let (mut file, mut variables) = (File::open(format!("/proc/{pid}/environ")).ok()?, Vec::new());
+    let mut file = File::open(format!("/proc/{pid}/environ")).ok()?;
+    let mut variables = Vec::new();
     file.read_to_end(&mut variables).ok()?;
     // The open file belongs to one program image. An exec makes it report end of file immediately, even in mid-read.
     let is_whole = file.read_at(&mut [0], 0).ok()? > 0;

@@ -56,17 +56,16 @@ impl Descriptor {
 
     fn of(pid: u32, number: RawFd) -> io::Result<Self> {
         let link = format!("/proc/{pid}/fd/{number}");
-        let (file, info) = (fs::metadata(&link)?, fs::read(format!("/proc/{pid}/fdinfo/{number}"))?);
+        let file = fs::metadata(&link)?;
+        let info = fs::read(format!("/proc/{pid}/fdinfo/{number}"))?;
         let info = String::from_utf8_lossy(&info);
         let value = |name, radix| {
             let text = info.lines().find_map(|line| line.strip_prefix(name));
             let value = text.and_then(|text| u64::from_str_radix(text.trim(), radix).ok());
             value.ok_or(io::ErrorKind::InvalidData)
         };
-        let (flags, target) = (
-            OFlags::from_bits_retain(value("flags:", 8)? as u32),
-            fs::read_link(&link)?,
-        );
+        let flags = OFlags::from_bits_retain(value("flags:", 8)? as u32);
+        let target = fs::read_link(&link)?;
         let device = (major(file.rdev()), minor(file.rdev()));
         // Some descriptors without a file, for example for inotify, claim to have one.
         let is_file = target.is_absolute() && (file.is_file() || file.is_dir());
@@ -116,7 +115,8 @@ impl Descriptor {
 pub fn shared_memory(pid: u32, could_write: bool) -> io::Result<Option<String>> {
     // The kernel walks through all pages for `smaps`.
     let maps = fs::read(format!("/proc/{pid}/{}", if could_write { "smaps" } else { "maps" }))?;
-    let (maps, mut name) = (String::from_utf8_lossy(&maps), "");
+    let maps = String::from_utf8_lossy(&maps);
+    let mut name = "";
     for line in maps.lines() {
         let is_shared = if let Some(flags) = line.strip_prefix("VmFlags:") {
             flags.contains(" sh")

@@ -127,8 +127,10 @@ impl Words {
 
     /// The current number at this index; zero if the index is too high.
     pub fn load(&self, index: usize) -> u64 {
+        if index >= self.count {
+            return 0;
+        }
         let word = self.source.all().get(self.first + index);
-        let word = word.filter(|_| index < self.count);
         word.map_or(0, |word| word.load(Ordering::SeqCst))
     }
 }

@@ -138,7 +138,8 @@ impl Tree {
         );
         if self.uses_left == 0 || now.1.is_none() || now != self.found_for {
             self.processes = with_descendants(roots.to_vec(), PROCESSES_MAX, THREADS_MAX);
-            (self.found_for, self.uses_left) = (now, TREE_USES_MAX);
+            self.found_for = now;
+            self.uses_left = TREE_USES_MAX;
         }
         self.uses_left -= 1;
         &self.processes
@@ -185,7 +186,8 @@ impl Meter {
         if let Some(most) = self.most_since_last(&now).filter(|most| *most <= limit) {
             return Usage::Within(most);
         }
-        let (mut kept, mut processes) = (BTreeSet::new(), Vec::new());
+        let mut kept = BTreeSet::new();
+        let mut processes = Vec::new();
         for (pid, parent) in &tree {
             if kept.contains(parent) || outlives_handler(*pid) {
                 kept.insert(*pid);
@@ -240,10 +242,13 @@ fn exact_share(pid: u32) -> Option<u64> {
 
 /// A process's proportional share of its shared mappings that have no name in a file system.
 fn without_files(smaps: &str) -> u64 {
-    let (mut counts, mut sum) = (false, 0);
+    let mut counts = false;
+    let mut sum = 0;
     for line in smaps.lines() {
         if line.starts_with(|first: char| first.is_ascii_uppercase()) {
-            sum += bytes_of(line, "Pss:").filter(|_| counts).unwrap_or(0);
+            if counts {
+                sum += bytes_of(line, "Pss:").unwrap_or(0);
+            }
         } else {
             counts = line.ends_with(" (deleted)") || line.contains(" [anon_shmem:");
         }

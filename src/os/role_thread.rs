@@ -38,9 +38,13 @@ impl RoleThread {
     where
         F: FnOnce(&Stop) -> Result<(), Failure> + Send + 'static,
     {
-        let (stop, waker, (sender, result)) = (Arc::new(Stop::default()), Waker::new()?, mpsc::channel());
+        let stop = Arc::new(Stop::default());
+        let waker = Waker::new()?;
+        let (sender, result) = mpsc::channel();
         command.register(&waker);
-        let (own_stop, own_command, own_waker) = (Arc::clone(&stop), Arc::clone(command), waker.clone());
+        let own_stop = Arc::clone(&stop);
+        let own_command = Arc::clone(command);
+        let own_waker = waker.clone();
         let thread = signals::spawn(name, move || {
             let result = panic::catch_unwind(AssertUnwindSafe(|| serve(&own_stop)));
             let result = result.unwrap_or_else(|_| Err(format!("the {name} has panicked; please report this").into()));

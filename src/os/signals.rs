@@ -160,7 +160,9 @@ impl Stop {
     pub fn finish(&self) {
         let mut requests = self.requests();
         if requests.stage == 0 {
-            (requests.stage, requests.signal, requests.expects_sigterm) = (1, SIGTERM, true);
+            requests.stage = 1;
+            requests.signal = SIGTERM;
+            requests.expects_sigterm = true;
             requests.wake();
         }
     }

@@ -102,7 +102,8 @@ impl Outfit {
 /// Why the program did not start; `ESRCH` if the parent process exited in the meantime.
 pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Confinement>) -> io::Result<Pid> {
     reserve_control_number();
-    let (parent, file_limit) = (getpid(), original_limit());
+    let parent = getpid();
+    let file_limit = original_limit();
     let number = |wanted: &str| {
         let (_, number) = command.get_envs().find(|(name, _)| *name == wanted)?;
         number?.to_str()?.parse::<RawFd>().ok()
@@ -159,7 +160,8 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
 /// Makes the kernel send SIGTERM to the process of `command` when the calling *thread* ends for any reason. Call this
 /// on the thread that starts the process.
 pub fn end_with_this_thread(command: &mut Command) {
-    let (parent, file_limit) = (getpid(), original_limit());
+    let parent = getpid();
+    let file_limit = original_limit();
     // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system calls, and
     // builds errors from numbers.
     unsafe {

@@ -31,9 +31,12 @@ pub fn config_places(name: &str) -> Vec<PathBuf> {
 /// may still contain quotes, a carriage return, or `~` for the home directory.
 pub fn typed_path(typed: OsString) -> PathBuf {
     let path = PathBuf::from(typed);
-    let Some(typed) = path.to_str().filter(|_| path.symlink_metadata().is_err()) else {
+    let Some(typed) = path.to_str() else {
         return path;
     };
+    if path.symlink_metadata().is_ok() {
+        return path;
+    }
     let value = text::value(typed);
     match (value.strip_prefix("~/"), std::env::home_dir()) {
         (Some(rest), Some(home)) => home.join(rest),
@@ -76,7 +79,8 @@ pub fn start_dir() -> &'static Path {
 /// # Errors
 /// If it cannot be read, or is larger than `mib_max` MiB.
 pub fn read_limited(path: &Path, mib_max: usize, what: &str) -> io::Result<Vec<u8>> {
-    let (mut bytes, bytes_max) = (Vec::new(), mib_max * 1024 * 1024);
+    let mut bytes = Vec::new();
+    let bytes_max = mib_max * 1024 * 1024;
     File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
         let why = format!("it has more than {mib_max} MiB, which is too much for {what}; check the path");

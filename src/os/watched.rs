@@ -75,7 +75,9 @@ impl WatchedFiles {
     /// Scans all files; returns `None` if nothing has changed since the last scan.
     pub fn take_change(&mut self) -> Option<Change> {
         let (now, crowded) = self.look();
-        if let Some(dir) = crowded.filter(|_| !self.is_crowded) {
+        if let Some(dir) = crowded
+            && !self.is_crowded
+        {
             warn!("{}; until then, some edits are missed", too_many(dir));
         }
         self.is_crowded = crowded.is_some();
@@ -96,7 +98,9 @@ impl WatchedFiles {
         let outputs = self.outputs.iter().flat_map(fs::metadata).map(|found| id_of(&found));
         // Visited directories are added to this set too, because symlinks can form a cycle.
         let mut skipped: BTreeSet<FileId> = outputs.chain(self.streams.iter().copied()).collect();
-        let (mut stamps, mut room, mut crowded) = (BTreeMap::new(), WATCHED_FILES_MAX, None);
+        let mut stamps = BTreeMap::new();
+        let mut room = WATCHED_FILES_MAX;
+        let mut crowded = None;
         for named in &self.paths {
             let mut open = vec![named.clone()];
             while let Some(path) = open.pop() {

@@ -116,7 +116,8 @@ impl HostLock {
 
     /// Takes a role, unless a process already has it.
     pub fn try_take(self, role: Role) -> Result<Option<RoleLock>, RuntimeError> {
-        let (Role(byte), mut own_bytes) = (role, self.own_bytes());
+        let Role(byte) = role;
+        let mut own_bytes = self.own_bytes();
         if own_bytes.contains(&byte) {
             return Ok(None);
         }

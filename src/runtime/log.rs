@@ -44,14 +44,16 @@ impl HostLog {
 
     /// Opens the next file if this one is full, or if another process has renamed or removed it.
     fn renew(&mut self) -> io::Result<()> {
-        let (own, found) = (fstat(&self.file)?, statat(&self.dir, LOG, AtFlags::SYMLINK_NOFOLLOW));
+        let own = fstat(&self.file)?;
+        let found = statat(&self.dir, LOG, AtFlags::SYMLINK_NOFOLLOW);
         if found.is_ok_and(|found| (found.st_dev, found.st_ino) == (own.st_dev, own.st_ino)) {
             if !self.is_full() {
                 return Ok(());
             }
             renameat(&self.dir, LOG, &self.dir, OLD_LOG)?;
         }
-        (self.file, self.has_warned) = (open(&self.dir)?, false);
+        self.file = open(&self.dir)?;
+        self.has_warned = false;
         Ok(())
     }
 }

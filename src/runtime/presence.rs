@@ -232,7 +232,7 @@ fn socket_of(name: &str) -> Option<WorkerId> {
     let slot = slot.split_once('.').map_or(slot, |(slot, _)| slot);
     let slot = slot.strip_prefix('s').unwrap_or(slot);
     let is_slot = (1..=5).contains(&slot.len()) && slot.bytes().all(|digit| digit.is_ascii_digit());
-    Some(WorkerId(id.parse().ok()?)).filter(|_| is_slot)
+    is_slot.then_some(WorkerId(id.parse().ok()?))
 }
 
 /// The names in a subdirectory; none if it was removed.

@@ -176,7 +176,8 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
         let there = RuntimePath::new(Some(&other.base), &other.cluster, &other.host).ok();
         let is_member = there.as_ref().is_some_and(|there| there.socket_for_member().is_some());
         let layout = there.as_ref().and_then(layout_of_broker);
-        let owner = owner(&other.base).filter(|_| !is_member);
+        let owner = owner(&other.base);
+        let owner = if is_member { None } else { owner };
         how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, layout.as_deref(), owner, us)))
     };
     let commands: Vec<String> = usable.iter().take(SHOWN_MAX).map(command).collect();

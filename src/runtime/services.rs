@@ -134,7 +134,8 @@ impl RuntimePath {
     /// The broker's group socket, if the directory belongs to the services and this process is only a member of their group.
     pub fn socket_for_member(&self) -> Option<PathBuf> {
         let is_member = found(self.base()).is_some_and(|found| !is_ours(&found)) && may_enter(self.base());
-        self.group_socket().filter(|_| is_member).map(|(path, _)| path)
+        let (path, _) = self.group_socket()?;
+        is_member.then_some(path)
     }
 }
 
@@ -160,12 +161,13 @@ pub(super) fn how_to_join(base: &Path) -> Option<String> {
 /// usermod cannot change a dynamic user of systemd. Without libnss-systemd, such a user has no name.
 fn advice_to_join(group: &str, uid: u32, user: Option<String>) -> String {
     let group = shell::quote(group);
-    let step = match user.filter(|_| !DYNAMIC_USERS.contains(&uid)) {
-        Some(user) => format!(
+    let is_dynamic = DYNAMIC_USERS.contains(&uid);
+    let step = match user {
+        Some(user) if !is_dynamic => format!(
             "sudo usermod -aG {group} {}, and log in again, or in a unit, SupplementaryGroups={group}",
             shell::quote(user)
         ),
-        None => format!("add SupplementaryGroups={group} to the unit of this service, and restart it"),
+        _ => format!("add SupplementaryGroups={group} to the unit of this service, and restart it"),
     };
     format!(
         "{step} (this makes you an operator; a web server needs only a socket that the user of the services creates: \

@@ -77,7 +77,8 @@ impl StateFile {
 
     /// Creates a file atomically, so that it is complete by the time it appears under its name (rule L7).
     fn create(dir: &RuntimeDir, name: &str, shape: Shape, fill: impl FnOnce(&Self)) -> Result<Self, RuntimeError> {
-        let (path, boot) = (dir.path().join(name), dir.boot()?);
+        let path = dir.path().join(name);
+        let boot = dir.boot()?;
         let made = files::create(dir, name, |file| {
             let words = Words::reserve(file, shape.header + shape.record * shape.records)?;
             let place = Some(PlacedFile::new(path.clone(), &file.metadata()?));

@@ -72,9 +72,10 @@ pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &
 
 /// Whether the command mentions this path, or its program or one of its files is inside it. Such a path needs no `HOME`.
 fn is_own(path: &Path, words: &[OsString]) -> bool {
-    let (Ok(real), name) = (path.canonicalize(), path.components().as_path().to_string_lossy()) else {
+    let Ok(real) = path.canonicalize() else {
         return false;
     };
+    let name = path.components().as_path().to_string_lossy();
     let program = words.first().and_then(|word| path_of(word));
     let is_inside =
         |file: &PathBuf| file.starts_with(path) || file.canonicalize().is_ok_and(|file| file.starts_with(&real));
@@ -84,13 +85,14 @@ fn is_own(path: &Path, words: &[OsString]) -> bool {
 
 /// Returns a warning if programs would look for this allowed path below their `HOME`.
 fn not_in_home(path: &Path, sandbox: &Sandbox) -> Option<String> {
-    let name = path
-        .strip_prefix(&sandbox.user_home)
-        .ok()
-        .filter(|_| path.is_absolute())?;
+    if !path.is_absolute() {
+        return None;
+    }
+    let name = path.strip_prefix(&sandbox.user_home).ok()?;
     let is_searched = SEARCHED_IN_HOME.iter().any(|dir| name.starts_with(dir));
     let is_linked = sandbox.in_home.iter().any(|linked| name.starts_with(linked));
-    let (name, path) = (name.display(), shell::quote(path));
+    let name = name.display();
+    let path = shell::quote(path);
     (is_searched && !is_linked).then(|| {
         format!("the sandbox has another HOME, so a program does not find ~/{name} there; if it looks there, add --allow-home {path}")
     })

@@ -46,7 +46,9 @@ fn expand(pattern: &str) -> Vec<PathBuf> {
 /// must already be resolved: a sandbox could plant a link there and so choose what the next sandbox may use.
 pub(super) fn resolve(path: &Path, writable: &[PathBuf]) -> Option<PathBuf> {
     let parts = |path: &Path| -> Vec<PathBuf> { path.iter().rev().map(PathBuf::from).collect() };
-    let (mut done, mut rest, mut links) = (PathBuf::new(), parts(path), 0);
+    let mut done = PathBuf::new();
+    let mut rest = parts(path);
+    let mut links = 0;
     while let Some(part) = rest.pop() {
         if part == OsStr::new("..") {
             done.pop();

@@ -88,7 +88,7 @@ fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     if measure_text_width(text) <= columns {
         return text.into();
     }
-    let bracket = text.rfind(" (").filter(|_| text.ends_with(')'));
+    let bracket = if text.ends_with(')') { text.rfind(" (") } else { None };
     let (start, end) = text.split_at(bracket.unwrap_or(text.len()));
     match columns.checked_sub(measure_text_width(end) + 1) {
         Some(left) => format!("{}…{end}", start_within(start, left)).into(),
@@ -208,7 +208,8 @@ impl Table {
     /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that does not fit the
     /// terminal is printed below its row.
     pub fn render_with_reasons(mut self, screen: Screen) -> String {
-        let (widths, last) = (self.widths(), self.alignments.len() - 1);
+        let widths = self.widths();
+        let last = self.alignments.len() - 1;
         let before: usize = widths[..last].iter().map(|width| width + GAP).sum();
         let room = screen.columns().unwrap_or(usize::MAX).saturating_sub(before);
         let mut reasons = vec![None];

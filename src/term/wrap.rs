@@ -12,7 +12,9 @@ pub(super) const INDENT: &str = "  ";
 /// Wraps the text to `columns`. Lines break between words, unless a word is longer than the line.
 pub fn wrap(text: &Cell, columns: usize) -> Vec<Piece> {
     let whole = one_line(text.text());
-    let (mut lines, mut rest, mut indent) = (Vec::new(), &*whole, "");
+    let mut lines = Vec::new();
+    let mut rest = &*whole;
+    let mut indent = "";
     loop {
         let room = columns.saturating_sub(indent.len());
         let start = start_within(rest, room);
@@ -22,7 +24,8 @@ pub fn wrap(text: &Cell, columns: usize) -> Vec<Piece> {
             _ => start.len(),
         };
         lines.push(([indent, &rest[..end]].concat(), text.paint()));
-        (rest, indent) = (rest[end..].trim_start(), INDENT);
+        rest = rest[end..].trim_start();
+        indent = INDENT;
         if rest.is_empty() {
             return lines;
         }

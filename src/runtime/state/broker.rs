@@ -157,7 +157,11 @@ impl BrokerFile {
         };
         let all: Vec<_> = (first..count).map(read).collect();
         let made_at = Moment::from_micros(self.0.header().load(MADE));
-        let forgotten_until = all.first().filter(|_| first > 0).map(|oldest| oldest.at);
+        let forgotten_until = if first > 0 {
+            all.first().map(|oldest| oldest.at)
+        } else {
+            None
+        };
         (all, forgotten_until.unwrap_or_default().max(made_at))
     }
 

@@ -122,7 +122,9 @@ impl SlotFile {
 
     /// The Hit that the slot is serving, if any.
     pub fn served(&self) -> Option<ServedHit> {
-        self.newest().filter(|_| self.0.load(STATE) == SERVES)
+        let hit = self.newest()?;
+        let is_serving = self.0.load(STATE) == SERVES;
+        is_serving.then_some(hit)
     }
 
     /// The slot's newest Hit, if this process group served it and it ended at most `span` ago.
@@ -130,8 +132,9 @@ impl SlotFile {
         let ended_at = Moment::from_micros(self.0.load(ENDED_AT));
         let is_new = self.0.load(ENDED_GROUP) == u64::from(group) && clock::now().since(ended_at) <= span;
         let stage = HitStage::Ended;
-        let hit = self.newest().filter(|_| is_new && self.0.load(STATE) >= OVER)?;
-        Some(ServedHit { stage, ..hit })
+        let hit = self.newest()?;
+        let has_just_ended = is_new && self.0.load(STATE) >= OVER;
+        has_just_ended.then_some(ServedHit { stage, ..hit })
     }
 
     /// The slot's newest Hit, at the stage that it has reached in its handler, even if it has ended for the slot.

@@ -220,7 +220,8 @@ impl WorkerFile {
 
     /// Records that the worker is about to run this broadcast. It runs one at a time.
     pub fn begin_broadcast(&self, id: BroadcastId) {
-        let (header, number) = (self.0.header(), self.0.header().load(BROADCASTS));
+        let header = self.0.header();
+        let number = header.load(BROADCASTS);
         header.store(BROADCAST_GROUP, 0);
         header.store(broadcast(number) + 2, 0);
         header.store_bytes(broadcast(number), id.0);
@@ -330,7 +331,9 @@ fn path(member: Member) -> String {
 /// The worker to which a file or directory with a name like `w3.00112233aabbccdd` belongs.
 pub(in crate::runtime) fn owner(name: &str) -> Option<Member> {
     let (id, incarnation) = name.strip_prefix('w')?.split_once('.')?;
-    let number = u64::from_str_radix(incarnation, 16).ok();
-    let number = number.filter(|_| incarnation.len() == 16)?;
+    if incarnation.len() != 16 {
+        return None;
+    }
+    let number = u64::from_str_radix(incarnation, 16).ok()?;
     Some(Member::new(WorkerId(id.parse().ok()?), Incarnation(number)))
 }
