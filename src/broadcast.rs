@@ -1,10 +1,9 @@
 //! `zhit broadcast`: sends a request to every worker of a pool, and ends when all living workers have answered.
 //!
-//! `run` has the loop and the I/O. The pure modules are [`coordinator`](zhit_core::broadcast::coordinator), which decides whom to ask and when the
-//! broadcast is over, [`member`](zhit_core::broadcast::member) with the result of one worker, `report` with the output, and `omitted` with the
-//! notes about what was not asked. `doubts` has the warnings about patterns.
-//! `unfinished` has the notes about commands that wait or still run, and `backlog` the streamed
-//! lines that wait for their reader.
+//! `run` contains the loop and the I/O. The [`coordinator`](zhit_core::broadcast::coordinator) decides whom to ask and when the broadcast
+//! is over, and [`member`](zhit_core::broadcast::member) holds one worker's result. `report` formats the output, `omitted` notes what was
+//! not asked, and `doubts` warns about patterns. All of these except `run` are pure. `unfinished` reports commands that are waiting or
+//! still running, and `backlog` buffers streamed lines for a slow reader.
 
 mod backlog;
 mod doubts;

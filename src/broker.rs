@@ -7,7 +7,7 @@
 //! | `machine` | the decisions |
 //! | `sockets` | sockets for this host and for other hosts |
 //! | `connections` | the connections that this broker makes to other hosts |
-//! | `worker_exits`, `final_messages`, `cleanup`, `groups` | what follows when a worker dies, in this order |
+//! | `worker_exits`, `final_messages`, `cleanup`, `groups` | the steps after a worker dies, in this order |
 
 mod cleanup;
 mod connections;

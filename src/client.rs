@@ -1,5 +1,4 @@
-//! `zhit client`: gets a slot for a Hit, sends the requests, and prints the replies. Also the listener of plain
-//! sockets, and `zhit ping --hops`.
+//! `zhit client`: obtains a slot for a Hit, sends the requests, and prints the replies.
 
 mod comparison;
 mod input;

@@ -1,5 +1,4 @@
-//! Connects a session to the network: sends its messages to the broker and the slot, and gives it their answers and the
-//! time.
+//! Connects a session to the network: sends its messages to the broker and the slot, and feeds it their answers and the current time.
 
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
@@ -19,10 +18,10 @@ pub(crate) const WAIT_MIN: Duration = Duration::from_millis(250);
 
 /// The connections to brokers that a session can use.
 pub(crate) trait Brokers {
-    /// The connection to the broker of this host; `None`: this client's own host.
+    /// The connection to the broker of `host`, or of the client's own host if `None`.
     fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError>;
 
-    /// The other hosts, after a look for hosts that have joined or left. Never waits.
+    /// The other hosts, after checking for hosts that have joined or left. Never blocks.
     fn listed(&mut self) -> impl Iterator<Item = &String>;
 }
 
@@ -53,7 +52,7 @@ pub(crate) struct Driver {
     pub(crate) outbox: Outbox,
     /// The direct connection to the slot, with its address.
     slot: Option<(SlotAddress, Link)>,
-    /// Whether the broker was told if the client has ended without a slot.
+    /// Set once the broker has been told, if necessary, that the client ended without a slot.
     has_reported: bool,
 }
 
@@ -98,14 +97,14 @@ impl Driver {
         Ok(())
     }
 
-    /// Gives the session the time, connects to its slot if it wants that, and sends its messages.
+    /// Advances the session's clock, connects to its slot if it asks for that, and sends its messages.
     pub(crate) fn turn(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
         if self.session.wants_hosts() {
             self.session.on_hosts(brokers.listed());
         }
         self.session.on_tick(clock::now(), &mut self.outbox);
         if let Some(endpoint) = self.session.direct_endpoint() {
-            // If the Hit has got another slot, this closes the connection to the old one.
+            // If the Hit has moved to another slot, this closes the connection to the old one.
             let host = self.session.host();
             let is_other = |((known, at), _): &(SlotAddress, Link)| (known.as_deref(), at.as_str()) != (host, endpoint);
             if self.slot.as_ref().is_none_or(is_other) {
@@ -167,7 +166,7 @@ impl Driver {
                 self.session.on_no_route(now, route, &message, &mut self.outbox);
                 lacks_broker |= route == Route::Broker;
             }
-            // Once for all these messages. A second call would blame the next host, and the session would change hosts for ever.
+            // Report this once for all these messages. A second call would blame the next host, and the session would switch hosts forever.
             if lacks_broker && broker.is_unreachable() {
                 self.session.on_unreachable(clock::now(), &mut self.outbox);
             }
@@ -198,7 +197,7 @@ impl Driver {
 
     /// The [signal](Link::signal) of the direct connection to the slot, if there is one.
     pub(crate) fn slot_signal(&self) -> Option<BorrowedFd<'_>> {
-        // This fails only if `has_input` fails, too.
+        // This fails only if `has_input` also fails.
         self.slot.as_ref()?.1.signal().ok()
     }
 
@@ -224,7 +223,7 @@ impl Driver {
 
     /// After a wait without an event, checks whether the slot has disconnected.
     fn check_slot_connection(&mut self, ready: &Ready) {
-        // A connection that has ended causes no event.
+        // A closed connection causes no event.
         let slot = self
             .slot
             .as_mut()

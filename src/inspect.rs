@@ -11,14 +11,14 @@
 //! | `report`, `hosts`, `slots` | print this host, the other hosts, and the slots of a worker |
 //! | `troubles` | describes what is wrong with workers and pools |
 //! | `failed_starts` | finds the Python pools that cannot start |
-//! | `health` | asks this host's broker for programs that watch the host |
+//! | `health` | asks this host's broker on behalf of monitoring tools |
 //! | `prometheus` | describes its answer for Prometheus (`--format prometheus`) |
-//! | `metrics` | gives both to other programs (`zhit metrics`) |
+//! | `metrics` | serves both over HTTP (`zhit metrics`) |
 //! | `hits`, `close` | list the Hits of all hosts (`--hits`), and end one (`zhit client --close ID`) |
 //! | `orders`, `reload`, `drain` | give orders to the broker of a host, and wait for their effect |
 //! | `rollout` | finds the processes and hosts that do not use the current layout |
-//! | `names` | prints the names of the cluster for the completions of shells |
-//! | `top` | shows the whole cluster, and asks again each second (`zhit top`) |
+//! | `names` | prints the cluster's names for shell completion |
+//! | `top` | shows the whole cluster, refreshed every second (`zhit top`) |
 //! | `votes` | prints the workers' votes on the broker (`--vote`) |
 //!
 //! Exit codes: 0 if all is well; 3 if a ping was lost, a host, worker or slot is missing, hangs or is silent, or a server

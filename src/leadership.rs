@@ -8,10 +8,10 @@
 //! | [`this_host`] | connects these to the real host |
 //! | `spawn` | starts the broker's process |
 //! | [`takeover`] | runs in that process: takes the broker's role |
-//! | [`incident`] | reports what workers have done about a hung broker |
+//! | [`incident`] | reports what the workers did about a hung broker |
 //!
-//! A broker that a worker has started is called *elected* in flags and JSON, although there is no vote about it. The
-//! rules L1 to L22 are in src/leadership/README.md, under "One broker per host".
+//! A broker started by a worker is called *elected* in flags and JSON, although no vote is involved. Rules L1 to L22 are in
+//! src/leadership/README.md.
 
 pub mod incident;
 mod spawn;

@@ -23,7 +23,7 @@ use crate::term::log::FOREGROUND;
 use crate::worker::handler::cannot_start_handler;
 use crate::worker::{self, Foreground};
 
-/// Runs the worker and the listener until `stop` asks for the end. `open` opens the runtime directory. After SIGHUP, `reread` returns
+/// Runs the worker and the listener until `stop` requests a shutdown. `open` opens the runtime directory. After SIGHUP, `reread` returns
 /// the options from the current layout.
 ///
 /// # Errors
@@ -35,7 +35,7 @@ pub fn run(
     context: &Context,
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
-    // A worker would wait for a missing program, but this command has a user who waits for "ready".
+    // A worker would wait for a missing program, but here a user is waiting for "ready".
     if let Some(cause) = cannot_start_handler(&options.worker) {
         return Err(cause.into());
     }
@@ -46,7 +46,7 @@ pub fn run(
         crate::sockets::stops::enable();
     }
     let files = watch(&options, &dir)?;
-    // This comes before the worker: if the socket is in use, no server must start. Early pages wait in it.
+    // Open the socket first, so that no server starts if it is in use. Early callers wait in its backlog.
     let socket = listener::open(&options.listen)?;
     let address = socket
         .port()
@@ -94,17 +94,18 @@ pub fn run(
     };
     worker.pass_reloads(&listener);
     if let Some(result) = worker.take_result() {
-        // Pages would wait in vain.
+        // Callers would wait in vain.
         return result.and(listener.cut());
     }
-    // The pages that have connected still need the worker.
+    // Callers that have already connected still need the worker.
     foreground.end_within(grace);
     worker.wake();
     let result = listener.end();
     worker.end().and(result)
 }
 
-/// Makes this command finish when its stdin ends, also if the keeper was killed. Returns what the keeper must know about the pool.
+/// Makes this command shut down when its stdin is closed, even if the keeper was killed. Returns what the keeper needs to know about the
+/// pool.
 fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String> {
     let stop = Arc::clone(stop);
     signals::spawn("keeper", move || {
@@ -117,7 +118,7 @@ fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String>
     Ok(format!("X_ZHIT_SERVES={cluster} {} {wait} {timeout}\n", hit.pool))
 }
 
-/// Takes the first look at the files of `--reload`.
+/// Takes the initial snapshot of the files that `--reload` watches.
 fn watch(options: &ServeOptions, dir: &RuntimeDir) -> Result<Option<WatchedFiles>, String> {
     let worker = &options.worker;
     let records = worker.record.as_ref().map(|record| &record.dir);

@@ -1,5 +1,5 @@
-//! Text that waits for its reader. A stream must not block on a full pipe: it has to keep the workers' output alive, and react to Ctrl-C.
-//! Stdout and stderr share one queue, so their lines do not mix if both go to the same pipe.
+//! Buffers output for a slow reader. A stream must not block on a full pipe, because it has to keep the workers' output alive and react to
+//! Ctrl-C. Stdout and stderr share one queue, so their lines do not mix if both go to the same pipe.
 
 use std::collections::VecDeque;
 use std::io::Write as _;
@@ -27,7 +27,7 @@ impl Backlog {
         self.0.front().map(|(output, _)| output)
     }
 
-    /// Writes what the readers take at once, or everything if it `may_block`. If stdout fails, its text is dropped.
+    /// Writes as much as possible without blocking, or everything if `may_block` is set. If stdout fails, its text is dropped.
     pub(super) fn write(&mut self, bar: &mut Bar, may_block: bool) -> Result<(), Failure> {
         while let Some((output, text)) = self.0.front_mut() {
             let mut length = text.len();
@@ -46,7 +46,7 @@ impl Backlog {
             let (mut output, piece) = (*output, text.split_to(length));
             self.0.pop_front_if(|(_, text)| text.is_empty());
             if output == Output::Stderr {
-                // An error of stderr cannot be reported anywhere.
+                // There is nowhere to report an error on stderr.
                 let _ = bar.with_hidden(output, &piece, || output.write_all(&piece));
             } else if let Err(failure) = bar.with_hidden(output, &piece, || print(&mut output, &piece)) {
                 self.0.retain(|(output, _)| *output == Output::Stderr);

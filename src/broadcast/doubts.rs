@@ -1,4 +1,4 @@
-//! The warnings about patterns that probably select other workers than the user intends. They appear before any worker is asked. Pure.
+//! Warnings about patterns that probably select different workers than the user intended. They appear before any worker is asked. Pure.
 
 use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::Member;
@@ -7,7 +7,7 @@ use zhit_core::text::one_line;
 
 use crate::term::Folder;
 
-/// The warnings, once the list of workers is fixed. `hosts`: all hosts of the cluster.
+/// Returns the warnings once the list of workers is final. `hosts` are all the hosts in the cluster.
 pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &Folder) -> Vec<String> {
     let targets = &all.config().targets;
     let mut warnings = Vec::new();
@@ -25,7 +25,7 @@ pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &Folder) -> 
     warnings
 }
 
-/// The warning if a padded range matches some of these names although they have another width.
+/// Warns if a zero-padded range matches names whose numbers have a different width.
 fn other_widths(flag: &str, glob: &Glob, names: &[String], folder: &Folder) -> Option<String> {
     let unexpected = names.iter().filter(|name| glob.matches_other_width(name));
     let unexpected: Vec<String> = unexpected.cloned().collect();

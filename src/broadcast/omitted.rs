@@ -1,4 +1,4 @@
-//! The notes about hosts and workers that a broadcast has not asked. The last line does not count them. Pure.
+//! Notes about the hosts and workers that a broadcast did not ask. The summary line does not count them. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use zhit_core::text::one_line;
 
 use crate::term::Folder;
 
-/// Most names that the numbers in one pattern stand for, if each is checked. A larger pattern must match only one worker.
+/// The maximum number of names that a pattern's ranges are expanded to, for checking each one. A larger pattern only needs to match one
+/// worker.
 const NAMES_CHECKED_MAX: usize = 1000;
 
 /// The notes about a broadcast that has ended.
@@ -55,7 +56,7 @@ pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
 /// The names and patterns of `--to` that match no worker. Other notes name the `empty` hosts and the `late` workers.
 fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> {
     let globs = &all.config().targets.globs;
-    // The list of workers is not fixed while a host is pending, and then it has no entry for this host.
+    // The list of workers is not final while a host is pending, and has no entry for that host until then.
     let silent: Vec<&String> = all.silent_hosts().collect();
     if globs.is_empty() || all.unlisted() > 0 || (all.members().is_empty() && !silent.is_empty()) {
         return Vec::new();

@@ -13,7 +13,7 @@ use crate::term::Progress;
 /// Format of the output (`--format`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ReportFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
     /// One JSON object at the end.
@@ -40,7 +40,7 @@ pub struct BroadcastOptions {
     pub timing: Timing,
     /// Settings of the coordinator. The command fills in the id and the request.
     pub config: Config,
-    /// The request; `None`: read it from stdin.
+    /// The request, or `None` to read it from stdin.
     pub request: Option<Vec<u8>>,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,
@@ -50,7 +50,7 @@ pub struct BroadcastOptions {
     pub is_outside: bool,
     /// Succeed even if no worker matches.
     pub allow_none: bool,
-    /// If the layout does not list the pool: the error for the case that no worker serves it.
+    /// The error to report if no worker serves the pool. Set only if the layout does not list the pool.
     pub unlisted_pool: Option<String>,
     /// Exit with the largest exit code of a handler.
     pub largest_code: bool,

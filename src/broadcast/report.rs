@@ -177,8 +177,7 @@ impl Report<'_> {
         text.err += &self.folded_failures(members.iter().filter(|member| !is_found(member)));
     }
 
-    /// Prints each distinct reply once, after the names of its workers. Replies with another status are listed
-    /// separately.
+    /// Prints each distinct reply once, below the names of its workers. Replies that differ in status are listed separately.
     fn groups(&self, members: &[Member], out: &mut Vec<u8>) {
         let mut groups: BTreeMap<(String, &[u8]), Vec<String>> = BTreeMap::new();
         for member in members {
@@ -221,7 +220,7 @@ impl Report<'_> {
     }
 }
 
-/// Adds the lines of a reply, each after `before`. On a terminal, control characters are escaped.
+/// Adds the lines of a reply, each prefixed with `before`. On a terminal, control characters are escaped.
 fn add_lines(screen: Screen, before: &str, reply: &[u8], out: &mut Vec<u8>) {
     for line in reply.split_inclusive(|byte| *byte == b'\n') {
         let mut escaper = Escaper::new(screen.is_terminal());
@@ -234,7 +233,7 @@ fn add_lines(screen: Screen, before: &str, reply: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The lines of a warning, each after the names of its workers.
+/// The lines of a warning, each prefixed with the names of its workers.
 fn warning(names: &str, text: &str) -> String {
     let lines = text.lines().map(|line| [names, ": ", &one_line(line), "\n"].concat());
     lines.collect()
@@ -268,7 +267,7 @@ fn describe(verdict: Option<&BroadcastVerdict>) -> (&'static str, String) {
     }
 }
 
-/// The status from the worker's answer; `None`: it has not answered.
+/// The status in the worker's answer, if it has answered.
 const fn status(member: &Member) -> Option<Status> {
     match member.verdict {
         Some(BroadcastVerdict::Ok) => Some(Status::Ok),
@@ -277,8 +276,7 @@ const fn status(member: &Member) -> Option<Status> {
     }
 }
 
-/// The exit code: the worst result decides (rule B5). With `largest`, it is the largest exit code of a handler, if only
-/// handlers have failed.
+/// The exit code, which the worst result determines (rule B5). If `largest` is set and only handlers failed, it is their largest exit code.
 pub(super) fn exit(all: &Coordinator, largest: bool) -> Exit {
     let books = all.books();
     if all.timed_out() {
@@ -295,7 +293,7 @@ pub(super) fn exit(all: &Coordinator, largest: bool) -> Exit {
     }
 }
 
-/// The exit code that a shell has for this status.
+/// The exit code that a shell would report for this status.
 fn code(status: Status) -> u8 {
     match status {
         Status::Ok => 0,
@@ -306,7 +304,7 @@ fn code(status: Status) -> u8 {
     }
 }
 
-/// The job log of GNU parallel, which can repeat failed jobs. `began`: start of the broadcast, in seconds since 1970.
+/// A job log in the format of GNU parallel, which can retry failed jobs from it. `began` is the broadcast's start, in seconds since 1970.
 pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) -> String {
     let mut text = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n".to_owned();
     for (number, member) in (1..).zip(all.members()) {

@@ -28,7 +28,7 @@ use crate::runtime::{RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Folder, Output, Screen, Stdin, error, fold, note, shell};
 
-/// Most outstanding workers that the progress bar names. Its line is too short for more.
+/// The maximum number of outstanding workers that the progress bar names. More would not fit on its line.
 const NAMES_FOLDED_MAX: usize = 256;
 
 /// Sends the broadcast, prints the replies, and returns the exit code.
@@ -44,7 +44,7 @@ pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, st
     let mut runner = Runner::new(options, &folder, context, home, stop)?;
     let began = clock::unix_seconds();
     let ended = runner.run().and_then(|()| runner.close());
-    // Write the job log even if the broadcast has failed: it has the results that are known.
+    // Write the job log even if the broadcast failed, so that it records the known results.
     if let Some(mut joblog) = joblog {
         let request = String::from_utf8_lossy(options.request.as_deref().unwrap_or(b"-"));
         let log = report::joblog(clock::now(), began, &runner.coordinator, &request);
@@ -83,8 +83,8 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
     Ok(bytes.into())
 }
 
-/// Why `host` is unreachable, if it is this machine, outside a cluster without keys. It may have workers, so it counts even without a
-/// broker. The brokers of the cluster take it for a host that their layout lacks, and would advise to add it.
+/// Explains why `host` is unreachable, if it is this machine and lies outside a cluster without keys. The machine may have workers, so it
+/// counts even without a broker. The cluster's brokers would mistake it for a host missing from their layout, and advise adding it.
 fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     (options.is_outside && host == options.place.host).then(|| {
         let why = "this machine is not a host of the cluster, and has no broker that answers";
@@ -113,7 +113,7 @@ struct Runner<'a> {
     report: Report<'a>,
     bar: Bar,
     brokers: BrokerClient,
-    /// When a broker sent something last, or when the command connected to another one.
+    /// When the last message from a broker arrived, or when the command switched brokers.
     last_message_at: Moment,
     /// The runtime directory of this host. It may not exist.
     home: &'a RuntimePath,
@@ -264,7 +264,7 @@ impl<'a> Runner<'a> {
         let is_promising = self.brokers.has_route() || self.brokers.is_promising();
         let is_absent = || match self.brokers.other_host() {
             Some(_) => Ok(!is_promising && silent >= CONNECT_TIMEOUT),
-            // A broker that hangs still counts here: workers replace it, or the silence limit passes.
+            // A hung broker counts as present: either workers replace it, or the silence limit expires.
             None => broker_of(self.home).map(|broker| broker.is_none()),
         };
         if silent < BROKER_ABSENCE_MAX || (silent < silent_max && !is_absent()?) {
@@ -304,7 +304,7 @@ impl<'a> Runner<'a> {
     fn perform(&mut self) -> Result<(), Failure> {
         let is_roll = |action: &Action| matches!(action, Action::Send(_, Message::Roll(_)));
         if self.actions.iter().any(is_roll) && self.brokers.ask_for_hosts()? == Sent::NoRoute {
-            // The connection can come at any moment, and the roll must not pass the question for the hosts.
+            // The connection can come up at any moment, and the roll must not overtake the request for the host list.
             self.actions.retain(|action| !is_roll(action));
         }
         for action in std::mem::take(&mut self.actions) {

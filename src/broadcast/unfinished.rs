@@ -13,7 +13,7 @@ use crate::term::{Folder, shell};
 /// How often to look for waiting workers. A shorter wait is not worth a note.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Names each broadcast that holds up this one, once.
+/// Reports each broadcast that is blocking this one, once.
 #[derive(Default)]
 pub(super) struct Blockers {
     named: BTreeSet<BroadcastId>,

@@ -1,5 +1,5 @@
-//! Removes what dead workers leave behind: processes of their handlers, and files. This takes a separate thread,
-//! because reading all processes or files can take longer than the broker's loop may stop (rule A1).
+//! Removes what dead workers leave behind: their handlers' processes and their files. This runs in a separate thread, because scanning all
+//! processes or files can take longer than the broker's loop is allowed to block (rule A1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -21,12 +21,12 @@ use crate::runtime::{
 };
 use crate::term::exit::Failure;
 
-/// A dead worker without processes. At most its state file is left.
+/// A dead worker whose processes are gone. At most its state file remains.
 pub(super) struct Cleared {
     pub(super) member: Member,
     /// The content of its state file; `None` if that is missing or damaged.
     pub(super) state: Option<WorkerState>,
-    /// Whether the cleanup has found the worker by its file. Otherwise the broker's loop has reported it.
+    /// Set if the cleanup discovered the worker through its file, rather than being told by the broker's loop.
     pub(super) is_only_file: bool,
 }
 
@@ -89,7 +89,7 @@ impl AsFd for Cleanup {
 impl Drop for Cleanup {
     fn drop(&mut self) {
         self.ended = None;
-        // The thread itself has reported a panic.
+        // If the thread panicked, it has already reported that.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -138,8 +138,8 @@ fn clear(dir: &RuntimeDir, dead: &[Cleared]) {
     }
 }
 
-/// State files of dead workers, and when this thread found each of them. They are kept for two ttls after that, because
-/// they tell clients which requests ran (rule O4).
+/// The state files of dead workers, and when this thread first saw each one. They are kept for twice the ttl after that, because they tell
+/// clients which requests ran (rule O4).
 #[derive(Default)]
 struct OldFiles(BTreeMap<Member, Moment>);
 
@@ -150,7 +150,7 @@ impl OldFiles {
         self.0.retain(|member, _| files.contains(member));
         let mut new = Vec::new();
         for member in files {
-            // A worker that cannot be checked may live, even if its file is unreadable.
+            // A worker that cannot be checked may be alive, even if its file is unreadable.
             if life_of_worker(dir, member) != Life::Ended {
                 continue;
             }

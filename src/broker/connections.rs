@@ -1,7 +1,7 @@
 //! The connections that this broker makes to the brokers of other hosts.
 //!
-//! The machine decides which hosts to try: a GREET opens a connection, and [`hang_up`](Connections::hang_up) closes it. Hits on
-//! this host must not wait for that, so these sockets have their own I/O thread, and a turn of the loop opens or closes only a few.
+//! The state machine decides which hosts to try: a GREET opens a connection, and [`hang_up`](Connections::hang_up) closes it. To avoid
+//! delaying local Hits, these sockets have their own I/O thread, and each turn of the loop opens or closes only a few.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,18 +15,18 @@ use zhit_core::protocol::limits::{DIALLED_HOSTS_MAX, HOST_MESSAGES_PER_TURN_MAX,
 use super::sockets::{From, UNREAD_MESSAGES_MAX};
 use crate::net::{Context, Dealer, Interest, Key, NetError, Poll, Ready, Received, Remote, Sent};
 
-/// Most pauses between two checks for news from other hosts. Four pauses are an interval.
+/// The maximum number of pauses between two checks for news from other hosts. Four pauses make one interval.
 const NEWS_PAUSES_MAX: u32 = 4;
 
-/// Most attempts to reach unconnected hosts in one turn of the loop, and most sockets that it closes. They take about a millisecond.
+/// The maximum number of connection attempts, and of sockets closed, in one turn of the loop. They take about a millisecond.
 const ATTEMPTS_PER_TURN_MAX: usize = 32;
 
 /// The connection to another host.
 struct Connection {
     dealer: Dealer,
-    /// Until then, an answer may arrive.
+    /// An answer may arrive until this time.
     reply_until: Moment,
-    /// Whether the last poll has found messages here.
+    /// Whether the last poll found messages here.
     is_ready: bool,
     /// Set from the first message that was sent until the connection is found broken.
     is_established: bool,
@@ -44,9 +44,9 @@ impl Connection {
 }
 
 pub(super) struct Connections {
-    /// The context of the broker's other sockets, which has its key.
+    /// The context of the broker's other sockets, which holds the broker's key.
     main_context: Context,
-    /// The context of these sockets. A host that is alone needs none.
+    /// The context of these sockets. Not needed if there are no other hosts.
     context: Option<Context>,
     silence_max: Duration,
     remotes: BTreeMap<String, Remote>,
@@ -58,13 +58,13 @@ pub(super) struct Connections {
     closing: Vec<Connection>,
     /// Set once a failure to open a socket was logged, until the next success.
     has_warned: bool,
-    /// When to read the connections next that are not polled. Their news can wait, and polling each socket takes time.
+    /// When to next read the connections that are not polled. Their messages can wait, and polling every socket is slow.
     check_news_at: Moment,
     last_read_host: String,
 }
 
 impl Connections {
-    /// After a silence of `silence_max`, a connection counts as broken. With many hosts, this takes longer.
+    /// A connection counts as broken after `silence_max` without traffic, or longer if there are many hosts.
     pub(super) fn new(context: &Context, silence_max: Duration) -> Self {
         Self {
             main_context: context.clone(),
@@ -81,7 +81,7 @@ impl Connections {
         }
     }
 
-    /// Sets the other hosts. Connections to hosts with the same address and keys stay.
+    /// Sets the other hosts. Keeps the connections to hosts whose address and keys are unchanged.
     pub(super) fn set_remotes(&mut self, mut remotes: BTreeMap<String, Remote>) {
         // A broker that started without a key cannot connect to a host that requires one.
         let has_key = self.main_context.public_key().is_some();
@@ -147,7 +147,7 @@ impl Connections {
         self.closing.extend(self.open.remove(host));
     }
 
-    /// Connects to another host again, at the address that its name has now.
+    /// Reconnects to another host, at the address that its name now resolves to.
     pub(super) fn reconnect(&mut self, host: &str) {
         if self.open.remove(host).is_some() {
             self.open(host);
@@ -192,11 +192,11 @@ impl Connections {
         !self.attempts.is_empty() || !self.closing.is_empty()
     }
 
-    /// Appends messages that the last poll has found. The next poll finds the remaining ones.
+    /// Appends messages found by the last poll. The next poll picks up any that remain.
     pub(super) fn receive(&mut self, all: &mut Vec<(From, Encoded)>) -> Result<(), NetError> {
         let ready = self.open.iter_mut().filter(|(_, connection)| connection.is_ready);
         let mut ready: Vec<(&String, &mut Connection)> = ready.collect();
-        // Begin behind the host that was read last, so that under load all hosts get the same share.
+        // Start after the host that was read last, so that all hosts get a fair share under load.
         let first = ready.partition_point(|(host, _)| **host <= self.last_read_host);
         ready.rotate_left(first);
         for (host, connection) in ready {
@@ -215,7 +215,7 @@ impl Connections {
         Ok(())
     }
 
-    /// Adds the connections on which an answer is expected to a poll.
+    /// Adds the connections that expect an answer to `poll`.
     pub(super) fn poll<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) -> Vec<Option<Key>> {
         let keys = self.open.values().map(|connection| {
             let expects_reply = now < connection.reply_until;
@@ -224,8 +224,8 @@ impl Connections {
         keys.collect()
     }
 
-    /// Stores what the poll has found. `pause`: how long news of a few other hosts may wait. Returns the hosts whose connections
-    /// were found broken.
+    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may wait when
+    /// there are only a few.
     pub(super) fn on_polled(
         &mut self,
         now: Moment,
@@ -235,7 +235,7 @@ impl Connections {
     ) -> Vec<String> {
         let checks_all = now >= self.check_news_at;
         if checks_all {
-            // Each check takes system calls for each host.
+            // A check costs system calls for every host.
             self.check_news_at = now + pause * period_factor(self.remotes.len()).min(NEWS_PAUSES_MAX);
         }
         let mut broken = Vec::new();
@@ -250,7 +250,7 @@ impl Connections {
         broken
     }
 
-    /// Why a host refuses this one; `None`: it does not, or the reason is not known yet.
+    /// Why a host refuses this one, if it does and the reason is already known.
     pub(super) fn refusal(&mut self, host: &str) -> Option<String> {
         let refusal = self.open.get_mut(host)?.dealer.refusal()?;
         Some(refusal.explain(host, self.main_context.public_key()))

@@ -1,25 +1,23 @@
-//! Delays the report of a worker's death until the broker has read the last messages that the worker sent. Messages of
-//! other processes do not prolong this. PURE.
+//! Delays reporting a worker's death until the broker has read the worker's last messages. Messages from other processes do not extend the
+//! delay. Pure.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use zhit_core::protocol::{Member, Moment, Peer};
 
-/// libzmq needs this long to read the connections of a dead worker to their end.
+/// How long libzmq needs to drain a dead worker's connections.
 const READ_TIME: Duration = Duration::from_millis(10);
 
-/// libzmq returns one message from each connection in turn. So if another connection was read this often and the
-/// worker's was not, the worker's has no messages left. Twice is not enough, because a closing connection can make
-/// libzmq skip others.
+/// libzmq reads its connections round-robin. So if another connection was read this many times and the worker's was not read at all, the
+/// worker's is empty. Twice is not enough, because a closing connection can make libzmq skip others.
 const OTHER_READS_MIN: u32 = 4;
 
 /// Workers whose processes have ended, but whose last messages may be unread.
 #[derive(Debug, Default)]
 pub(super) struct FinalMessages {
     ended: Vec<Ended>,
-    /// How often each other connection was read since the last message of an ended worker, or since its read time was
-    /// over.
+    /// How often each other connection was read since an exited worker's last message, or since its read time expired.
     other_reads: HashMap<Peer, u32>,
 }
 
@@ -32,7 +30,7 @@ struct Ended {
 }
 
 impl FinalMessages {
-    /// The process of a worker has ended. `peers` are its connections.
+    /// Records that a worker's process exited. `peers` are its connections.
     pub(super) fn on_ended(&mut self, now: Moment, worker: Member, peers: BTreeSet<Peer>) {
         self.ended.push(Ended {
             worker,
@@ -54,7 +52,7 @@ impl FinalMessages {
         }
     }
 
-    /// The loop has read a message from this connection.
+    /// Records that the loop read a message from this connection.
     pub(super) fn on_message(&mut self, from: Peer) {
         if self.ended.is_empty() {
             return;
@@ -65,8 +63,8 @@ impl FinalMessages {
         *self.other_reads.entry(from).or_default() += 1;
     }
 
-    /// The loop has read the messages of this turn; `is_drained`: all there were. Returns the workers whose last
-    /// messages were read.
+    /// Returns the workers whose last messages have been read. Call this after reading a turn's messages, with `is_drained` set if none
+    /// were left unread.
     pub(super) fn take_finished(&mut self, is_drained: bool) -> Vec<Member> {
         if !is_drained && self.other_reads.values().all(|times| *times < OTHER_READS_MIN) {
             return Vec::new();

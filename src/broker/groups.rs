@@ -1,5 +1,5 @@
-//! Kills processes that the handlers of dead workers have started (rule O9). Most are in process groups that the workers'
-//! state files name. Others have left these groups, and are found by their environment.
+//! Kills processes started by the handlers of dead workers (rule O9). Most are in process groups listed in the workers' state files. Those
+//! that left their groups are identified by their environment.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use zhit_core::state::WorkerState;
 use crate::os::family::{all_processes, belongs_to_worker, outlives_handler};
 use crate::os::{Signalled, Stat, clock, is_running, signal_process};
 
-/// Most scans for the processes of a group. Each scan finds processes that were forked during the scan before.
+/// The maximum number of scans for a group's processes. Each scan catches processes forked during the previous one.
 const SCANS_MAX: u32 = 8;
 
-/// How long to wait for the processes that one scan has killed.
+/// How long to wait for the processes killed by one scan to exit.
 const END_WAIT: Duration = Duration::from_millis(500);
 
-/// Kills the process groups that the state files of dead workers name. Returns the number of killed processes. One scan
-/// of `/proc` serves all groups, because there may be hundreds.
+/// Kills the process groups listed in the state files of dead workers, and returns the number of killed processes. There may be hundreds of
+/// groups, so they share each scan of `/proc`.
 ///
-/// The kernel does not reuse the number of a group while one of its processes lives. So if the process with this number
-/// started at another time than the group's leader, the number belongs to another group, which must not be killed. If
-/// there is no such process, the session distinguishes the group from a later one with the same number.
+/// The kernel does not reuse a group id while any process in the group is alive. So if the process with that id has a different start time
+/// from the group's leader, the id belongs to another group, which must not be killed. If there is no such process, the session
+/// distinguishes the group from a later one with the same id.
 pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -> usize {
     let dead: Vec<_> = dead.into_iter().filter(|worker| has_groups(worker)).collect();
     if dead.is_empty() {
@@ -47,8 +47,8 @@ pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -
     for _ in 0..SCANS_MAX {
         let theirs = all_processes().filter(|(pid, stat)| !stat.has_ended() && is_theirs(*pid));
         let ending: Vec<Signalled> = theirs.filter_map(|(pid, stat)| kill(pid, stat.start_ticks)).collect();
-        // Rule O9: a client that repeats its request must not meet the old handler. But a process that hangs in the
-        // kernel must not block the cleanup, so the wait is limited.
+        // Rule O9: a client's retry must not overlap with the old handler. The wait is limited, because a process stuck in the kernel must
+        // not block the cleanup.
         let until = clock::now() + END_WAIT;
         killed.extend(ending.iter().map(Signalled::pid));
         let is_left = |process: &Signalled| !process.ends_within(until.since(clock::now()));
@@ -77,7 +77,7 @@ fn groups_of(worker: &WorkerState) -> impl Iterator<Item = Group> {
     })
 }
 
-/// Whether the state file of a dead worker names a process group. Processes of it may still run.
+/// Whether a dead worker's state file lists a process group, whose processes may still be running.
 pub(super) fn has_groups(dead: &WorkerState) -> bool {
     groups_of(dead).next().is_some()
 }
@@ -102,7 +102,7 @@ fn is_in(groups: &BTreeSet<Group>, pid: u32) -> bool {
     })
 }
 
-/// Kills the process with this number and start time. Returns it, to wait for its end.
+/// Kills the process with this pid and start time, and returns it so that the caller can wait for it to exit.
 fn kill(pid: u32, started: u64) -> Option<Signalled> {
     let process = signal_process(pid, started, Signal::KILL)?;
     if let Some(error) = &process.refusal {

@@ -10,11 +10,11 @@ use crate::leadership::Origin;
 /// The options of `zhit broker`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerOptions {
-    /// Whether a worker or a user starts this broker.
+    /// Whether a worker or a user started this broker.
     pub origin: Origin,
     /// The host and its runtime directory.
     pub place: Place,
-    /// The period of heartbeats, and the silence that counts as a failure.
+    /// The heartbeat interval, and how much silence counts as a failure.
     pub timing: Timing,
     /// How long a broker that must exit waits for running Hits, if no worker would start the next broker.
     pub grace: Duration,

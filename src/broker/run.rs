@@ -1,6 +1,6 @@
-//! The broker's loop: passes messages, time and the ends of processes to the [`Machine`], and performs its actions.
+//! The broker's loop: feeds messages, time and process exits to the [`Machine`], and performs its actions.
 //!
-//! It runs in one thread. Of messages of open Hits, it reads only the head, and forwards the body uncopied.
+//! It is single-threaded. For messages of open Hits, it parses only the head and forwards the body without copying it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -30,14 +30,14 @@ use crate::term::exit::Failure;
 /// Shortest pause between two checks of the workers' loops, however many questions arrive.
 const WORKERS_CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-/// A new host should be in the answers of the name server after this time, also if other servers keep old answers.
+/// A new host should appear in the name server's answers within this time, even if other servers cache old answers.
 const LISTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// How long an unused broker waits for the first message of clients that have just connected.
 const LAST_CLIENTS_WITHIN: Duration = Duration::from_millis(50);
 
-/// Logs an event of another host. Any process that can connect can claim to be a host, and change its claim each time,
-/// so the number of such lines is limited.
+/// Logs an event about another host. Some lines are rate-limited, because any process that can connect can claim to be a host and change
+/// its claim each time.
 fn log_notice(host: &str, notice: &Notice) {
     match notice {
         Notice::Replaced(_) | Notice::OtherLayout if !flood::may_log_line(clock::now()) => {}
@@ -62,7 +62,7 @@ fn log_notice(host: &str, notice: &Notice) {
     }
 }
 
-/// Logs which hosts of one layout are not in the other one.
+/// Logs the hosts that are in `one` but not in `other`.
 fn log_missing(change: &str, one: &Layout, other: &Layout) {
     let missing = one.hosts.keys().filter(|host| !other.hosts.contains_key(*host));
     let names: Vec<&str> = missing.map(String::as_str).collect();
@@ -90,7 +90,7 @@ pub(super) struct Loop {
     /// The state file of this host's brokers.
     file: BrokerFile,
     dir: RuntimeDir,
-    /// The state files of registered workers, which show when their loops turned.
+    /// The state files of registered workers, which show when their loops last turned.
     worker_files: HashMap<Member, WorkerFile>,
     workers_checked_at: Moment,
     /// Whether all slots could register.
@@ -99,9 +99,9 @@ pub(super) struct Loop {
     layout: Layout,
     /// When to warn that the name server does not list this host.
     warn_unlisted_at: Option<Moment>,
-    /// The hosts in SRV records that other processes of this host can read.
+    /// Publishes the hosts from SRV records to the other processes on this host.
     published: net::HostsFile,
-    /// An order to read the layout again. Its sender repeats it, so it can be dropped.
+    /// An order to reread the layout. It is safe to drop, because the sender repeats it.
     reload: Option<Manage>,
     /// When to retry if the drain could not be stored.
     store_drain_at: Moment,
@@ -165,8 +165,8 @@ impl Loop {
             Err(error) => warn!("{error}; this host does not count as drained"),
         }
         let (leases, known_since) = self.file.leases();
-        // Dead workers with one of the latest leases matter at once. The cleanup reads the others later: there may be
-        // thousands.
+        // Only dead workers that held a recent lease are needed right away. There may be thousands of others, so the cleanup reads those
+        // later.
         let served_by = leases.iter().filter_map(|lease| Some(lease.slot?.0)).collect();
         let mut workers = Workers::read(&self.dir, &served_by).unwrap_or_else(|error| {
             warn!(%error, "cannot read the state files of the workers; clients may learn less about Hits of dead ones");
@@ -189,7 +189,7 @@ impl Loop {
         self.perform()
     }
 
-    /// Applies the name of this host, and a layout: the hosts of the cluster, and the permissions of guests.
+    /// Applies this host's name and a layout, which lists the cluster's hosts and the guests' permissions.
     pub(super) fn set_layout(&mut self, me: &str, layout: Layout) -> Result<(), Failure> {
         self.sockets.set_layout(me, &layout)?;
         let hosts = layout.remotes();
@@ -201,7 +201,7 @@ impl Loop {
         self.perform()
     }
 
-    /// Adds hosts that name servers list now, and removes others that no longer answer. Never waits.
+    /// Adds the hosts that name servers now list, and removes unlisted ones that no longer answer. Never blocks.
     pub(super) fn update_hosts(&mut self) -> Result<(), Failure> {
         if self.layout.listings.is_empty() {
             return Ok(());
@@ -210,7 +210,7 @@ impl Loop {
         let me = &self.machine.config().host;
         for (entry, listing) in &self.layout.listings {
             let records = listing.srv.as_deref().unwrap_or_default();
-            // If the hosts are unknown, the broker keeps those that it has.
+            // If there is no list, keep the current hosts.
             if let Ok(listed) = net::listed(records, Duration::ZERO) {
                 next.set_listed(entry, &listed, |host| host == me || !self.machine.is_unreachable(host));
                 known.insert(records.to_owned(), next.listed_in(records));
@@ -242,19 +242,18 @@ impl Loop {
         self.set_layout(&me, next)
     }
 
-    /// Creates the socket for this host again if its file was removed.
+    /// Recreates the local socket if its file was removed.
     pub(super) fn restore_socket(&mut self) -> Result<(), Failure> {
         Ok(self.sockets.restore(&self.dir)?)
     }
 
-    /// Leases no more slots, and refuses the clients in the queue.
+    /// Stops leasing slots, and refuses the queued clients.
     pub(super) fn stop_leasing(&mut self) -> Result<(), Failure> {
         self.machine.stop_leasing(&mut self.actions);
         self.perform()
     }
 
-    /// Refuses clients that have connected at the last moment. Without an answer, they could not know whether their
-    /// requests run.
+    /// Refuses clients that connected at the last moment. Without an answer, they could not tell whether their requests ran.
     pub(super) fn refuse_last_clients(&mut self, stop: &Waker) -> Result<(), Failure> {
         self.sockets.hide();
         self.stop_leasing()?;
@@ -271,7 +270,7 @@ impl Loop {
         }
     }
 
-    /// Tells all workers and slots that this broker exits.
+    /// Tells all workers and slots that this broker is exiting.
     pub(super) fn disconnect_workers(&mut self) -> Result<(), Failure> {
         self.machine.disconnect_workers(&mut self.actions);
         self.perform()
@@ -283,13 +282,13 @@ impl Loop {
         self.turn_within(stop, self.machine.config().interval / 4)
     }
 
-    /// The same, but waits no longer than `longest`.
+    /// Like [`turn`](Self::turn), but waits no longer than `longest`.
     fn turn_within(&mut self, stop: &Waker, longest: Duration) -> Result<(), Failure> {
         self.file.record_turn(clock::now());
         self.final_messages.on_turn(clock::now());
         let is_drained = self.receive_from_this_host()?;
         for (from, frames) in self.sockets.receive_from_others(clock::now())? {
-            // Some messages take long to handle. A loop that handles them does not hang.
+            // Some messages are slow to handle, which must not look like a hang.
             self.file.record_turn(clock::now());
             self.on_frames(from, frames)?;
         }
@@ -298,7 +297,7 @@ impl Loop {
         for dead in self.final_messages.take_finished(is_drained) {
             self.cleanup.clean_up_after(dead);
         }
-        // This comes before the tick, because the tick restarts clocks if this loop has stopped (rule A3).
+        // This comes before the tick, because the tick restarts timers if this loop has stalled (rule A3).
         self.check_workers(self.machine.config().interval / 2);
         self.machine.on_tick(clock::now(), &mut self.actions);
         self.perform()?;
@@ -325,7 +324,7 @@ impl Loop {
         self.machine.set_trouble(Some(&format!("cannot use {slots}: {reason}")));
     }
 
-    /// Handles messages of this host. Returns whether all were read.
+    /// Handles messages from this host. Returns whether all of them were read.
     fn receive_from_this_host(&mut self) -> Result<bool, Failure> {
         for _ in 0..MESSAGES_PER_TURN_MAX {
             match self.sockets.receive()? {
@@ -396,7 +395,7 @@ impl Loop {
         if let (From::Host(host), Message::Greet(greeting)) = (&from, &message)
             && *host != greeting.host
         {
-            // Another host has got the address of this one. The name server may know the new address.
+            // A different host now has the address of the one we dialled. The name server may know the new address.
             self.sockets.others.reconnect(host);
         }
         match from {
@@ -410,8 +409,8 @@ impl Loop {
         self.perform()
     }
 
-    /// Reads when the loops of all workers turned last, and whether their handlers hang. Does nothing if the last check
-    /// was less than `pause` ago.
+    /// Reads when each worker's loops last turned, and whether its handlers are hung. Does nothing if the last check was less than `pause`
+    /// ago.
     fn check_workers(&mut self, pause: Duration) {
         let now = clock::now();
         if now < self.workers_checked_at + pause {
@@ -442,7 +441,7 @@ impl Loop {
 
     fn watch(&mut self, worker: Member, (pid, start_ticks): (u32, u64)) {
         if self.exits.has(worker) {
-            // The process is watched since the start of this broker, because its state file named it.
+            // The broker has been watching this process since startup, because a state file listed it.
             return;
         }
         match self.exits.add(&self.dir, worker, (pid, start_ticks)) {
@@ -455,7 +454,7 @@ impl Loop {
             }
             Life::Ended => {}
         }
-        // The process number is 0 if only handlers of a dead worker are left. Then the end is not new.
+        // The pid is 0 if only a dead worker's handlers are left, in which case the death is not news.
         if pid > 0 {
             warn!(
                 "worker {} died before the broker could watch it (pid {pid})",
@@ -465,8 +464,8 @@ impl Loop {
         self.worker_ended(worker);
     }
 
-    /// Handles the end of a worker's process. Its clients learn of it after the broker has read the worker's last
-    /// messages, and no process of its handlers is left (rule O9).
+    /// Handles a worker's exit. Its clients are told once the broker has read the worker's last messages and all its handlers' processes
+    /// are gone (rule O9).
     fn worker_ended(&mut self, worker: Member) {
         self.exits.remove(worker);
         let peers = self.machine.on_process_ended(worker);
@@ -475,8 +474,8 @@ impl Loop {
 
     fn end_cleared_workers(&mut self) -> Result<(), Failure> {
         for dead in self.cleanup.cleared() {
-            // If the cleanup has found only the file of a registered worker, the worker has just died. Then its last
-            // messages must be read first, and `worker_ended` does the rest.
+            // If the cleanup found a registered worker only through its file, the worker has just died. Its last messages must be read
+            // first, so leave it to `worker_ended`.
             if !dead.is_only_file || !self.machine.is_registered(dead.member) {
                 let (now, state) = (clock::now(), dead.state.as_ref());
                 self.machine.on_worker_died(now, dead.member, state, &mut self.actions);
@@ -498,10 +497,10 @@ impl Loop {
 
     fn send_to_host(&mut self, host: &str, message: &Message) -> Result<(), Failure> {
         let config = self.machine.config();
-        // A relayed question may take as long as its sender waits. A broker answers GREET at once.
+        // A relayed question may take as long as its sender waits. GREET is answered immediately.
         let wait = match message {
             Message::Relay(_) => config.patience,
-            // ROOM can come until the other broker forgets this.
+            // ROOM can arrive until the other broker forgets this message.
             Message::Want(_) => config.interval * 2,
             _ => config.interval / 4,
         };

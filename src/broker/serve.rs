@@ -1,4 +1,4 @@
-//! Runs a broker: becomes the only broker of the host, serves, and removes its files at the end.
+//! Runs a broker: becomes the host's only broker, serves, and removes its files on exit.
 
 use tracing::{error, info, warn};
 use zhit_core::broker::Config;
@@ -17,8 +17,8 @@ use crate::runtime::state::BrokerFile;
 use crate::runtime::{HostLock, RuntimeDir, link_layout};
 use crate::term::exit::Failure;
 
-/// Serves until `stop` gets a signal. A broker that a worker has started also exits if it is unused. `read_options`
-/// reads the options again after SIGHUP.
+/// Serves until `stop` receives a signal. A broker started by a worker also exits when it is unused. `read_options` rereads the options
+/// after SIGHUP.
 ///
 /// # Errors
 /// [`Failure`] if the broker cannot start, or its files in the runtime directory are lost.
@@ -57,7 +57,7 @@ pub fn serve(
     broker.set_layout(&options.place.host, options.layout.clone())?;
     broker.recover()?;
     link_layout(dir, options.place.layout_file());
-    // Otherwise workers that have voted during a slow start would see no sign of life until the first turn (rule L12).
+    // Otherwise workers that voted during a slow start would see no sign of life until the first turn (rule L12).
     broker.file().record_turn(clock::now());
     broker.file().serve(options.layout.digest());
     let (host, pid) = (&options.place.host, std::process::id());
@@ -93,7 +93,7 @@ pub fn serve(
     Ok(())
 }
 
-/// Logs why workers have killed the last broker, and stores the reason for `zhit ping` (rule L15).
+/// Logs why the workers killed the previous broker, and stores the reason for `zhit ping` (rule L15).
 fn report_incident(dir: &RuntimeDir, file: &BrokerFile, term: Term) {
     match Incident::last(dir) {
         Ok(Some(incident)) if incident.lacks_successor() => {
@@ -107,7 +107,7 @@ fn report_incident(dir: &RuntimeDir, file: &BrokerFile, term: Term) {
     }
 }
 
-/// Reads the options again for the broker of this place.
+/// Rereads the options, and fails if they are for a different host or cluster.
 fn read_for(here: &Place, read: fn() -> Result<BrokerOptions, String>) -> Result<BrokerOptions, String> {
     let options = read()?;
     let there = &options.place;
@@ -123,7 +123,7 @@ fn read_for(here: &Place, read: fn() -> Result<BrokerOptions, String>) -> Result
 /// A broker that has started.
 struct RunningBroker<'a> {
     options: &'a BrokerOptions,
-    /// The host of this broker. The machine can turn out to be another one.
+    /// This broker's host. It changes if the machine turns out to be a different host.
     place: Place,
     dir: &'a RuntimeDir,
     read_options: fn() -> Result<BrokerOptions, String>,
@@ -140,8 +140,8 @@ impl RunningBroker<'_> {
         let (mut checked_at, mut may_change_host) = (clock::now(), true);
         while self.stop.stage() == 0 {
             let mut must_reload = false;
-            // Rule L22: check the files each interval. After a pause of this process, this comes first, because another
-            // broker may have started in the meantime.
+            // Rule L22: check the files every interval. This comes first because another broker may have started while this process was
+            // paused.
             if clock::now().since(checked_at) >= self.options.timing.interval {
                 if !self.lock.is_in_place() || !self.broker.file().is_in_place() {
                     let what = "cannot serve: the broker's files were removed from the runtime directory; start the broker again";
@@ -151,7 +151,7 @@ impl RunningBroker<'_> {
                 self.broker.update_hosts()?;
                 checked_at = clock::now();
                 if may_change_host && self.place.is_outdated(self.dir.place()) {
-                    // If this changes nothing, only SIGHUP helps.
+                    // If the reload does not change the host, don't try again until SIGHUP.
                     (may_change_host, must_reload) = (false, true);
                 }
             }
@@ -188,7 +188,7 @@ impl RunningBroker<'_> {
         Ok(true)
     }
 
-    /// Whether this host has a new key, which only the next broker can use, and workers would start that broker.
+    /// Whether this host has a new key and workers would start a replacement broker. Only a new broker can use the key.
     fn has_new_key(&self, new_options: &Result<BrokerOptions, String>) -> bool {
         let has_other_key = |new: &BrokerOptions| new.place.key != self.options.place.key;
         self.options.origin == Origin::Elected && new_options.as_ref().is_ok_and(has_other_key)
@@ -222,8 +222,8 @@ impl RunningBroker<'_> {
         Ok(())
     }
 
-    /// Prepares the exit of a broker that got a signal. If another broker takes over, the Hits go on with that one.
-    /// Otherwise they have the grace to finish.
+    /// Prepares to exit after a signal. If another broker takes over, running Hits continue there. Otherwise they may finish within the
+    /// grace period.
     fn finish(&mut self) -> Result<(), Failure> {
         self.broker.stop_leasing()?;
         if self.lock.has_starter()? {

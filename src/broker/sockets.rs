@@ -1,5 +1,4 @@
-//! The broker's sockets: a ROUTER for this host, another ROUTER for connections from other hosts, and a DEALER to each
-//! of them.
+//! The broker's sockets: a ROUTER for this host, a ROUTER for connections from other hosts, and a DEALER for each other host.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -24,11 +23,11 @@ const BIND_RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Pause between two lookups of this host's own name. Its address may change.
 const NAME_CHECK_PAUSE: Duration = Duration::from_secs(10);
 
-/// The broker logs a failure to listen after this number of attempts, and only once.
+/// A failure to listen is logged once, after this many attempts.
 const TRIES_BEFORE_WARNING: u32 = 5;
 
-/// Most unread messages for one connection to another host. Further ones are dropped, so a peer that never reads cannot
-/// fill the memory. A Hit notices the gap and repeats the data; other questions are repeated by their senders.
+/// The maximum number of unread messages on a connection to another host. Further messages are dropped, so that a peer that never reads
+/// cannot exhaust memory. A Hit notices the gap and resends its data, and other senders repeat their questions.
 pub(super) const UNREAD_MESSAGES_MAX: i32 = 1000;
 
 /// The sender of a message.
@@ -66,14 +65,14 @@ struct Listener {
     router: Router,
     /// The address and the keys of this host.
     remote: Remote,
-    /// After a silence of this length, a connection counts as broken.
+    /// A connection that is silent for this long counts as broken.
     silence_max: Duration,
     /// Where the socket listens.
     addresses: Vec<SocketAddr>,
-    /// When to check next where it must listen; `None`: that cannot change.
+    /// When to next check where to listen; `None` if the addresses cannot change.
     check_at: Option<Moment>,
     tries: u32,
-    /// Why other hosts cannot connect, or not at all addresses.
+    /// Why other hosts cannot connect to some or all of the addresses.
     trouble: Option<String>,
 }
 
@@ -90,13 +89,13 @@ impl Listener {
         }
     }
 
-    /// Listens where this is necessary now, if a check is due. If that fails, the broker still serves its own host.
+    /// Updates the addresses to listen on, if a check is due. If that fails, the broker still serves its own host.
     fn update(&mut self, now: Moment) {
         if self.check_at.is_none_or(|at| now < at) {
             return;
         }
         if self.addresses.iter().any(|address| address.ip().is_unspecified()) {
-            // The socket listens at all addresses, so a new one changes nothing.
+            // The socket listens on all addresses, so a new address changes nothing.
             self.check_at = None;
             return;
         }
@@ -137,7 +136,7 @@ impl Listener {
         self.trouble = trouble.map(|why| format!("{short}: {why}; the broker tries again"));
     }
 
-    /// Listens at these addresses only. If one fails, the others work.
+    /// Listens on exactly these addresses. A failure on one does not affect the others.
     fn listen_at(&mut self, wanted: &[SocketAddr]) -> Result<(), NetError> {
         let Self { router, addresses, .. } = self;
         addresses.retain(|address| {
@@ -176,8 +175,8 @@ impl Listener {
     }
 }
 
-/// The keys of one poll: of the socket for other hosts, and of the connection to each other host. If no answer is
-/// expected from a host, its connection is not polled.
+/// The poll keys of the socket for other hosts and of the connection to each of them. A connection is polled only while an answer is
+/// expected.
 pub(super) type PollKeys = (Option<Key>, Vec<Option<Key>>);
 
 /// All sockets of a broker.
@@ -191,8 +190,8 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Listens in `dir`, for this host. After a silence of `silence_max`, a connection to another host counts as
-    /// broken. With many hosts, this takes longer.
+    /// Listens in `dir` for this host's processes. A connection to another host counts as broken after `silence_max` without traffic, or
+    /// longer if there are many hosts.
     pub(super) fn new(context: &Context, dir: &RuntimeDir, silence_max: Duration) -> Result<Self, NetError> {
         let mut local = Router::new(context)?;
         listen(&mut local, dir)?;
@@ -206,13 +205,13 @@ impl Sockets {
         })
     }
 
-    /// Lets no more clients of this host connect.
+    /// Prevents further local clients from connecting.
     pub(super) fn hide(&self) {
         self.local.hide();
     }
 
-    /// Listens in `dir` again if a socket was removed, and for the services' group if only now it may enter the directory.
-    /// Existing connections stay.
+    /// Listens in `dir` again if a socket was removed, and opens the socket for the services' group if the group has just gained access to
+    /// the directory. Existing connections are kept.
     pub(super) fn restore(&mut self, dir: &RuntimeDir) -> Result<(), NetError> {
         if !self.local.is_still_bound() {
             warn!("{} was removed; listening there again", dir.broker_socket().display());
@@ -227,15 +226,14 @@ impl Sockets {
         Ok(())
     }
 
-    /// Applies the hosts and keys of a layout. `me` is this host. Connections to hosts with the same address and keys
-    /// stay.
+    /// Applies a layout's hosts and keys. `me` is this host. Keeps the connections to hosts whose address and keys are unchanged.
     pub(super) fn set_layout(&mut self, me: &str, layout: &Layout) -> Result<(), NetError> {
         self.context.admit_only(layout.principals().into_keys().collect());
         let mut hosts = layout.remotes();
         let silence_max = self.silence_max * period_factor(hosts.len().saturating_sub(1));
         let here = hosts.get(me);
         if here != self.public.as_ref().map(|public| &public.remote) {
-            // This closes the old socket. Other hosts connect again.
+            // This closes the old socket, and the other hosts reconnect.
             self.public = None;
             if let Some(remote) = here.cloned() {
                 let mut router = Router::new(&self.context)?;
@@ -248,8 +246,8 @@ impl Sockets {
         Ok(())
     }
 
-    /// Sends a message. If the receiver has disconnected, the message is lost: a slot notices that its client is
-    /// silent, the broker notices the end of a worker, and other hosts repeat their questions.
+    /// Sends a message. If the receiver has disconnected, the message is lost. That is safe: a slot notices a silent client, the broker
+    /// notices a worker's exit, and other hosts repeat their questions.
     pub(super) fn send(&mut self, to: Peer, frames: Encoded) -> Result<Sent, NetError> {
         let router = match to.side() {
             Side::Local => Some(&mut self.local),
@@ -263,7 +261,7 @@ impl Sockets {
         self.local.recv_with_identity()
     }
 
-    /// Returns messages from other hosts that the last poll has found. The next poll finds the remaining ones.
+    /// Returns the messages from other hosts that the last poll found. The next poll picks up any that remain.
     pub(super) fn receive_from_others(&mut self, now: Moment) -> Result<Vec<(From, Encoded)>, NetError> {
         let mut all = Vec::new();
         if let Some(public) = &mut self.public {
@@ -292,8 +290,8 @@ impl Sockets {
         (public, self.others.poll(now, poll))
     }
 
-    /// Stores what the poll has found. `pause`: how long news of a few other hosts may wait. Returns the hosts whose
-    /// connections were found broken.
+    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may wait when
+    /// there are only a few.
     pub(super) fn on_polled(
         &mut self,
         now: Moment,
@@ -305,12 +303,12 @@ impl Sockets {
         self.others.on_polled(now, ready, others, pause)
     }
 
-    /// Why other hosts cannot reach this one; `None`: they can, or the layout has no address for it.
+    /// Why other hosts cannot reach this one. `None` if they can, or if the layout gives this host no address.
     pub(super) fn trouble(&self) -> Option<&str> {
         self.public.as_ref()?.trouble.as_deref()
     }
 
-    /// When to go on with queued attempts, or to check next where to listen; `None`: neither is necessary.
+    /// When to continue with queued attempts or recheck the listening addresses, if either is needed.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         if self.others.has_work() {
             return Some(Moment::ZERO);

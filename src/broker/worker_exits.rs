@@ -1,7 +1,7 @@
-//! Watches the processes of this host's workers, and reports their ends.
+//! Watches the processes of this host's workers and reports when they exit.
 //!
-//! Some processes cannot be watched: they run in another container, or no descriptor is free. Their locks tell whether
-//! they live, and the broker checks these locks regularly.
+//! A process cannot be watched if it runs in another container or no descriptor is free. The broker then polls the worker's locks to see
+//! whether it is alive.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -15,17 +15,16 @@ use crate::os::{Life, WatchedProcess};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, life_of_worker};
 
-/// Most ends that one call of [`WorkerExits::ended`] returns. The next poll reports the others.
+/// The maximum number of exits that one call of [`WorkerExits::ended`] returns. The next poll reports the rest.
 const ENDS_PER_CALL_MAX: usize = 256;
 
-/// The watched processes. Each is held open from its registration on, so a later process with the same number is not
-/// mistaken for it.
+/// The watched processes. Each is held open from the moment it registers, so that a later process with the same pid is not mistaken for it.
 ///
-/// All are in one epoll set. So the loop polls one descriptor, however many workers there are.
+/// They share one epoll set, so the loop polls a single descriptor however many workers there are.
 pub(super) struct WorkerExits {
     epoll: OwnedFd,
     watched: HashMap<Member, Watched>,
-    /// The worker of each event number.
+    /// Maps event numbers to workers.
     members: HashMap<u64, Member>,
     /// Living workers whose processes cannot be watched.
     unseen: HashSet<Member>,
@@ -52,8 +51,7 @@ impl WorkerExits {
         self.watched.contains_key(&member) || self.unseen.contains(&member)
     }
 
-    /// Watches the process of a worker, which has this number and start time. The result is `Unknown` if only its locks
-    /// can be watched.
+    /// Watches the worker process with this pid and start time. Returns `Unknown` if only its locks can be watched.
     pub(super) fn add(&mut self, dir: &RuntimeDir, member: Member, (pid, start_ticks): (u32, u64)) -> Life {
         let is_elsewhere = || {
             let file = WorkerFile::open(dir, member).ok().flatten();
@@ -85,7 +83,7 @@ impl WorkerExits {
         Ok(())
     }
 
-    /// The workers whose locks show that they have ended.
+    /// The workers whose locks show that they have exited.
     pub(super) fn check_locks(&self, dir: &RuntimeDir) -> Vec<Member> {
         let unseen = self.unseen.iter().copied();
         unseen
@@ -102,12 +100,11 @@ impl WorkerExits {
         }
     }
 
-    /// Returns the workers whose processes have ended, each one once. Stops watching them, because their descriptors
-    /// would stay readable.
+    /// Returns the workers that have exited, and stops watching them because their descriptors would stay readable. Each is reported once.
     pub(super) fn ended(&mut self) -> Vec<Member> {
         let mut events: Vec<epoll::Event> = Vec::with_capacity(ENDS_PER_CALL_MAX);
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-        // If a signal interrupts this call, the next poll reports the same ends.
+        // If a signal interrupts this call, the next poll reports the same exits.
         let _ = epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), Some(&at_once));
         let numbers = events.iter().map(|event| event.data.u64());
         let ended: Vec<Member> = numbers
@@ -121,7 +118,7 @@ impl WorkerExits {
 }
 
 impl AsFd for WorkerExits {
-    /// Becomes readable when a watched process has ended.
+    /// Becomes readable when a watched process exits.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.as_fd()
     }
@@ -148,7 +145,7 @@ mod tests {
         (child, started)
     }
 
-    /// A worker whose process cannot be opened here. The test itself is the worker, and has its locks.
+    /// A worker whose process cannot be opened here. The test itself acts as the worker and holds its locks.
     #[test]
     fn a_worker_that_cannot_be_seen_lives_until_its_locks_are_free() {
         let (_base, dir) = opened();

@@ -1,4 +1,4 @@
-//! Compares `--pool` and `--ttl` with a Hit that another client has opened. The slot tells its ttl, and its broker tells its pool.
+//! Checks `--pool` and `--ttl` against a Hit that another client opened. The slot reports the ttl, and its broker reports the pool.
 
 use std::time::Duration;
 
@@ -21,17 +21,17 @@ pub(super) enum ComparisonResult {
     Refuse(String),
 }
 
-/// A comparison without a result. Until it has one, the client sends no request.
+/// A comparison in progress. The client sends no requests until it finishes.
 pub(super) struct Comparison {
     expected: Expected,
     timing: Timing,
-    /// When the client has asked the broker first and last.
+    /// When the client first and last asked the broker.
     asked_at: Option<(Moment, Moment)>,
     pong: Option<Pong>,
 }
 
 impl Comparison {
-    /// `None`: there is nothing to compare.
+    /// Returns `None` if there is nothing to compare.
     pub(super) fn new(expected: Expected, timing: Timing) -> Option<Self> {
         (expected != Expected::default()).then_some(Self {
             expected,
@@ -41,7 +41,7 @@ impl Comparison {
         })
     }
 
-    /// The connected broker has sent a message.
+    /// Handles a message from the connected broker.
     pub(super) fn on_message(&mut self, message: &Message) {
         match message {
             Message::Pong(pong) => self.pong = Some(pong.clone()),
@@ -54,7 +54,7 @@ impl Comparison {
         }
     }
 
-    /// Asks the broker once the Hit is open, and prints warnings. `None`: there is no result yet.
+    /// Asks the broker once the Hit is open, and prints warnings. Returns `None` until there is a result.
     pub(super) fn turn(
         &mut self,
         now: Moment,
@@ -102,7 +102,7 @@ impl Comparison {
                 ));
             }
             None => {
-                // A broker that dies loses the question.
+                // Ask again, because the question is lost if the broker dies.
                 if last.is_none_or(|last| now.since(last) >= self.timing.interval) {
                     let (Sent::Done | Sent::NoRoute) = broker.ask(&Message::Ping(Ping { nonce: 0 }))?;
                     self.asked_at = Some((first.unwrap_or(now), now));

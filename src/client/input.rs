@@ -15,10 +15,10 @@ use super::meter::Meter;
 use crate::client::Input;
 use crate::os::PipeWidener;
 
-/// With less room, stdin is not read. The room often grows soon after, and small reads would make small packets.
+/// Stdin is read only if there is at least this much room. More room often follows soon, and small reads would make small packets.
 const READ_ROOM_MIN: usize = 16 * 1024;
 
-/// So many bytes at the start of stdin show its encoding.
+/// The number of bytes at the start of stdin that are used to detect its encoding.
 const START_BYTES: usize = 4;
 
 /// How the rest of stdin is read.
@@ -37,7 +37,7 @@ enum Stdin {
 /// The requests of a client.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// Parts of requests that are read, but not written into the session. The flag marks the last part of a request.
+    /// Parts of requests that were read but not yet written to the session. The flag marks the last part of a request.
     parts: VecDeque<(Bytes, bool)>,
     stdin: Stdin,
     /// Whether the last request in `parts` is incomplete.
@@ -76,11 +76,10 @@ impl Source {
         }
     }
 
-    /// Writes requests into the session, as far as there is room, and reports when there are no more. Returns the
-    /// number of bytes.
+    /// Writes as much as fits into the session, and tells it when there are no more requests. Returns the number of bytes written.
     pub(super) fn pump(&mut self, now: Moment, session: &mut Session) -> u64 {
         if self.stdin == Stdin::Whole && session.answered() >= session.seq() {
-            // The handler has answered without reading the whole request. So the rest of stdin is not needed.
+            // The handler answered without reading the whole request, so the rest of stdin is not needed.
             session.complete();
         }
         let mut written = 0;

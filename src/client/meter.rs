@@ -46,7 +46,7 @@ impl Meter {
         self.ends.extend(is_last.then_some(self.sent));
     }
 
-    /// The oldest unanswered request got its reply.
+    /// Records the reply to the oldest unanswered request.
     pub(super) fn on_answer(&mut self) {
         self.extent.answered = self.extent.answered.map(|count| count + 1);
         if let (Some(end), Some((done, _))) = (self.ends.pop_front(), &mut self.extent.bytes) {
@@ -56,7 +56,7 @@ impl Meter {
 
     pub(super) fn extent(&mut self, session: &Session) -> Extent {
         if let (None, Some((done, _))) = (self.extent.answered, &mut self.extent.bytes) {
-            // The credit is one window ahead of what the handler has read. Between two heartbeats, the sent bytes follow it.
+            // The credit is one window ahead of what the handler has read. Between heartbeats, the number of bytes sent tracks it.
             let credit = session.work().map_or(0, |work| work.ack.limit);
             *done = credit
                 .max(self.sent)

@@ -68,7 +68,7 @@ pub enum HitUse {
     Close(HitName),
 }
 
-/// The flags that cannot change an existing Hit. The client compares them with the Hit.
+/// The flags that cannot change an existing Hit. The client checks them against the Hit's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
     /// The value of `--pool`.
@@ -94,9 +94,9 @@ pub struct ClientOptions {
     pub expected: Expected,
     /// Runs a broker and a worker with this handler inside the client's process (`--local`).
     pub local: Option<Handler>,
-    /// The rights of this handler's sandbox; `None`: it has none.
+    /// What this handler's sandbox allows; `None` if it is not sandboxed.
     pub sandbox: Option<Allowed>,
-    /// This handler is killed if it allocates more bytes.
+    /// The handler is killed if it allocates more than this many bytes.
     pub kill_memory: Option<u64>,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,

@@ -1,7 +1,7 @@
 //! Writes replies to stdout and stderr without blocking the loop, which must send heartbeats.
 //!
-//! Short output that fits into the pipe is written at once. A separate thread writes everything else. While that thread
-//! has much to write, the client takes no more replies, so the slot does not send faster than the reader reads.
+//! Short output that fits into the pipe is written immediately, and a separate thread writes everything else. While that thread has a large
+//! backlog, the client stops accepting replies, so the slot cannot outrun the reader.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -12,7 +12,7 @@ use crate::os::{PipeWidener, Waker, signals};
 use crate::term::log::{AT_ONCE_BYTES_MAX, takes_at_once};
 use crate::term::{Bar, Output};
 
-/// With this much unwritten output, the client takes no more replies.
+/// The client stops accepting replies when this much output is unwritten.
 const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 
 /// Output for the writer thread.
@@ -22,8 +22,7 @@ type Job = (Output, Bytes);
 pub(super) struct Sink {
     pub(super) bar: Bar,
     waker: Waker,
-    /// The writer thread: takes jobs, and returns the number of bytes or the error of each. `None`: it was not needed
-    /// yet.
+    /// The channels to the writer thread, which returns a byte count or an error for each job. The thread starts on first use.
     thread: Option<(Sender<Job>, Receiver<io::Result<usize>>)>,
     /// Bytes that the thread has not written yet.
     unwritten: usize,

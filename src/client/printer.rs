@@ -18,7 +18,7 @@ use crate::term::{Format, Output, json};
 /// Pieces up to this size are collected, so that many short replies need few writes.
 const GATHER_BYTES_MAX: usize = 8 * 1024;
 
-/// Largest reply that a JSON object contains. For a larger one, it has only the length.
+/// The largest reply that a JSON object contains. For larger ones, it only gives the length.
 const JSON_BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// A reply as `--format json` prints it.
@@ -42,10 +42,10 @@ struct JsonReply<'a> {
 /// How the end of a reply is marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 enum Style {
-    /// Not at all: stdout gets exactly the bytes of the replies.
+    /// Not marked: stdout receives exactly the bytes of the replies.
     #[default]
     Exact,
-    /// Each reply ends with a newline. If it is missing, it is added.
+    /// Each reply ends with a newline, which is added if missing.
     Lines,
     /// Each reply is a JSON object on its own line.
     Json,
@@ -85,7 +85,7 @@ impl Printer {
         }
     }
 
-    /// A request was written. Only JSON needs the time.
+    /// Records when a request was written. Only JSON needs the time.
     pub(super) fn on_request(&mut self, now: Moment, seq: u64) {
         if self.style == Style::Json {
             self.request_sent_at.entry(seq).or_insert(now);

@@ -13,21 +13,21 @@ use zhit_core::text::one_line;
 use self::calls::{Answer, Handles};
 use crate::sockets::recording::{Body, RecordedHit, Reply};
 
-/// How many bytes of two replies a message shows, from the first difference on.
+/// How many bytes of each reply a message shows, starting at the first difference.
 const SHOWN_BYTES: usize = 60;
 
 /// The state of the comparison.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     record: RecordedHit,
-    /// Number of complete replies, and of different ones.
+    /// The number of complete replies, and how many of them differ.
     replies: usize,
     different: u64,
-    /// Whether a request has a reply now, and had none in the record because the server crashed or hung.
+    /// Set if a request now gets a reply, where the recorded server crashed or hung.
     is_repaired: bool,
-    /// Whether a request has reached its deadline, as in the record.
+    /// Set if a request reached its deadline, as it did in the record.
     still_hangs: bool,
-    /// How many requests the file has, and how many were sent.
+    /// How many requests the file contains, and how many were sent.
     recorded: usize,
     sent: usize,
     /// The current reply so far.
@@ -56,7 +56,7 @@ impl Replay {
         self.replies < self.recorded
     }
 
-    /// The next request, and whether it is the last one. Each waits for the reply before, which may have its handles.
+    /// The next request, and whether it is the last one. Each request waits for the previous reply, which may contain handles that it uses.
     pub(super) fn next_request(&mut self) -> Option<(Vec<u8>, bool)> {
         let (request, _) = self
             .record
@@ -72,12 +72,12 @@ impl Replay {
         Some((request, self.sent == self.record.requests.len()))
     }
 
-    /// A sentence about the call that has no reply, if there is one.
+    /// Describes the unanswered call, if there is one.
     pub(super) fn unanswered(&self) -> Option<String> {
         Some(format!("request {}, {}: no reply", self.sent, self.method.as_ref()?))
     }
 
-    /// Takes a part of a reply. If the reply is complete, and differs or belongs to a call, returns a sentence about it.
+    /// Adds a part of a reply. Once the reply is complete, returns a description if it differs from the record or belongs to a call.
     pub(super) fn on_piece(&mut self, piece: &Piece) -> Option<String> {
         if piece.channel == Channel::Body {
             self.reply.push(&piece.bytes);
@@ -108,7 +108,7 @@ impl Replay {
         }
     }
 
-    /// Learns the handles of a call's reply, and prepares both replies for their comparison. Returns the outcome, for people.
+    /// Learns the handles in a call's reply, and normalises both replies for comparison. Returns a description of the outcome.
     fn read_answer(&mut self, status: Status) -> String {
         let new = Answer::of(&self.reply);
         if let Some((_, Some(Reply::Answer(recorded)))) = self.record.requests.get_mut(self.replies) {
@@ -136,7 +136,7 @@ impl Replay {
         self.record.requests.get(self.replies)?.1.as_ref()
     }
 
-    /// How the complete reply differs from the recorded one; `None`: not at all.
+    /// How the complete reply differs from the recorded one, if at all.
     fn describe(&self, status: Status) -> Option<String> {
         match (self.expected(), status) {
             (None, _) => Some("it has a reply now; the record is incomplete".to_owned()),
@@ -157,7 +157,7 @@ impl Replay {
         }
     }
 
-    /// The result of the whole comparison, for people, and the exit code.
+    /// A summary of the whole comparison, and the exit code.
     pub(super) fn result(&self) -> (String, Exit) {
         let all = count(self.replies as u64, "request");
         let (which, exit) = match self.different {
@@ -191,7 +191,7 @@ fn difference(new: &Body, old: &Body) -> Option<String> {
     Some(format!("the reply differs at byte {}: {new} instead of {old}", at + 1))
 }
 
-/// Whether a request with this code has failed only because its deadline passed, or its client gave up.
+/// Whether this code means that the request failed only because its deadline passed or its client gave up.
 const fn is_unfinished(code: u32) -> bool {
     code == Status::Deadline.code() || code == Status::Cancelled.code()
 }

@@ -1,4 +1,4 @@
-//! The last messages of `zhit client` to its user, and its exit code.
+//! The final messages and exit code of `zhit client`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -19,13 +19,13 @@ use crate::os::clock;
 use crate::runtime::{START_WORKER, expects_broker, other_brokers};
 use crate::term::{shell, style};
 
-/// Most hosts that are checked if no broker was reached.
+/// The maximum number of hosts to check if no broker was reached.
 const HOSTS_CHECKED_MAX: usize = 3;
 
-/// Most pools that an error lists.
+/// The maximum number of pools that an error lists.
 const POOLS_NAMED_MAX: usize = 20;
 
-/// If the Hit has ended before the client has finished, explains why and returns the exit code.
+/// If the Hit ended before the client finished, explains why and returns the exit code.
 pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Option<Exit> {
     let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER, shell::zhit())?;
     if exit == Exit::Success {
@@ -47,14 +47,14 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
     if matches!(exit, Exit::NoBroker | Exit::NoSlot | Exit::Lost) {
         causes.extend(broker.losses());
     }
-    // If the servers of the pool have failed, the text has the reason.
+    // If the pool's servers have failed, the text already gives the reason.
     let is_without_worker = matches!(session.outcome(), Some(Outcome::NoSlot(why)) if why.is_without_worker());
     if is_without_worker && !session.has_trouble() {
         if !refusals.is_empty() {
             // The brokers that refuse this client may have a worker for the pool.
             exit = Exit::Refused;
         }
-        // This is additional help. If the brokers cannot be asked, leave it out.
+        // This is only a hint, so omit it if the brokers cannot be asked.
         let hosts = &session.config.hosts;
         // A machine without a broker has no pools, and need not be a host of the cluster.
         let here = once(&hosts.here).filter(|_| expects_broker(broker.home()).unwrap_or(true));
@@ -80,7 +80,7 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
     Some(exit)
 }
 
-/// Describes why the client waits; `None`: it does not wait for a slot.
+/// Describes why the client is waiting for a slot, if it is.
 pub(super) fn wait_reason(session: &Session) -> Option<String> {
     let pool = &session.config.pool;
     let why = session.wait_reason()?;
@@ -148,8 +148,8 @@ fn pools<'a>(
     Ok(pools)
 }
 
-/// Explains what has happened to unanswered requests of earlier clients of the Hit (rule O8); `None`: there are none.
-/// `first`: number of this client's first request.
+/// Explains what happened to any unanswered requests from the Hit's earlier clients (rule O8). `first` is the number of this client's first
+/// request.
 pub(super) fn describe_earlier_requests(left: Left, first: u64) -> Option<String> {
     let ran = left.started;
     let ran = (ran > left.answered).then(|| {

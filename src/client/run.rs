@@ -41,7 +41,7 @@ struct Client {
     broker: BrokerClient,
     source: Source,
     comparison: Option<Comparison>,
-    /// Why this client leaves the Hit without a request.
+    /// Why this client is leaving the Hit without sending a request.
     refusal: Option<String>,
     printer: Printer,
     /// Compares the replies with recorded ones.
@@ -197,7 +197,7 @@ impl Client {
         match comparison.turn(clock::now(), &self.driver.session, &mut self.broker)? {
             None => return Ok(()),
             Some(ComparisonResult::Send) => {}
-            // The client leaves in order, so that the next one can use the Hit.
+            // The client leaves cleanly, so that the next one can use the Hit.
             Some(ComparisonResult::Refuse(why)) => {
                 (self.source, self.replay, self.refusal) =
                     (Source::new(&mut Input::Arguments(Vec::new())), None, Some(why));
@@ -207,7 +207,7 @@ impl Client {
         Ok(())
     }
 
-    /// The exit code, when everything has ended. All messages are printed by then.
+    /// Returns the exit code once everything has finished and all messages are printed.
     fn ended(&mut self, stop: &Stop) -> Result<Option<Exit>, Failure> {
         let session = &self.driver.session;
         if let Some(command) = &mut self.command {
@@ -333,7 +333,7 @@ impl Client {
             .write(Output::Stderr, format!("zhit: client: {what}\n").into());
     }
 
-    /// Warns once about each hang of the slot (rule A2). The Hit continues, until the user or a deadline ends it.
+    /// Warns once each time the slot hangs (rule A2). The Hit continues until the user or a deadline ends it.
     fn warn_of_hung(&mut self) {
         let session = &self.driver.session;
         let silence = session.silence(clock::now());

@@ -1,4 +1,4 @@
-//! The broadcasts that run or wait, as `zhit ping` shows them. Brokers list them only to those who may broadcast.
+//! Running and waiting broadcasts, as `zhit ping` shows them. Brokers list them only for clients that may broadcast.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::term::fold;
 /// How often to check for a refusal or a signal while answers are missing.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-/// An unfinished broadcast. The names of its fields are keys in JSON.
+/// An unfinished broadcast. The field names are JSON keys.
 #[derive(Default, Serialize)]
 pub(super) struct Broadcast {
     id: String,

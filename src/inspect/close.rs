@@ -1,4 +1,4 @@
-//! `zhit client --close ID`: ends a Hit by the id that `zhit ping` shows, even if its client uses it.
+//! `zhit client --close ID`: ends a Hit by the id that `zhit ping` shows, even while its client is using it.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::shell;
 
-/// Pause between two questions whether the Hit has ended.
+/// Pause between two checks of whether the Hit has ended.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Ends the Hit, waits until its slot is free, and returns the exit code.

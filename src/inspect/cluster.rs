@@ -20,8 +20,8 @@ pub(super) struct Unasked {
 }
 
 impl Prober<'_> {
-    /// Asks the brokers of the target's host or of all hosts these questions and PING, and waits up to `wait` for the
-    /// answers. `by`: who ends a Hit.
+    /// Sends these questions and a PING to the broker of the target's host, or of every host, and waits up to `wait` for the answers. `by`
+    /// names the user who is ending a Hit.
     pub(super) fn ask_cluster(
         &mut self,
         options: &PingOptions,
@@ -76,14 +76,14 @@ impl Prober<'_> {
         })
     }
 
-    /// Why a host does not tell this command's key who uses its slots; `None`: all hosts that have answered do.
+    /// Why a host refuses to tell this command's key who is using its slots. `None` if no host that answered refuses.
     pub(super) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
         let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
         self.brokers.refusals().first().filter(|_| is_missing).cloned()
     }
 }
 
-/// The pool of a worker; `None`: its broker has not listed it.
+/// A worker's pool, if its broker listed the worker.
 pub(super) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> Option<&'a str> {
     let Some(Answer::Pong(pong, _)) = hosts.answer(host, Question::Broker) else {
         return None;
@@ -92,9 +92,8 @@ pub(super) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
     Some(&worker.pool)
 }
 
-/// The slots of these hosts that serve a Hit, and belong to the target and the pool, if there is one. Slots of unknown
-/// pools may belong to it. Brokers of older releases do not tell which slots are busy, so all slots of their busy workers
-/// are listed.
+/// The busy slots on these hosts that match the target and the pool, where given. A slot whose pool is unknown matches any pool. Older
+/// brokers do not report which slots are busy, so all slots of their busy workers are listed.
 /// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
 pub(super) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
     let worker = target.and_then(|target| target.worker);

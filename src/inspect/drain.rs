@@ -20,10 +20,10 @@ use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Format, Output, Progress, json, note, print, shell};
 
-/// The progress line names so many Hits, and counts the others.
+/// The progress line names this many Hits, and only counts the rest.
 const NAMED_MAX: usize = 2;
 
-/// Pause between two looks at these Hits. Each look is a question to their slots.
+/// Pause between two refreshes of these names, each of which queries the slots.
 const NAMES_PAUSE: Duration = Duration::from_millis(500);
 
 fn target(options: &PingOptions) -> &str {
@@ -51,7 +51,7 @@ fn finish(options: &PingOptions, mut object: Value, result: Result<(), Failure>)
     result.and(printed).map(|()| Exit::Success)
 }
 
-/// What the broker last reported; `None`: unknown.
+/// What the broker last reported; `None` if unknown.
 #[derive(Default)]
 struct Known {
     is_drained: Option<bool>,
@@ -201,7 +201,7 @@ fn end_drain(options: &PingOptions, prober: &mut Prober<'_>) -> Result<bool, Fai
     Ok(was_drained)
 }
 
-/// Names the Hits that still run, such as `2 Hits: 1933f5b764407117 (pages, 12s, /orders), …`.
+/// Names the Hits that are still running, such as `2 Hits: 1933f5b764407117 (web, 12s, /orders), …`.
 fn running(host: &mut Host<'_, '_>) -> Result<String, Failure> {
     let usage = host.try_to_ask(Inquiry::of_hosts(&[host.name.to_owned()], &[Question::Usage]))?;
     let workers = || usage.pongs().flat_map(|pong| &pong.workers);

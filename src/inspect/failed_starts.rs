@@ -15,10 +15,10 @@ use crate::runtime::{RuntimeDir, RuntimePath};
 
 const FILES_MAX: usize = 1024;
 const FILE_BYTES_MAX: u64 = 4096;
-/// Each failed start writes a new file. An older one does not count, because its application may never try again.
+/// Each failed start writes a new file. Older files are ignored, because their applications may never try again.
 const AGE_SECONDS_MAX: u64 = 300;
 
-/// A sentence about each such pool, by its name.
+/// A description of each such pool, keyed by its name.
 pub(super) fn read(home: &RuntimePath) -> BTreeMap<String, String> {
     let dir = RuntimeDir::open_readable(home).ok().flatten();
     let entries = dir.and_then(|dir| fs::read_dir(dir.path().join("failed-starts")).ok());
@@ -44,7 +44,7 @@ fn read_one(entry: &DirEntry) -> Option<(String, String)> {
     Some((pool.into_owned(), sentence))
 }
 
-/// Adds them to the answer of this host's broker, as dead pools.
+/// Adds these pools to the local broker's answer as dead pools.
 pub(super) fn add_to(pong: &mut Pong, home: &RuntimePath) {
     for (pool, sentence) in read(home) {
         let separator = if pong.trouble.is_empty() { "" } else { "; " };

@@ -10,8 +10,8 @@ use crate::runtime::broker_of;
 use crate::term::exit::{Ended, Failure};
 
 impl Prober<'_> {
-    /// Returns an error that says why no broker has answered that had to, and what to do about it. `reason`: why the
-    /// target's host cannot be reached, if that is known.
+    /// Returns an error that explains why the required broker did not answer, and what to do about it. `reason` is why the target's host is
+    /// unreachable, if known.
     pub(super) fn fail(
         &mut self,
         options: &PingOptions,

@@ -1,4 +1,4 @@
-//! Asks this host's broker how the host is, for programs that watch it.
+//! Asks this host's broker about the host's health, for monitoring tools.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print, shell};
 
-/// The causes that `/healthz` may repeat from a worker's trouble. The rest of that text has paths, which HTTP clients must not see.
+/// The causes that `/healthz` may quote from a worker's trouble. The rest of that text contains paths, which HTTP clients must not see.
 const PUBLIC_CAUSES: [&str; 7] = [
     "no space left on device",
     "read-only file system",
@@ -30,7 +30,7 @@ const PUBLIC_CAUSES: [&str; 7] = [
 pub(super) struct Health {
     /// The answer of its broker, if there was one.
     pong: Option<Pong>,
-    /// The most important problem, and the exit code for it. `None`: all is well.
+    /// The most important problem, if any, and its exit code.
     problem: Option<(Exit, String)>,
 }
 
@@ -52,10 +52,10 @@ impl Health {
         }
     }
 
-    /// Why this host cannot serve a Hit, of this pool or of any. `None`: a worker is ready, whatever other problems there are.
+    /// Why this host cannot serve a Hit for `pool`, or for any pool. `None` if a worker is ready, regardless of other problems.
     pub(super) fn obstacle(&self, pool: Option<&str>) -> Option<String> {
         match &self.pong {
-            // A private pool goes on, but counts only if the question names it.
+            // A private pool keeps serving on a drained host, but counts only if the question names it.
             Some(pong) if has_slot(pong, pool) && (pool.is_some() || drained_by(pong).is_none()) => None,
             Some(pong) if drained_by(pong).is_some() => Some(format!(
                 "this host is drained; to end this, run zhit resume {}",
@@ -70,7 +70,7 @@ impl Health {
                     pong.host
                 ))
             }
-            // The whole reason has paths, which HTTP clients must not see.
+            // The full reason contains paths, which HTTP clients must not see.
             None => self.problem.as_ref().map(|(exit, _)| {
                 let what = match exit {
                     Exit::NoBroker => "no broker runs on this host",
@@ -87,7 +87,7 @@ impl Health {
     }
 }
 
-/// Why a worker of this pool, or of any, cannot start requests, in words that anybody may read.
+/// Why a worker of this pool, or of any pool, cannot start requests, in words that are safe to show to anyone.
 fn public_cause(pong: &Pong, pool: Option<&str>) -> Option<&'static str> {
     let mut cause = None;
     for worker in workers_of(pong, pool) {
@@ -124,7 +124,7 @@ fn reason(home: &RuntimePath) -> Result<(Exit, String), Failure> {
     })
 }
 
-/// The text if no broker of this host was reached, for this reason.
+/// The message for when no broker was reached on this host.
 pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
     let failed: Vec<String> = failed_starts::read(home).into_values().collect();
     let advice = if failed.is_empty() {
@@ -136,7 +136,7 @@ pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
     format!("no broker reached at {}: {reason}; {advice}", socket.display())
 }
 
-/// The text if this host has a broker that does not answer.
+/// The message for when this host's broker does not answer.
 pub(super) fn silent_broker(home: &RuntimePath) -> Result<String, Failure> {
     let dir = RuntimeDir::open_readable(home)?;
     let broker = match dir.map(|dir| BrokerState::read(&dir)).transpose()?.flatten() {

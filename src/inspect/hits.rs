@@ -67,9 +67,9 @@ pub(super) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit
     Ok(exit)
 }
 
-/// The Hits in these slots. Hits that hang come first, and then those that have done the same thing longest.
+/// The Hits in these slots. Hung Hits come first, followed by those that have been in their current state longest.
 pub(super) fn sorted(slots: &Inquiry) -> Vec<Seen<'_>> {
-    // A Hit may have ended since its broker has listed it.
+    // A Hit may have ended since its broker listed it.
     let mut hits: Vec<Seen<'_>> = seen(slots).filter(|slot| !slot.is_idle()).collect();
     hits.sort_by_key(|slot| {
         (
@@ -80,13 +80,13 @@ pub(super) fn sorted(slots: &Inquiry) -> Vec<Seen<'_>> {
     hits
 }
 
-/// How long the slot has run its request, or waited for one; `None`: unknown.
+/// How long the slot has been running its request or waiting for one, if known.
 pub(super) fn does_since(state: &State) -> Option<Duration> {
     let idle_ms = state.idle_ms.or((state.elapsed_ms > 0).then_some(state.elapsed_ms));
     idle_ms.map(Duration::from_millis)
 }
 
-/// What the slot does for its Hit, in one word.
+/// What the slot is doing for its Hit, in one word.
 pub(super) fn activity(state: &State) -> Cell {
     match state.state {
         WorkState::Idle => "idle".into(),

@@ -1,8 +1,8 @@
 //! `zhit ping --hops`: measures where the time of a request goes, between client, broker, slot and handler. It opens
 //! its own Hit.
 //!
-//! Exit codes: 0 if all questions were answered, 1 if the handler failed, 3 if an answer is missing, 128+n after signal
-//! n. Without a broker or slot, or if the Hit is lost, `zhit client` has the same codes.
+//! Exit codes: 0 if all questions were answered, 1 if the handler failed, 3 if an answer is missing, 128+n after signal n. If there is no
+//! broker or slot, or the Hit is lost, the codes are those of `zhit client`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,7 +56,6 @@ impl Hop {
     }
 }
 
-/// The results.
 #[derive(Default)]
 struct Findings {
     pool: String,
@@ -78,10 +77,10 @@ struct Hops<'a> {
     waker: Waker,
     broker: BrokerClient,
     driver: Driver,
-    /// Number of the last PING or PROBE, and of the last one with an answer.
+    /// The nonce of the last PING or PROBE, and of the last one that was answered.
     nonce: u64,
     answered: u64,
-    /// The request for the handler; `None`: do not measure it.
+    /// The request for the handler, if the handler is to be measured.
     request: Option<Bytes>,
     /// The part of the current request that is not written yet.
     unwritten: Option<Bytes>,
@@ -129,7 +128,7 @@ pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, 
     }
     let (exit, why) = ended.unzip();
     let screen = Screen::stdout();
-    // On a terminal, the report has the reason. After a signal, the user knows it.
+    // On a terminal, the report shows the reason. After a signal, the user already knows it.
     let is_known = stop.stage() > 0 || (all.found.slot.is_some() && screen.is_terminal());
     if let Some(why) = why.as_ref().filter(|_| !is_known) {
         error(&format_args!("ping: {why}"));
@@ -146,7 +145,7 @@ pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, 
     })
 }
 
-/// Opens the Hit for a measurement. It must be on this host, because the times are about this host.
+/// Opens the Hit for a measurement. It must run on this host, which is the one being measured.
 fn open(options: &HopsOptions, routing: Routing) -> Result<Driver, Failure> {
     let config = Config {
         pool: options.pool.clone(),
@@ -239,7 +238,7 @@ impl Hops<'_> {
         self.options.wait.max(WAIT_MIN)
     }
 
-    /// Time until the answer to one question; `None`: there was no answer.
+    /// The time taken to answer one question, or `None` if no answer arrived.
     fn ask(&mut self, hop: Hop) -> Result<Option<Duration>, Failure> {
         let until = clock::now() + self.patience();
         let is_answered = |all: &Self| all.unwritten.is_none() && !all.driver.session.is_outstanding();
@@ -252,7 +251,7 @@ impl Hops<'_> {
                 path: ReturnPath::default(),
             }),
             _ => {
-                // The previous request may have no reply yet, although its time is over.
+                // The previous request may have timed out and still be unanswered.
                 if !self.wait_until(until, is_answered)? {
                     return Ok(None);
                 }

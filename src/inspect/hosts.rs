@@ -64,7 +64,7 @@ fn layout_object(state: &HostState) -> Value {
     })
 }
 
-/// The operator who has drained this host; `None`: it is not drained.
+/// The operator who drained this host, if it is drained.
 pub(super) fn drained_by(pong: &Pong) -> Option<&str> {
     Some(&pong.state.as_ref()?.drain.as_ref()?.by)
 }
@@ -81,7 +81,7 @@ pub(super) fn unstored_drain(state: &HostState) -> Option<String> {
     ))
 }
 
-/// The line about the drain of this host; `None`: it is not drained.
+/// The line that describes this host's drain, if it is drained.
 pub(super) fn drain_of(pong: &Pong) -> Option<Cell> {
     let (by, host) = (drained_by(pong)?, &pong.host);
     let mut text = format!(
@@ -138,7 +138,7 @@ fn worker_object(worker: &PongWorker) -> Value {
     object
 }
 
-/// The largest peak of the worker's processes, in bytes; `None`: it has no `--kill-memory`, or has measured nothing yet.
+/// The highest peak memory among the worker's processes, in bytes. `None` without `--kill-memory`, or before the first measurement.
 pub(super) fn peak_memory(worker: &PongWorker) -> Option<u64> {
     Some(worker.work.as_ref()?.peak_memory).filter(|bytes| *bytes > 0)
 }
@@ -228,7 +228,7 @@ impl SlotCounts {
     }
 }
 
-/// The most important problem of a host, with the command that shows more. `None`: all is well.
+/// A host's most important problem, if any, with the command that shows more.
 pub(super) fn problem(pong: &Pong) -> Option<Cell> {
     let short = short_problem(pong)?;
     let advice = if short.paint() == Paint::Bad {
@@ -239,7 +239,7 @@ pub(super) fn problem(pong: &Pong) -> Option<Cell> {
     Some(Cell::painted(short.text().to_owned() + &advice, short.paint()))
 }
 
-/// The same in a few words: hung slots, silent workers, servers that do not work, and then what its broker reports.
+/// A short form of [`problem`]. In order of priority: hung slots, silent workers, failing servers, and what the broker reports.
 pub(super) fn short_problem(pong: &Pong) -> Option<Cell> {
     let hung: u32 = pong.workers.iter().map(|worker| worker.hung).sum();
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;

@@ -10,18 +10,18 @@ use zhit_core::text::human::span;
 
 use super::hosts::problem;
 
-/// A question to the broker of a host, or to one of its slots. A host gets its questions in this order.
+/// A question for a host's broker or for one of its slots. A host receives its questions in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Question {
-    /// Does the broker end the Hit with this id? The number is the [id of the command](EndHit::id).
+    /// Asks the broker to end the Hit with this id. The number is the [id of the command](EndHit::id).
     End(HitId, u64),
-    /// Does the broker follow the order of this inquiry?
+    /// Asks the broker to carry out this inquiry's order.
     Order,
     /// Which slots serve a Hit, and who waits?
     Usage,
     /// How are the broker and its workers?
     Broker,
-    /// What does this slot do?
+    /// What is this slot doing?
     Slot(SlotId),
 }
 
@@ -31,19 +31,19 @@ pub(super) type Recipient = (String, Question);
 /// The result of a question.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
-    /// The broker's answer, and the time of the round trip.
+    /// The broker's answer and the round-trip time.
     Pong(Box<Pong>, Duration),
-    /// The slot's answer, and the time of the round trip.
+    /// The slot's answer and the round-trip time.
     State(Box<State>, Duration),
     /// Who uses the slots.
     Usage(Usage),
-    /// Whether the broker ends the Hit.
+    /// The broker's answer to a request to end a Hit.
     End(EndResult),
-    /// Whether the broker follows the order.
+    /// The broker's answer to an order.
     Managed(Managed),
-    /// The host cannot be reached, and a broker remembers that it was drained. So it was probably switched off on purpose.
+    /// The host is unreachable, but a broker remembers that it was drained, so it was probably switched off on purpose.
     Off,
-    /// The broker has answered only later questions, because it has an older release.
+    /// The broker answered only later questions, because it runs an older release.
     /// Needed by: `zhit ping`, `zhit top` and `zhit client --close ID`, on hosts whose brokers do not know a question.
     Unsupported,
     /// The connected broker reports that it cannot reach the recipient's host, for this reason.
@@ -53,7 +53,7 @@ pub(super) enum Answer {
 }
 
 impl Answer {
-    /// Why the recipient has not answered; `None`: it has.
+    /// Why the recipient did not answer; `None` if it did.
     pub(super) fn silence_reason(&self) -> Option<String> {
         match self {
             Self::End(EndResult::Unregistered) => Some(
@@ -68,7 +68,7 @@ impl Answer {
         }
     }
 
-    /// Whether the recipient will soon know more.
+    /// Whether this answer is provisional, because the recipient will soon know more.
     const fn is_early(&self) -> bool {
         matches!(self, Self::End(EndResult::Unregistered))
     }
@@ -84,11 +84,11 @@ impl Answer {
     }
 }
 
-/// One question to each recipient. `None`: there is no answer yet.
+/// One question per recipient, with its answer once that has arrived.
 #[derive(Clone, Debug)]
 pub(super) struct Inquiry {
     all: BTreeMap<Recipient, Option<Answer>>,
-    /// Who ends a Hit, for its client.
+    /// Who is ending a Hit. This is reported to the Hit's client.
     by: String,
     /// The message for [`Question::Order`].
     order: Option<Manage>,
@@ -122,12 +122,12 @@ impl Inquiry {
         )
     }
 
-    /// Sets who ends a Hit, for its client.
+    /// Sets who is ending a Hit, which is reported to the Hit's client.
     pub(super) fn by(self, by: String) -> Self {
         Self { by, ..self }
     }
 
-    /// The questions without an answer, each with the host whose broker must get it. All have the number `nonce`.
+    /// The unanswered questions, each with the host whose broker must receive it. All carry `nonce`.
     pub(super) fn questions(&self, nonce: u64) -> Vec<(&str, Message)> {
         if self.ending().is_some() {
             // The other hosts do not have this Hit.
@@ -162,8 +162,8 @@ impl Inquiry {
             .collect()
     }
 
-    /// Records a message from this host, or the reason why the host cannot be reached. `rtt` returns how long the
-    /// answer to the question with this number took; `None`: this inquiry has not sent it.
+    /// Records a message from this host, or why the host is unreachable. `rtt` maps a nonce to its round-trip time, or to `None` if this
+    /// inquiry did not send it.
     pub(super) fn record(
         &mut self,
         host: String,
@@ -208,7 +208,7 @@ impl Inquiry {
         }
     }
 
-    /// Records this answer to all these questions to a host that have none.
+    /// Records this answer for each of a host's unanswered questions that `are_meant` selects.
     fn record_others(&mut self, host: &str, are_meant: impl Fn(Question) -> bool, answer: &Answer) {
         for ((other, question), place) in &mut self.all {
             if other == host && are_meant(*question) {
@@ -244,7 +244,7 @@ impl Inquiry {
         self.all.get(&(host.to_owned(), question))?.as_ref()
     }
 
-    /// The host that has the Hit to end, and what it does about it.
+    /// The host with the Hit that is to be ended, and its response.
     pub(super) fn ending(&self) -> Option<(&str, EndResult)> {
         self.answers().find_map(|((host, _), answer)| match answer {
             Answer::End(result @ (EndResult::Ending | EndResult::Ambiguous)) => Some((host.as_str(), *result)),

@@ -1,7 +1,7 @@
-//! `zhit metrics`: gives the metrics and the health of this host to programs that watch it, over HTTP.
+//! `zhit metrics`: serves this host's metrics and health to monitoring tools over HTTP.
 //!
-//! One thread serves all clients, and never waits for one of them. While it waits for the broker, the next clients wait, too,
-//! and get the same answer.
+//! One thread serves all clients and never blocks on any of them. Clients that arrive while it is waiting for the broker also wait, and get
+//! the same answer.
 
 mod http;
 
@@ -27,19 +27,19 @@ use crate::runtime::RuntimePath;
 use crate::sockets::{Acceptor, Leaving, Listening, Stream, own_address};
 use crate::term::exit::Failure;
 
-/// Most clients at a time. A further one takes the place of the oldest one, which may be silent or slow.
+/// The maximum number of concurrent clients. A new one evicts the oldest, which may be silent or slow.
 const CLIENTS_MAX: usize = 64;
 
-/// Most clients that one turn accepts.
+/// The maximum number of clients accepted in one turn.
 const ACCEPTS_PER_TURN_MAX: usize = 64;
 
-/// How long a client may take for its request.
+/// How long a client may take to send its request.
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long a client may take to read the reply. Prometheus waits for 10 s by default.
 const REPLY_READ_WITHIN: Duration = Duration::from_secs(30);
 
-/// How long an answer of the broker is used, so that many clients do not load it.
+/// How long the broker's answer is cached, so that many clients do not overload it.
 const ANSWER_USED_FOR: Duration = Duration::from_millis(500);
 
 struct HttpServer<'a> {
@@ -118,7 +118,7 @@ impl HttpServer<'_> {
         }
     }
 
-    /// Does what is possible for a client now. `None`: it is served, or was too slow.
+    /// Makes as much progress with a client as possible. Returns `None` if the client has been served or was too slow.
     fn drive(&mut self, Client { phase, until }: Client) -> Option<Client> {
         match phase {
             Phase::Asking(mut stream, mut head) => {
@@ -153,7 +153,7 @@ impl HttpServer<'_> {
         }
     }
 
-    /// The reply to a request. `None`: this process exits, and does not know the answer.
+    /// The reply to a request, or `None` if this process is exiting and does not know the answer.
     fn reply(&mut self, request: &Request) -> Option<Bytes> {
         let now = clock::now();
         let last = self.last.take().filter(|(_, at)| now.since(*at) < ANSWER_USED_FOR);

@@ -1,6 +1,6 @@
-//! Prints the names of clusters, pools, hosts, workers and Hits for the completions of shells: in each line a name, a tab, and what it is.
+//! Prints the names of clusters, pools, hosts, workers and Hits for shell completion. Each line contains a name, a tab and a description.
 //!
-//! A shell waits only for a moment. So this prints first what it knows without asking.
+//! A shell waits only briefly, so names that are known without asking a broker are printed first.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::runtime::running_clusters;
 use crate::term::exit::Failure;
 use crate::term::{Output, print};
 
-/// How long to wait for the answers of brokers, and then of slots. The shells end this process after 300 ms.
+/// How long to wait for the brokers' answers, and then for the slots'. The shells terminate this process after 300 ms.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The kinds of names.
@@ -40,13 +40,13 @@ pub enum NameKind {
 pub struct Names {
     /// Their kind.
     pub kind: NameKind,
-    /// How they begin.
+    /// The prefix that they must start with.
     pub word: String,
-    /// Those that the layout has.
+    /// The names found in the layout.
     pub of_layout: Vec<String>,
 }
 
-/// Prints the names that the layout has, and then those of the running cluster.
+/// Prints the names from the layout, followed by those from the running cluster.
 pub(super) fn run(names: &Names, options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let mut printed = BTreeSet::new();
     let mut show = |name: String, what: &str| {

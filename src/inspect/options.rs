@@ -17,9 +17,9 @@ use crate::term::Format;
 pub struct Target {
     /// The host.
     pub host: String,
-    /// The worker; `None`: the whole host.
+    /// The worker, or `None` for the whole host.
     pub worker: Option<WorkerId>,
-    /// The slot; `None`: all slots of the worker.
+    /// The slot, or `None` for all of the worker's slots.
     pub slot: Option<u32>,
 }
 
@@ -60,7 +60,7 @@ impl FromStr for Target {
 /// The values of `--format`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum PingFormat {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
     /// JSON objects, one per line.
@@ -90,15 +90,15 @@ pub enum Task {
     Votes,
     /// Describes this host for Prometheus.
     Metrics,
-    /// Gives the metrics and the health of this host to programs that connect to this address.
+    /// Serves this host's metrics and health at this address.
     Serve(Address),
-    /// Prints names for the completions of shells.
+    /// Prints names for shell completion.
     Names(Names),
     /// Ends a Hit (`zhit client --close ID`).
     Close(HitId),
     /// Makes hosts read the layout again (`zhit reload`).
     Reload(ReloadOptions),
-    /// Gives the target's host no new Hits, and waits for the running ones (`zhit drain`).
+    /// Stops routing new Hits to the target's host, and waits for the running ones (`zhit drain`).
     Drain(DrainOptions),
     /// Ends the drain of the target's host (`zhit resume`).
     Resume,
@@ -122,7 +122,7 @@ impl Task {
 /// The options of `zhit reload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReloadOptions {
-    /// The hosts, in order; `None`: all hosts, and each must pass its trials.
+    /// The hosts, in order. `None` means all hosts, each of which must pass its trials.
     pub hosts: Option<Vec<String>>,
     /// The hosts that a reload of all hosts skips.
     pub except: Vec<String>,
@@ -137,7 +137,7 @@ pub struct ReloadOptions {
 pub struct DrainOptions {
     /// Drain the host even if it has the last slots of a pool.
     pub is_forced: bool,
-    /// How long to wait for the running Hits; `None`: without a limit.
+    /// How long to wait for running Hits; `None` to wait indefinitely.
     pub wait: Option<Duration>,
 }
 
@@ -148,7 +148,7 @@ pub struct PingOptions {
     pub place: Place,
     /// The heartbeats of the cluster.
     pub timing: Timing,
-    /// The host, worker or slot to ping; `None`: this host in detail, and the others in a table.
+    /// The host, worker or slot to ping. `None` shows this host in detail and the others in a table.
     pub target: Option<Target>,
     /// Whether this machine needs no broker, because it is outside the cluster.
     pub is_guest: bool,
@@ -160,11 +160,11 @@ pub struct PingOptions {
     pub interval: Duration,
     /// How long each ping waits for its answer.
     pub wait: Duration,
-    /// Before the first ping, wait up to this long until a worker is ready.
+    /// How long to wait for a worker to become ready before the first ping.
     pub wait_ready: Option<Duration>,
     /// Wait for this number of workers instead, on all hosts together or on the target's host.
     pub workers: Option<u32>,
-    /// The pool of these workers, or of the Hits to list or watch, or the pool to reload; `None`: any pool.
+    /// The pool of these workers, of the Hits to list or watch, or to reload. `None` means any pool.
     pub pool: Option<String>,
     /// Whether this machine is outside the cluster, with or without keys.
     pub is_outside: bool,
@@ -187,7 +187,7 @@ pub struct HopsOptions {
     pub is_outside: bool,
     /// Name of the pool whose slot is measured.
     pub pool: String,
-    /// Request for the handler, sent once in each round on each route; `None`: do not measure the handler.
+    /// The request to send to the handler once per round on each route. Without one, the handler is not measured.
     pub request: Option<Vec<u8>>,
     /// Number of rounds; at least 1.
     pub count: u32,

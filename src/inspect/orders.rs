@@ -1,4 +1,4 @@
-//! Gives an operator's orders to the broker of one host. The command connects to this broker itself, so that its key shows who it is.
+//! Sends an operator's orders to the broker of one host. The command connects to that broker directly, so that its key identifies it.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::shell;
 
-/// Pause between two questions how far an order has come.
+/// Pause between two checks of an order's progress.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
 
 /// The user of this command, for logs.
@@ -25,7 +25,7 @@ pub(super) fn operator(options: &PingOptions) -> String {
     format!("{user} on {}", options.place.host)
 }
 
-/// The value of `error` in JSON. Only the failure after a signal has no text.
+/// The value of `error` in JSON. Only a failure caused by a signal has no text.
 pub(super) fn error_text(failure: &Failure) -> String {
     let text = failure.to_string();
     if text.is_empty() {
@@ -96,7 +96,7 @@ impl<'a, 'b> Host<'a, 'b> {
         Ended::with(exit, format!("cannot {} {}: {why}", self.verb, self.name))
     }
 
-    /// Asks these questions once. Some may stay without an answer.
+    /// Asks these questions once. Some may go unanswered.
     pub(super) fn try_to_ask(&mut self, mut inquiry: Inquiry) -> Result<Inquiry, Failure> {
         let obstacle = self.prober.ask(&mut inquiry, self.options.wait, true)?;
         match (self.prober.signal(), obstacle) {
@@ -107,7 +107,7 @@ impl<'a, 'b> Host<'a, 'b> {
         }
     }
 
-    /// Asks one question, until the workers have had the time to replace a broker that has died or hangs.
+    /// Asks one question, retrying for as long as the workers need to replace a dead or hung broker.
     fn ask(&mut self, question: &Inquiry) -> Result<Answer, Failure> {
         let until = clock::now() + self.options.timing.patience + self.options.timing.silence_max();
         loop {
@@ -136,7 +136,7 @@ impl<'a, 'b> Host<'a, 'b> {
         }
     }
 
-    /// The same, for a broker that knows orders.
+    /// The host's state. Fails if its broker is too old to support orders.
     pub(super) fn state(&mut self) -> Result<HostState, Failure> {
         let pong = self.ping()?;
         let why = format!(
@@ -160,7 +160,7 @@ impl<'a, 'b> Host<'a, 'b> {
         })
     }
 
-    /// Sends an order, or repeats it. If the broker refuses it, this is an error.
+    /// Sends or repeats an order. Fails if the broker refuses it.
     pub(super) fn send(&mut self, order: &Manage) -> Result<Managed, Failure> {
         match self.ask(&Inquiry::of_order(order.clone()))? {
             Answer::Managed(managed) if managed.refusal.is_empty() => Ok(managed),

@@ -27,17 +27,17 @@ struct Series<'a> {
     rollout: Rollout,
     /// The hosts where broadcasts run or wait.
     broadcasting: BTreeSet<String>,
-    /// Whether this machine is a guest's, and has no broker. Then only the hosts of the cluster are asked.
+    /// Set if this is a guest's machine without a broker, in which case only the cluster's hosts are asked.
     is_without_broker: bool,
-    /// Whether the broker of the target's host has answered a ping, or need not, because it was drained.
+    /// Set if the target's broker answered a ping, or is excused because its host was drained.
     is_answered: bool,
-    /// Whether there was an answer to a ping of the other hosts.
+    /// Whether any other host answered a ping.
     has_answer_from_others: bool,
     /// Whether a worker, a slot or another host was missing, silent or hung.
     is_incomplete: bool,
     /// Why the target's host could not be reached last time.
     unreachable_reason: Option<String>,
-    /// The other host whose broker is used, according to the last remark on stderr.
+    /// The other host whose broker was last announced on stderr as being in use.
     announced_host: Option<String>,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit,
     }
     let screen = Screen::stdout();
     let host = prober.remote_target().unwrap_or(&options.place.host);
-    // With the name or the key of this machine, the command would start no worker on another host.
+    // If it carried this machine's name or key, the suggested command would not start a worker on another host.
     let fits = prober.remote_target().is_none() || !(options.place.is_given || options.is_outside);
     let mut series = Series {
         is_without_broker: prober.needs_no_broker(options)?,
@@ -131,7 +131,7 @@ impl Series<'_> {
         self.broadcasting.extend(pong.has_broadcasts.then(|| pong.host.clone()));
     }
 
-    /// Whether a broker has answered that had to.
+    /// Whether a broker that had to answer did so.
     const fn has_answer(&self) -> bool {
         self.is_answered || (self.is_without_broker && self.has_answer_from_others)
     }
@@ -164,7 +164,7 @@ impl Series<'_> {
         Ok(())
     }
 
-    /// Asks the target's slots what they do, if the target is a worker or a slot, and prints their answers.
+    /// If the target is a worker or a slot, asks its slots what they are doing and prints their answers.
     fn ask_slots(&mut self, pong: &Pong) -> Result<(), Failure> {
         let Some(target) = &self.options.target else {
             return Ok(());

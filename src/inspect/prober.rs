@@ -18,7 +18,7 @@ use crate::os::{Waker, clock};
 use crate::runtime::{RuntimePath, expects_broker};
 use crate::term::note;
 
-/// After this time, unanswered questions are sent again. A broker that dies loses questions and answers.
+/// Unanswered questions are resent after this time, because a broker that dies loses questions and answers.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// Pause between two checks for the runtime directory. The first worker creates it.
@@ -36,7 +36,7 @@ pub(super) struct Prober<'a> {
     pub(super) brokers: BrokerClient,
     stop: &'a Stop,
     waker: Waker,
-    /// The number of the questions that were sent last.
+    /// The nonce of the most recently sent questions.
     nonce: u64,
     /// The user's limit for each answer.
     wait_max: Duration,
@@ -96,8 +96,8 @@ impl<'a> Prober<'a> {
         self.is_outside && !expects_broker(self.home()).unwrap_or(true)
     }
 
-    /// Pings the target's host once, and waits up to `wait` for the answer. `None`: `needs_broker` is set, and this
-    /// host has no broker and no worker that can start one.
+    /// Pings the target's host once, and waits up to `wait` for the answer. Returns `None` if `needs_broker` is set and this host has
+    /// neither a broker nor a worker that can start one.
     pub(super) fn ping(&mut self, wait: Duration, needs_broker: bool) -> Result<Option<Answer>, NetError> {
         let mut hosts = Inquiry::of_hosts(std::slice::from_ref(&self.target_host), &[]);
         if self.remote_target().is_some() {
@@ -141,7 +141,7 @@ impl<'a> Prober<'a> {
     ///
     /// The handshake with a distant host extends `wait`, up to the user's limit.
     ///
-    /// Repeated questions get a new number, so the round trip of an answer counts from the question that it belongs to.
+    /// Repeated questions get a new nonce, so that each round trip is measured from the right question.
     pub(super) fn ask(
         &mut self,
         inquiry: &mut Inquiry,
@@ -161,7 +161,7 @@ impl<'a> Prober<'a> {
                 match &mut message {
                     Ok(Message::State(state)) if host == self.own_host => name_user(state),
                     Ok(Message::Pong(pong)) if host == self.own_host => failed_starts::add_to(pong, self.home()),
-                    // The brokers of the cluster would advise to add this machine to their layout.
+                    // The cluster's brokers would advise adding this machine to their layout.
                     Err(why) if host == self.own_host && self.is_outside => {
                         "this machine is not a host of the cluster, and has no broker that answers".clone_into(why);
                     }
@@ -224,7 +224,7 @@ impl<'a> Prober<'a> {
 
     /// Sends the questions. Returns `false` if not all of them could be sent.
     fn send(&mut self, questions: &[(&str, Message)]) -> Result<bool, NetError> {
-        // The answer also names the drained hosts. The connection can come at any moment, so the questions must not go without this one.
+        // The answer also names the drained hosts. The connection can come up at any moment, so never send the questions without this one.
         let needs_hosts = self.shows_all_hosts || self.remote_target().is_some();
         if needs_hosts && self.brokers.ask_for_hosts()? != Sent::Done {
             return Ok(false);
@@ -245,7 +245,7 @@ impl<'a> Prober<'a> {
         Ok(self.signal())
     }
 
-    /// The signal that has asked this process to end.
+    /// The signal that asked this process to exit, if any.
     pub(super) fn signal(&self) -> Option<i32> {
         (self.stop.stage() > 0).then(|| self.stop.signal())
     }
@@ -260,7 +260,8 @@ impl<'a> Prober<'a> {
     }
 }
 
-/// Names the client's user, if the slot does not know the name. On another host, the same user id may belong to another user.
+/// Looks up the client's user name if the slot does not know it. Only for this host: elsewhere, the same uid may belong to a different
+/// user.
 fn name_user(state: &mut State) {
     if let Some(uid) = state.client_uid.filter(|_| state.user.is_empty()) {
         let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();

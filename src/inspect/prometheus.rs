@@ -1,7 +1,7 @@
 //! Describes a host in the text format of Prometheus. Pure.
 //!
-//! Workers count their requests, so the numbers go on when the host gets a new broker. Only the broker's totals of pools begin
-//! again. The labels are pool, worker and method. More labels, such as the client, would need too many time series.
+//! Workers count their own requests, so the counters survive a change of broker. Only the broker's per-pool totals are reset. The labels
+//! are pool, worker and method. More labels, such as the client, would create too many time series.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -76,10 +76,10 @@ const METHOD_COUNTERS: [Counter<MethodWork>; 4] = [
     ),
 ];
 
-/// The label of the pools for which the broker has no totals of their own. No pool can have this name.
+/// The label for pools that the broker does not count separately. No pool can have this name.
 const OTHER_POOLS: &str = "(other)";
 
-/// Name of the histogram with the times of requests.
+/// The name of the histogram of request durations.
 const DURATION: &str = "zhit_request_duration_seconds";
 
 /// The metrics of a host. `pong` is the answer of its broker, if there was one.
@@ -147,7 +147,7 @@ fn workers(text: &mut MetricsText, workers: &[PongWorker]) {
     for worker in workers {
         text.sample("zhit_slots_hung", &labels(worker).each_ref().map(as_str), worker.hung);
     }
-    // Older workers do not count.
+    // Older workers report no totals.
     let counting = || {
         workers
             .iter()
@@ -239,7 +239,7 @@ fn sleepers(text: &mut MetricsText, workers: &[PongWorker]) {
     });
 }
 
-/// The slots that each pool would need now. One host counts each client, so the sum over all hosts is the load of the cluster.
+/// The number of slots that each pool needs right now. Each client is counted by one host, so the sum over all hosts is the cluster's load.
 fn load(text: &mut MetricsText, pong: &Pong) {
     let name = "zhit_load";
     text.family(name, "gauge", "Busy slots, and clients that wait for a slot.");
@@ -254,7 +254,7 @@ fn load(text: &mut MetricsText, pong: &Pong) {
     }
 }
 
-/// The totals of the broker. Each pool with a worker begins with 0, because Prometheus sees no increase in the first value of a series.
+/// The broker's totals. Each pool with a worker starts at 0, because Prometheus sees no increase in the first value of a series.
 fn pools(text: &mut MetricsText, pong: &Pong) {
     let zero = PoolTotals::default();
     let served = pong.workers.iter().map(|worker| (&*worker.pool, &zero));
@@ -320,7 +320,7 @@ impl MetricsText {
         let _ = writeln!(self.0, "{end} {value}");
     }
 
-    /// Times, counted in the steps of [`REQUEST_MICROS`], and their sum. Each bucket also counts those of the buckets before it.
+    /// Writes a histogram of durations in the buckets of [`REQUEST_MICROS`], and their sum. The buckets are cumulative.
     fn histogram(&mut self, name: &str, labels: &[Label<&str>], times: &[u64], micros: u64) {
         let limits = REQUEST_MICROS
             .iter()

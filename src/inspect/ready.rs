@@ -23,7 +23,7 @@ const READY_CHECK_PAUSE: Duration = Duration::from_millis(50);
 /// the next broker.
 const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the last check with an answer has found.
+/// The result of the last check that was answered.
 #[derive(Clone, Copy, Debug, Default)]
 struct Found {
     /// Number of ready workers.
@@ -54,7 +54,7 @@ pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
             }
         }
         last = found.or(last);
-        // The wait goes on, because workers may still start on this machine, and a host may learn the key.
+        // Keep waiting, because workers may still start on this machine, and a host may learn the key.
         for problem in key_problems(options, last, prober) {
             if noted.insert(problem.clone()) {
                 note(&format_args!("ping: {problem}; still waiting"));
@@ -93,7 +93,7 @@ fn key_problems(options: &PingOptions, found: Option<Found>, prober: &mut Prober
     }
 }
 
-/// Asks the brokers once. `None`: no broker has answered.
+/// Asks the brokers once. Returns `None` if none answered.
 fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Result<Option<Found>, Failure> {
     // A worker may start on this machine in the meantime.
     let is_outside = prober.needs_no_broker(options)?;
@@ -165,13 +165,13 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
     format!("{what} within {patience}, {place}; {advice}")
 }
 
-/// Whether a slot of this pool can serve a Hit, now or after its current one. `None`: any pool. Unlike for `--wait-ready`, the slots of a
-/// drained host do not count.
+/// Whether a slot of this pool, or of any pool if `None`, can serve a Hit now or after its current one. Unlike with `--wait-ready`, the
+/// slots of a drained host do not count.
 pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
-/// The same, without the workers that have only a failing version left (rule Q6).
+/// Like [`has_slot`], but ignores workers that have only a failing version left (rule Q6).
 pub(super) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
     let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.failing_grace_ms.is_none());
     healthy.any(|worker| can_serve(worker) && !worker.is_drained)

@@ -1,4 +1,4 @@
-//! `zhit reload`: makes one host after the other read its layout again.
+//! `zhit reload`: makes the hosts reread their layout, one at a time.
 
 mod report;
 

@@ -28,14 +28,14 @@ const PROCESSES_SHOWN_MAX: usize = 8;
 pub(super) struct Report {
     format: Format,
     screen: Screen,
-    /// The host to ping. Its name is needed if there is no answer.
+    /// The host to ping, for reporting a missing answer.
     host: String,
     /// The command that starts a worker on this host, if it is known.
     worker_command: Option<String>,
-    /// Process id and term of the broker that has answered last.
+    /// The pid and term of the broker that answered last.
     last_broker: Option<(u32, Term)>,
     statistics: Statistics,
-    /// Whether the last answer has reported a problem.
+    /// Whether the last answer reported a problem.
     has_problem: bool,
 }
 
@@ -53,7 +53,7 @@ impl Report {
         }
     }
 
-    /// Whether a ping was lost, or the last answer has reported a problem.
+    /// Whether a ping was lost or the last answer reported a problem.
     pub(super) const fn is_incomplete(&self) -> bool {
         self.statistics.lost > 0 || self.has_problem
     }
@@ -88,7 +88,7 @@ impl Report {
         }
     }
 
-    /// The text for the last incident with a broker of this host that hung.
+    /// Describes the last incident in which this host's broker hung.
     pub(super) fn incident(&self, incident: &Incident) -> String {
         match self.format {
             Format::Json => json::line(&json!({ "kind": "verdict", "verdict": incident })),
@@ -96,8 +96,8 @@ impl Report {
         }
     }
 
-    /// The statistics to print at the end, `elapsed` after the first ping. In text, a single ping has no statistics. Only JSON has the notes
-    /// about a `rollout`, and the `broadcasts`.
+    /// The statistics to print at the end, `elapsed` after the first ping. Text output omits them for a single ping. Only JSON includes the
+    /// `rollout` notes and the `broadcasts`.
     pub(super) fn summary(&self, elapsed: Duration, rollout: &[String], broadcasts: &[Broadcast]) -> String {
         let all = &self.statistics;
         let at = |percent| all.percentile(percent);
@@ -254,7 +254,7 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     table.render_with_reasons(screen) + &reports
 }
 
-/// The largest peak of memory in this pool.
+/// The highest peak memory in this pool.
 fn peak_of(pool: &str, pong: &Pong) -> Cell {
     let workers = pong.workers.iter().filter(|worker| worker.pool == pool);
     workers
@@ -274,7 +274,7 @@ fn sandbox_of(pool: &str, pong: &Pong) -> Cell {
     }
 }
 
-/// The workers, each in a row. The column STATE exists only if a worker has something to show there.
+/// One row per worker. The STATE column appears only if a worker has something to show there.
 fn table(pong: &Pong) -> Table {
     let mut headings = vec!["WORKER", "POOL", ">PID", ">SLOTS", ">IDLE", ">BUSY", ">HEARTBEAT"];
     if pong.workers.iter().any(|worker| state(worker).is_some()) {
@@ -330,7 +330,7 @@ fn process_table(pong: &Pong) -> Table {
     table
 }
 
-/// A word for the worker's state. `None`: it works normally.
+/// A word for the worker's state, or `None` if it is working normally.
 fn state(worker: &PongWorker) -> Option<Cell> {
     match trouble(worker) {
         Some((word, _)) => Some(Cell::painted(word, Paint::Bad)),

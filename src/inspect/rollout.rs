@@ -23,7 +23,7 @@ impl Rollout {
         hosts.filter_map(|(host, (version, state))| Some((host, version.as_str(), state.as_ref()?)))
     }
 
-    /// A sentence for each thing that is left to do. Suggested commands begin with `zhit`.
+    /// One sentence for each remaining step. Suggested commands begin with `zhit`.
     pub(super) fn notes(&self, zhit: &str) -> Vec<String> {
         let mut notes = Vec::new();
         let refusing = self.states().filter(|(.., state)| state.has_refused);

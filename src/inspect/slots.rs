@@ -1,4 +1,4 @@
-//! Shows what the slots of one worker do. The slots answer themselves, through their broker. Pure.
+//! Shows what the slots of one worker are doing. The slots themselves answer, through their broker. Pure.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::term::{Cell, Format, Paint, Screen, Table, json};
 /// Index of the column STATE.
 const STATE_COLUMN: usize = 6;
 
-/// The questions to the slots of `target`. `None`: the target is a whole host.
+/// The questions for the slots of `target`, or `None` if the target is a whole host.
 ///
 /// # Errors
 /// A message for the user, if the broker does not know this worker or slot.
@@ -43,7 +43,7 @@ pub(super) fn inquiry(target: &Target, pong: &Pong) -> Result<Option<Inquiry>, S
     Ok(Some(Inquiry::new(numbers.map(slot))))
 }
 
-/// A slot, and its answer with the time of the round trip.
+/// A slot, with its answer and the round-trip time.
 pub(super) struct Seen<'a> {
     pub(super) host: &'a str,
     pub(super) slot: SlotId,
@@ -107,7 +107,7 @@ pub(super) fn report(slots: &Inquiry, format: Format, screen: Screen, has_server
     table.render(screen) + &tools(slots)
 }
 
-/// If only one slot was asked, and a process serves it: the commands that look at this process.
+/// Suggests commands for inspecting the slot's process, if exactly one slot was asked and a process serves it.
 fn tools(slots: &Inquiry) -> String {
     let mut answers = slots.answers();
     let (Some(((host, _), Answer::State(state, _))), None) = (answers.next(), answers.next()) else {
@@ -140,7 +140,7 @@ fn row(name: String, state: &State, rtt: Duration) -> Vec<Cell> {
     ]
 }
 
-/// The JSON object of a slot. Programs read it: add keys, but never change one. `null`: unknown, or there is no value.
+/// The JSON object of a slot. Programs read it: add keys, but never change one. `null` means unknown or not applicable.
 pub(super) fn object(seen: &Seen<'_>) -> Value {
     let (host, answer) = (seen.host, seen.answer);
     let state = answer.map(|(state, _)| state);
@@ -215,7 +215,7 @@ fn state_cell(state: &State) -> Cell {
     Cell::painted(state_name(state), paint)
 }
 
-/// The method that runs and its progress, such as `Doc.render: 42% (21 of 50) halfway`. Empty if no request runs.
+/// The running method and its progress, such as `Doc.render: 42% (21 of 50) halfway`. Empty if no request is running.
 pub(super) fn progress(state: &State) -> String {
     match &*state.method {
         _ if state.idle_ms.is_some() => String::new(),

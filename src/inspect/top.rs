@@ -1,10 +1,10 @@
-//! `zhit top`: shows the whole cluster, and asks again each interval.
+//! `zhit top`: shows the whole cluster, refreshed every interval.
 //!
 //! | module | task |
 //! |---|---|
 //! | `rates` | requests per second, and their times |
 //! | `requests` | chooses which busy slots to ask, and remembers their answers |
-//! | `facts` | all that the screen shows |
+//! | `facts` | the data that the screen shows |
 //! | `sections` | the four tables |
 //! | `filter` | chooses their rows |
 //! | `view` | places them on the screen, and handles keys |
@@ -82,7 +82,7 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Res
     })
 }
 
-/// Asks the cluster again and again.
+/// Polls the cluster.
 struct Poller<'a> {
     options: &'a PingOptions,
     prober: Prober<'a>,
@@ -118,7 +118,7 @@ impl Poller<'_> {
         Ok(Exit::Success)
     }
 
-    /// Asks all brokers, and then some of the busy slots. `None`: no broker has ever answered.
+    /// Asks all brokers, and then some of the busy slots. Returns `None` if no broker has ever answered.
     fn ask(&mut self) -> Result<Option<Facts>, Failure> {
         let wait = self.options.wait.min(ANSWER_WITHIN);
         self.prober.brokers.forget_hosts();
@@ -158,7 +158,7 @@ enum Event {
     Over,
 }
 
-/// Ends the poller, whatever it waits for, also if the screen panics.
+/// Stops the poller when dropped, whatever it is waiting for, even if the screen code panics.
 struct EndWatcher<'a>(&'a Stop);
 
 impl Drop for EndWatcher<'_> {
@@ -167,7 +167,7 @@ impl Drop for EndWatcher<'_> {
     }
 }
 
-/// Tells the screen that the poller has ended, even by a panic.
+/// Tells the screen that the poller has stopped, even after a panic.
 struct Over(Sender<Event>);
 
 impl Drop for Over {
@@ -176,7 +176,7 @@ impl Drop for Over {
     }
 }
 
-/// The whole terminal. It gets its old content and settings back when this is dropped, and before a panic is reported.
+/// The terminal in full-screen mode. Its content and settings are restored when this is dropped, and before a panic is reported.
 struct FullScreen(Screen);
 
 impl FullScreen {
@@ -195,7 +195,7 @@ impl FullScreen {
     /// Replaces all lines.
     fn draw(&self, facts: &Facts, choices: &Choices) -> io::Result<()> {
         let (columns, rows) = size()?;
-        // A single write, so that no half of a picture is seen.
+        // Use a single write, so that a half-drawn frame is never visible.
         let mut picture = Vec::new();
         queue!(picture, BeginSynchronizedUpdate)?;
         for (row, line) in (0..).zip(view::lines(facts, choices, columns.into(), rows.into())) {
@@ -248,7 +248,7 @@ fn show(
             Event::Input(Err(error)) => return Err(cannot("read keys from")(error).into()),
         }
         let Some(facts) = &facts else { continue };
-        // If there is no broker, the error must not follow an empty screen. So the screen opens now.
+        // Open the screen only now, so that an error about a missing broker does not follow an empty screen.
         let opened = if let Some(opened) = &opened {
             opened
         } else {
@@ -261,7 +261,7 @@ fn show(
     Ok(None)
 }
 
-/// Passes keys and changes of the size on. The thread ends with the process, because nothing else can end its wait.
+/// Forwards key presses and resize events. The thread runs until the process exits, because nothing else can interrupt its wait.
 fn read_input(sender: Sender<Event>) {
     thread::spawn(move || {
         loop {

@@ -10,13 +10,13 @@ use zhit_core::text::human::{count, size, span};
 use super::hosts::idle_slots;
 use crate::term::{Cell, Paint};
 
-/// A line names at most so many workers or processes, and counts the others.
+/// A line names at most this many workers or processes, and only counts the rest.
 const NAMED_MAX: usize = 3;
 
 /// The column with the running servers of a pool. It exists only if a pool has `--min-processes`.
 pub(super) const SERVERS: &str = ">SERVERS";
 
-/// The problem of a worker: a word for tables, and the reason. `None`: it has none.
+/// A worker's problem, if it has one: a word for tables, and the reason.
 pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
     Some(if worker.hung > 0 && stopped >= INTERVAL * LIVENESS {
@@ -45,7 +45,7 @@ pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     })
 }
 
-/// The servers of a worker that get no new Hits, but have not exited. Only those of an earlier release are called old, as in the
+/// A worker's servers that no longer receive Hits but have not exited. Only those from an earlier release are called old, as in the
 /// worker's own messages.
 fn ending_servers(worker: &PongWorker) -> [Option<String>; 2] {
     let list = &worker.processes.list;
@@ -105,7 +105,7 @@ fn refused_template(worker: &PongWorker) -> Option<String> {
     ))
 }
 
-/// The servers of a worker that must still prove that they work. `None`: there are none.
+/// Describes any of a worker's servers that still have to prove that they work.
 fn trials(worker: &PongWorker) -> Option<String> {
     let all = worker.processes.list.iter();
     let tried = all.filter(|process| process.state == ProcessState::OnTrial);
@@ -158,7 +158,7 @@ pub(super) struct LastCrash {
     pub(super) ago: Duration,
     /// Such as `SIGSEGV`.
     pub(super) how: String,
-    /// Path of the report; empty: none.
+    /// The path of the report; empty if there is none.
     pub(super) report: String,
 }
 
@@ -186,7 +186,7 @@ pub(super) struct PoolState {
     /// Whether the host of one of them is drained.
     is_drained: bool,
     pub(super) crash: Option<LastCrash>,
-    /// Of the workers with `--min-processes`: how many servers run, and how many could.
+    /// For workers with `--min-processes`: how many servers are running, and the maximum.
     pub(super) servers: Option<(u32, u32)>,
 }
 

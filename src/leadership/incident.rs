@@ -1,5 +1,4 @@
-//! Describes a broker that hung, and what the workers did about it: one line for people, and a JSON object for
-//! programs.
+//! Describes a broker that hung and what the workers did about it, both as a log line and as a JSON object.
 //!
 //! A worker that kills the broker records the incident in its own state file first (rule L15). The next broker adds
 //! itself, logs the incident, and keeps it in the broker's state file.
@@ -35,11 +34,10 @@ pub struct Incident {
     outcome: Outcome,
     reason: Option<String>,
     elected: Option<Successor>,
-    /// Time of the decision, in microseconds since the boot.
+    /// When the decision was made, in microseconds since boot.
     at_us: u64,
 }
 
-/// The result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Outcome {
@@ -55,7 +53,7 @@ enum Outcome {
 struct Snapshot {
     #[serde(flatten)]
     stat: Stat,
-    /// The kernel function in which it waits; empty if it does not wait, or the kernel does not tell.
+    /// The kernel function that it is waiting in; empty if it is not waiting or the kernel does not say.
     wchan: String,
 }
 
@@ -68,7 +66,7 @@ struct Successor {
 }
 
 impl Incident {
-    /// A broker that hangs, before anything was done about it.
+    /// An incident about a hung broker, before any action was taken.
     pub fn new(at: Moment, (host, pid, term): (&str, u32, Term), tally: Tally, evidence: Evidence) -> Self {
         Self {
             host: host.to_owned(),
@@ -85,11 +83,11 @@ impl Incident {
         }
     }
 
-    /// The same broker, which is about to be killed. This adds the state of its process.
+    /// Marks the broker as about to be killed, and captures the state of its process.
     #[must_use]
     pub fn killing(self) -> Self {
         let wchan = fs::read_to_string(format!("/proc/{}/wchan", self.pid)).unwrap_or_default();
-        // The kernel writes 0 if the process does not wait.
+        // The kernel reports 0 if the process is not waiting.
         let wchan = wchan.trim().trim_start_matches('0').to_owned();
         Self {
             process: Stat::of(self.pid).map(|stat| Snapshot { stat, wchan }),
@@ -98,7 +96,7 @@ impl Incident {
         }
     }
 
-    /// The kill has failed for this reason.
+    /// Records why the kill failed.
     #[must_use]
     pub fn refused(self, reason: String) -> Self {
         Self {
@@ -108,7 +106,7 @@ impl Incident {
         }
     }
 
-    /// Adds the next broker, which serves since `at`.
+    /// Records the next broker, which began serving at `at`.
     #[must_use]
     pub fn replaced(self, pid: u32, term: Term, at: Moment) -> Self {
         let within = at.since(Moment::from_micros(self.at_us));
@@ -127,14 +125,14 @@ impl Incident {
         self.outcome == Outcome::Killed && self.elected.is_none()
     }
 
-    /// The JSON object, as state files and programs have it.
+    /// The JSON object, for state files and other programs.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 
     /// The latest incident of this host, from the state files of its workers and its broker.
     pub fn last(dir: &RuntimeDir) -> Result<Option<Self>, RuntimeError> {
-        // An incident remains true after the broker that reported it has ended.
+        // An incident stays valid after the broker that reported it has exited.
         let reported = BrokerFile::find(dir)?.map(|file| file.state().incident);
         let workers = Workers::read(dir, &BTreeSet::new())?.all.into_iter();
         let texts = workers.map(|worker| worker.incident).chain(reported);

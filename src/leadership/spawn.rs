@@ -1,4 +1,4 @@
-//! Starts a broker as a process in its own session, so that it does not end with this worker or its terminal.
+//! Starts a broker process in its own session, so that it outlives this worker and its terminal.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -14,11 +14,11 @@ use crate::os::{WatchedProcess, signals, spawn};
 use crate::runtime::{HostLog, RuntimeDir};
 use crate::term::shell;
 
-/// Starts a broker. The new process exits at once if the host already has one. The caller must collect its exit status
-/// with [`WatchedProcess::exited`], or a zombie remains.
+/// Starts a broker. The new process exits immediately if the host already has one. The caller must reap it with [`WatchedProcess::exited`],
+/// or a zombie remains.
 ///
 /// # Errors
-/// A text that names the cause and what to do.
+/// A message with the cause and the fix.
 pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> Result<WatchedProcess, String> {
     let failed = |error: io::Error| {
         let limit = match error.raw_os_error().map(Errno::from_raw_os_error) {
@@ -40,11 +40,11 @@ pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> R
         .args(["--patience", &format!("{}ms", timing.patience.as_millis())])
         .args(["--liveness", &timing.liveness.to_string()])
         .env("ZHIT_RUNTIME_DIR", dir.base())
-        // If a handler has started this worker, the broker still outlives them, because other workers use it.
+        // Even if a handler started this worker, the broker must outlive both, because other workers use it.
         .env(KEEP, "1")
         // Only this worker reports to its service manager.
         .env_remove("NOTIFY_SOCKET")
-        // So the worker's directory can be deleted or unmounted.
+        // This lets the worker's directory be deleted or unmounted.
         .current_dir("/")
         .stdin(Stdio::null())
         .stdout(Stdio::null())

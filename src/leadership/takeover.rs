@@ -1,5 +1,5 @@
-//! Makes this process the broker of its host. A broker that is started by hand ends the current one first (rules L2,
-//! L6). `zhit broker --stop` only ends it.
+//! Makes this process the broker of its host. A broker started by hand first stops the current one (rules L2, L6). `zhit broker --stop`
+//! only stops it.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -19,19 +19,19 @@ use crate::term::exit::{Ended, Failure};
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Most brokers that one takeover ends. There is more than one only if a worker has started another one meanwhile (rule L4).
+/// The maximum number of brokers that one takeover stops. There is more than one only if a worker starts another meanwhile (rule L4).
 const ENDED_MAX: usize = 3;
 
 /// Pause between two attempts to lock a byte of the lock file.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
 
-/// Pause between two checks for a signal, while this process waits for the exit of a broker.
+/// Pause between two checks for a signal while waiting for a broker to exit.
 const SIGNAL_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// How a broker was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// By hand: it runs until it gets a signal.
+    /// By hand. It runs until it receives a signal.
     Dedicated(Takeover),
     /// By a worker: it makes way for a broker that is started by hand, and exits when no worker or client is left.
     Elected,
@@ -49,7 +49,7 @@ pub enum Takeover {
     Force,
 }
 
-/// Locks the broker's byte. `None`: this broker was started by a worker, and the host already has one.
+/// Locks the broker's byte. Returns `None` if a worker started this broker and the host already has one.
 pub fn become_broker(
     origin: Origin,
     (dir, lock): (&RuntimeDir, HostLock),
@@ -77,7 +77,7 @@ pub fn become_broker(
         poll.wait(Some(RETRY_PAUSE))?;
         Ok(())
     };
-    // While this process has a starter's byte, workers do not start a broker at once.
+    // While this process holds a starter's byte, workers do not immediately start a broker.
     let _starter_byte = loop {
         let waited = clock::now().since(began_at);
         match lock.try_starter_byte(waited.as_secs())? {
@@ -110,13 +110,12 @@ pub fn become_broker(
     }
 }
 
-/// Sends a signal to the broker with this process number. Returns `false` if that process is no longer the broker, or if
-/// it is not yet known whether it may be ended.
+/// Signals the broker with this pid. Returns `false` if that process is no longer the broker, or if it is not yet known whether it may be
+/// stopped.
 fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
     let process = open_broker(pid);
     let who = Broker::of(pid, dir)?;
-    // The process number may have passed to another process between the two calls. Check that the open one is the
-    // broker.
+    // The pid may have been reused between the two calls, so check that the opened process is the broker.
     if lock.process_with(Role::BROKER)? != Some(pid) {
         return Ok(false);
     }
@@ -138,7 +137,7 @@ fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) ->
     Ok(true)
 }
 
-/// Asks the broker of this host to exit, and waits until it has. Without a broker, this does nothing.
+/// Asks this host's broker to exit, and waits until it does. Does nothing if there is no broker.
 pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     let Some(lock) = HostLock::find(dir)? else {
         return Ok(());
@@ -153,7 +152,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     let who = Broker::of(pid, dir)?;
     let process = process.and_then(|process| process.signal(Signal::TERM).map(|()| process));
     let process = process.map_err(|error| cannot_end(&who, &error))?;
-    // Without a worker that starts the next broker, running Hits may finish first.
+    // If no worker will start the next broker, the broker lets running Hits finish first.
     let ends_at = clock::now() + GRACE + EXIT_TIMEOUT;
     while !process.ends_within(SIGNAL_CHECK_PAUSE) && stop.stage() == 0 {
         if clock::now() >= ends_at {
@@ -166,7 +165,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Opens the process that has the broker's role.
+/// Opens the process that holds the broker's role.
 fn open_broker(pid: u32) -> io::Result<WatchedProcess> {
     match pid {
         0 => Err(io::Error::other("it runs in another container")),
@@ -178,7 +177,7 @@ fn cannot_end(who: &Broker, error: &io::Error) -> String {
     format!("cannot end the broker ({who}): {error}; end it as its user, or in its container")
 }
 
-/// Describes the current broker for people.
+/// Describes the current broker for use in messages.
 fn describe(dir: &RuntimeDir, lock: HostLock) -> Result<String, RuntimeError> {
     match lock.process_with(Role::BROKER)? {
         Some(pid) => Ok(Broker::of(pid, dir)?.to_string()),
@@ -186,9 +185,9 @@ fn describe(dir: &RuntimeDir, lock: HostLock) -> Result<String, RuntimeError> {
     }
 }
 
-/// The process that has the broker's role.
+/// The process that holds the broker's role.
 enum Broker {
-    /// This process has not written the state file yet. So the file is missing, or describes an earlier broker.
+    /// The process has not written the state file yet, so the file is missing or describes an earlier broker.
     Starting(u32),
     Recorded(BrokerState),
 }

@@ -21,7 +21,7 @@ use crate::os::{WatchedProcess, clock, fault};
 use crate::runtime::state::{BrokerFile, WorkerFile};
 use crate::runtime::{HostLock, Presence, Role, RoleLock, RuntimeDir, RuntimeError, Workers};
 
-/// How long to wait until a killed process has ended. This takes longer only if the process waits for a disk.
+/// How long to wait for a killed process to exit. It only takes longer if the process is waiting for a disk.
 const KILLED_WITHIN: Duration = Duration::from_millis(100);
 
 /// The host of this worker.
@@ -32,9 +32,9 @@ pub struct ThisHost {
     place: Place,
     timing: Timing,
     me: Arc<Presence>,
-    /// The broker's process, or the reason why this worker can neither watch nor kill it. `None`: there is none.
+    /// The broker's process, or why this worker can neither watch nor kill it. `None` if there is no broker.
     broker: Option<io::Result<WatchedProcess>>,
-    /// Brokers that this worker has started and that still run.
+    /// Brokers started by this worker that are still running.
     started: Vec<WatchedProcess>,
 }
 
@@ -42,8 +42,7 @@ pub struct ThisHost {
 pub type BrokerWatcher = Watcher<ThisHost>;
 
 impl BrokerWatcher {
-    /// Begins to watch the broker of this directory. `started`: from [`into_started`](Self::into_started) of the
-    /// previous watch.
+    /// Starts watching this directory's broker. `started` comes from the previous watcher's [`into_started`](Self::into_started).
     pub fn new(
         dir: &RuntimeDir,
         (place, timing): (Place, Timing),
@@ -63,12 +62,12 @@ impl BrokerWatcher {
         Ok(Watcher::on_host(host, worker, timing))
     }
 
-    /// The running brokers that this worker has started. Give them to the next watch, which collects their exit status.
+    /// The running brokers that this worker started. Pass them to the next watcher, which reaps them.
     pub fn into_started(self) -> Vec<WatchedProcess> {
         self.host.started
     }
 
-    /// Descriptors that become readable when a process ends. Then call [`on_process_end`](Self::on_process_end).
+    /// Descriptors that become readable when a process exits. When one does, call [`on_process_end`](Self::on_process_end).
     pub fn process_descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let broker = self.host.broker.iter().flatten();
         broker.chain(&self.host.started).map(AsFd::as_fd)
@@ -122,7 +121,7 @@ impl Host for ThisHost {
     }
 
     fn open_broker(&mut self, broker: Option<u32>) {
-        // A check can notice the end of the last broker before `on_process_end` does.
+        // A check can notice the previous broker's exit before `on_process_end` does.
         if let Some(Ok(last)) = &self.broker {
             log_exit(last.pid());
         }
@@ -252,15 +251,15 @@ fn log_exit(pid: u32) {
 pub fn voters(dir: &RuntimeDir, lock: HostLock) -> Result<Vec<Voter>, RuntimeError> {
     let members = Workers::with_file(dir)?;
     let file_of = |id| {
-        // A dead worker of the same number may have left its file. The living worker's loop has turned later.
+        // A dead worker with the same number may have left its file behind. The living worker's file has the more recent turn.
         let its = members.iter().filter(|member| member.worker == id);
         let files = its.filter_map(|member| WorkerFile::open(dir, *member).ok().flatten());
         files.max_by_key(WorkerFile::turned_at)
     };
     let workers = lock.workers()?.into_iter();
     let workers: Vec<_> = workers.map(|(id, pid)| (id, pid, file_of(id))).collect();
-    // If a worker's file was removed, the worker enters again and votes under its new number, so its old number has no
-    // vote. Processes of other containers have the pid 0 here.
+    // A worker whose file was removed registers again and votes under its new number, so its old number has no vote. Processes in other
+    // containers appear with pid 0.
     let has_another = |pid| pid != 0 && workers.iter().any(|(_, other, file)| *other == pid && file.is_some());
     let vote = |(id, pid, file): &(WorkerId, u32, Option<WorkerFile>)| {
         let votes = file.as_ref().map_or_else(|| !has_another(*pid), WorkerFile::is_voter);

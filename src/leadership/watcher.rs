@@ -1,4 +1,4 @@
-//! Watches the host's broker for one worker, in each turn of its control thread. It asks [`starter`] and [`detector`]
+//! Watches the host's broker on behalf of one worker. In each turn of the worker's control thread, it asks [`starter`] and [`detector`]
 //! what to do, and does it.
 //!
 //! It reaches the host through the trait [`Host`]. `this_host` implements this for the real host, and
@@ -22,18 +22,16 @@ pub trait Host {
 
     /// The current time.
     fn now(&self) -> Moment;
-    /// The process that has locked the broker's byte; `None`: there is no broker.
+    /// The process that holds the broker's byte, if any.
     fn broker(&self) -> Result<Option<u32>, RuntimeError>;
-    /// Opens the broker's process, so that a later process with the same number is not mistaken for it (rule L14).
+    /// Opens the broker's process, so that a later process with the same pid is not mistaken for it (rule L14).
     fn open_broker(&mut self, pid: Option<u32>);
     /// The broker's state file, if it can be read.
     fn broker_file(&self) -> Option<BrokerFile>;
-    /// Locks a starter's byte (rules L3 and L4). `None`: other workers have them, or the lock file was removed. In the
-    /// second case, other processes would not see a broker that this worker starts, and the worker soon registers anew
-    /// (rule L22).
+    /// Locks a starter's byte (rules L3 and L4). Returns `None` if other workers hold them all, or if the lock file was removed. In the
+    /// latter case, other processes would not see a broker started by this worker, and the worker will soon register again (rule L22).
     fn try_starter_byte(&mut self, seconds_without: u64) -> Result<Option<Self::Byte>, RuntimeError>;
-    /// Logs that the last brokers have ended soon, and that this worker waits for `pause` before it starts the next
-    /// one.
+    /// Logs that recent brokers exited soon after starting, so this worker waits for `pause` before starting the next one.
     fn log_pause(&self, _pause: Duration) {}
     /// Starts a broker. Returns whether its process exists.
     fn start_broker(&mut self) -> bool;
@@ -41,8 +39,8 @@ pub trait Host {
     fn kill_started(&mut self);
     /// The votes of all living workers (rule L13).
     fn voters(&self) -> Result<Vec<Voter>, RuntimeError>;
-    /// Writes a vote, its withdrawal or a missing majority into this worker's state file. `served`: term of the last
-    /// broker that served.
+    /// Records a vote, its withdrawal or the lack of a majority in this worker's state file. `served` is the term of the last broker that
+    /// served.
     fn record_action(&mut self, action: detector::Action, served: Term);
     /// Records the kill (rule L15), and then kills the broker if it still `hangs` (rule L14).
     fn kill_broker(&mut self, case: (LastTurn, Tally, Evidence), served: Term, hangs: impl FnOnce(&Self) -> bool);
@@ -54,13 +52,13 @@ struct Broker {
     pid: u32,
     /// The broker's state file; `None` until the broker serves.
     file: Option<BrokerFile>,
-    /// Term of the broker before it.
+    /// The previous broker's term.
     previous_term: Term,
 }
 
 impl Broker {
-    /// The term in which this broker serves; `None` if it has not begun. The file may still be from the previous
-    /// broker. Only the term shows that, because a process can have another number in its own container.
+    /// The term in which this broker serves; `None` if it is not serving yet. The file may still be the previous broker's. Only the term
+    /// reveals that, because a process can have a different pid in its own container.
     fn serving_term(&self, file: &BrokerFile) -> Option<Term> {
         let state = file.state();
         (state.serves && state.term != self.previous_term).then_some(state.term)
@@ -92,15 +90,15 @@ pub struct Watcher<H: Host> {
     starter: Starter,
     detector: Detector,
     broker: Option<Broker>,
-    /// Term of the last broker that has served.
+    /// The term of the last broker that served.
     served: Term,
-    /// This worker's starter's byte, while it starts a broker.
+    /// The starter's byte that this worker holds while it starts a broker.
     starter_byte: Option<H::Byte>,
     due: Due,
 }
 
 impl<H: Host> Watcher<H> {
-    /// Begins to watch, for a worker that has just entered this host.
+    /// Starts watching, for a worker that has just joined this host.
     pub fn on_host(host: H, me: WorkerId, timing: Timing) -> Self {
         let now = host.now();
         Self {
@@ -114,8 +112,7 @@ impl<H: Host> Watcher<H> {
         }
     }
 
-    /// Whether this worker has a starter's byte: it has started a broker that does not serve yet, or waits before the
-    /// next start.
+    /// Whether this worker holds a starter's byte: it has started a broker that is not serving yet, or is pausing before the next start.
     pub const fn is_starting(&self) -> bool {
         self.starter_byte.is_some()
     }
@@ -125,8 +122,8 @@ impl<H: Host> Watcher<H> {
         self.starter.next_deadline().min(self.detector.next_deadline())
     }
 
-    /// A process has ended. `broker`: its number, if it was the broker. `none_left`: all brokers that this worker has
-    /// started have ended.
+    /// Handles a process exit. `broker` is its pid if it was the broker. `none_left` is set if all brokers started by this worker have
+    /// exited.
     pub fn on_end(&mut self, broker: Option<u32>, none_left: bool) {
         let now = self.host.now();
         self.starter.check_at(now);
@@ -138,10 +135,10 @@ impl<H: Host> Watcher<H> {
         }
     }
 
-    /// The broker has sent something to this worker.
+    /// Handles any message from the broker.
     pub fn on_answer(&mut self) {
         if self.broker.is_none() {
-            // It has taken its role since the last check. Until the next one, this worker would not notice its end.
+            // The broker took its role after the last check. Check now, or this worker would miss its exit until the next check.
             self.starter.check_at(self.host.now());
         }
         self.ask_detector(Detector::on_answer);
@@ -208,7 +205,7 @@ impl<H: Host> Watcher<H> {
         BrokerPhase::Serving
     }
 
-    /// Starts a broker, unless another worker does so or has done so (rules L3 and L4).
+    /// Starts a broker, unless another worker is doing so or already has (rules L3 and L4).
     fn start(&mut self, seconds_without: u64) {
         match self.host.try_starter_byte(seconds_without) {
             Ok(Some(byte)) => self.starter_byte = Some(byte),
@@ -240,10 +237,9 @@ impl<H: Host> Watcher<H> {
         }
     }
 
-    /// Kills the broker, because a majority agrees. The other workers come here, too, and only the one with a starter's
-    /// byte acts.
+    /// Kills the broker once a majority agrees. The other workers reach this point too, but only the one holding a starter's byte acts.
     fn kill(&mut self, case: (LastTurn, Tally, Evidence)) {
-        // The worker with the first byte may be stopped. So one more byte is free for each second.
+        // The worker holding the first byte may be stopped, so one more byte becomes available every second.
         let late = case.2.loop_stopped().saturating_sub(self.detector.silence_limit());
         let (Some(broker), Ok(Some(_byte))) = (&self.broker, self.host.try_starter_byte(late.as_secs())) else {
             return;

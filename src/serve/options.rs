@@ -14,10 +14,10 @@ pub struct ServeOptions {
     pub listen: ListenOptions,
     /// Whether the pool belongs to this command alone, because it has no `--pool`.
     pub is_private: bool,
-    /// Whether the keeper of a `zhit.Pool` has started this command, and decides when it ends (`python/zhit/keeper.py`).
+    /// Set if the keeper of a `zhit.Pool` started this command and decides when it exits (`python/zhit/keeper.py`).
     pub is_kept: bool,
     /// With a keeper: the command that replays a record.
     pub replay_with: Option<String>,
-    /// With `--reload`: the files of the server's command and the paths of `--watch`, absolute.
+    /// With `--reload`: the absolute paths of the files in the server's command and of those given to `--watch`.
     pub watched: Option<Vec<PathBuf>>,
 }

@@ -1,4 +1,4 @@
-//! The pool of a `zhit serve` without `--pool`. It belongs to one socket, and other hosts do not reach it.
+//! The pool of a `zhit serve` without `--pool`. It belongs to one socket, and other hosts cannot reach it.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt as _;
@@ -13,7 +13,7 @@ use crate::os::Life;
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, Workers, life_of_worker};
 
-/// Most characters of the socket's name in the pool's name. The rest of its 64 bytes is for the hash and a number.
+/// The maximum number of characters taken from the socket's name. The rest of the pool name's 64 bytes is for the hash and a number.
 const SOCKET_CHARS_MAX: usize = 48;
 
 /// The hash has six hexadecimal digits.
@@ -53,8 +53,8 @@ pub fn private_pool(address: &ServerAddress) -> String {
     format!("{name}-{:06x}", hash & HASH_MASK)
 }
 
-/// This name, or this name with a number if a worker of the host has it. That can be an earlier `zhit serve` that finishes its pages, or
-/// one whose socket was deleted, or one with the same path in another container.
+/// Returns `pool`, with a number appended if a worker on this host already uses that name. That worker may be an earlier `zhit serve` that
+/// is finishing its Hits, one whose socket was deleted, or one with the same path in another container.
 pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
     let workers = Workers::with_file(dir).unwrap_or_default().into_iter();
     let living = workers.filter(|worker| life_of_worker(dir, *worker) != Life::Ended);
@@ -68,7 +68,7 @@ pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
     name
 }
 
-/// Gives worker and listener this pool, and keeps both from other hosts.
+/// Assigns this pool to the worker and the listener, and isolates both from other hosts.
 pub(super) fn confine(options: &mut ServeOptions, pool: &str) {
     let ServeOptions { worker, listen, .. } = options;
     pool.clone_into(&mut worker.pool);

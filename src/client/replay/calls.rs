@@ -1,4 +1,4 @@
-//! The replay of calls (docs/calls.md). Each server gives other numbers to its handles, so the recorded ones must be translated. Pure.
+//! Replays calls (docs/calls.md). Each server numbers its handles differently, so the recorded numbers must be translated. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,21 +21,21 @@ pub(super) struct Handles(BTreeMap<Vec<u8>, Handle>);
 /// The reply to a call.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// The reply without the parts that differ in each run: numbers of handles, log records, tracebacks, and the borders of pieces.
+    /// The reply without the parts that differ between runs: handle numbers, log records, tracebacks and piece boundaries.
     pub(super) body: Body,
     pub(super) handles: Vec<Handle>,
     /// The class of its error.
     pub(super) raised: Option<String>,
 }
 
-/// Whether this request has the format of calls.
+/// Whether this request is in the call format.
 pub(super) fn is_call(request: &[u8]) -> bool {
     let line = line_of(request);
     line.starts_with(b"{") && value_of(line, b"method").or_else(|| value_of(line, b"do")).is_some()
 }
 
-/// The request that ends a page, if the server of this record has failed after its last reply and may not have got one. Without it, the
-/// replay would not notice a crash in a destructor.
+/// The request that closes the Hit, if the recorded server failed after its last reply and may not have received one. Without it, the
+/// replay would miss a crash in a destructor.
 pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
     let (last, Some(Reply::Answer(reply))) = record.requests.last()? else {
         return None;
@@ -122,7 +122,7 @@ impl Answer {
         answer
     }
 
-    /// Notes the handles and the error of a message, and returns it without their numbers.
+    /// Extracts a message's handles and error, and returns the message with the handle numbers masked.
     fn read(&mut self, message: &[u8]) -> Vec<u8> {
         let line = line_of(message);
         let (markers, mut handles, mut places) = (markers_of(line), BTreeMap::<_, Handle>::new(), Vec::new());
@@ -153,12 +153,12 @@ impl Answer {
     }
 }
 
-/// Whether the object after this start of a line is the message's error.
+/// Whether the object that follows this line prefix is the message's error.
 fn is_error(before: &[u8]) -> bool {
     before.trim_ascii_end().ends_with(b"\"error\":") && !before[1..].contains(&b'{')
 }
 
-/// Whether these bytes are a line and exactly its buffers.
+/// Whether these bytes are one line followed by exactly the buffers that it declares.
 fn is_whole_message(bytes: &[u8]) -> bool {
     let line = line_of(bytes);
     let sizes = scalars(line).filter(|scalar| scalar.object == 0 && scalar.key == b"buffers");

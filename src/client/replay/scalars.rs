@@ -1,21 +1,21 @@
-//! Finds the texts and numbers in a line of JSON. Pure.
+//! Finds the strings and numbers in a line of JSON. Pure.
 //!
-//! A replay must keep all other bytes as they are, and a line may have lone surrogates. So a parser that builds values does not fit.
+//! A parser that builds values won't do: a replay must preserve all other bytes, and a line may contain lone surrogates.
 
 use std::ops::Range;
 
-/// A text without its quotes, a number or a word.
+/// A string without its quotes, a number, or a literal such as `true`.
 #[derive(Debug)]
 pub(super) struct Scalar<'a> {
-    /// Where the nearest object around it begins. 0 is the message itself.
+    /// The offset of the innermost enclosing object. 0 is the message itself.
     pub(super) object: usize,
-    /// Its key in that object. The items of an array have the key of the array.
+    /// Its key in that object. Array items use the array's key.
     pub(super) key: &'a [u8],
     pub(super) value: &'a [u8],
     pub(super) place: Range<usize>,
 }
 
-/// The scalars of a line, in order. Invalid JSON gives any scalars.
+/// The scalars of a line, in order. For invalid JSON, the result is unspecified.
 pub(super) fn scalars(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
     let (mut at, mut objects) = (0, Vec::<(usize, &[u8])>::new());
     std::iter::from_fn(move || {
@@ -62,7 +62,7 @@ const fn is_in_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.')
 }
 
-/// These bytes with new ones at some places, which must be in order.
+/// Returns `bytes` with the given ranges replaced. The ranges must be in order.
 pub(super) fn replaced<'a>(bytes: &[u8], changes: impl Iterator<Item = (Range<usize>, &'a [u8])>) -> Vec<u8> {
     let (mut result, mut done) = (Vec::with_capacity(bytes.len()), 0);
     for (place, new) in changes {

@@ -4,19 +4,19 @@ use bytes::Bytes;
 use zhit_core::protocol::ids::is_name;
 use zhit_core::text::choice::nearest;
 
-/// Most bytes in the head of a request.
+/// The maximum size of a request's head.
 pub(super) const HEAD_BYTES_MAX: usize = 8 * 1024;
 
-/// Most headers in a request.
+/// The maximum number of headers in a request.
 const HEADERS_MAX: usize = 64;
 
-/// The format of the metrics.
+/// The content type of the metrics.
 pub(super) const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Any other text.
+/// The content type of all other replies.
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// A page.
+/// An HTTP endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum HttpEndpoint {
     /// `/metrics`.
@@ -25,7 +25,7 @@ pub(super) enum HttpEndpoint {
     Health(Option<String>),
 }
 
-/// A request for a page.
+/// A request for an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) endpoint: HttpEndpoint,
@@ -33,10 +33,10 @@ pub(super) struct Request {
     is_head: bool,
 }
 
-/// Reads a request from the bytes that have arrived so far. `None`: its head is incomplete.
+/// Parses a request from the bytes received so far. Returns `None` if its head is incomplete.
 ///
 /// # Errors
-/// The reply, if the request is invalid or not for one of the pages.
+/// The reply to send if the request is invalid or for an unknown path.
 pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut request = httparse::Request::new(&mut headers);
@@ -82,7 +82,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
     })
 }
 
-/// Load balancers add keys of their own, but with `pol=web`, any pool would count.
+/// Detects a misspelled `pool` key. Unknown keys are allowed because load balancers add their own, but `pol=web` would match any pool.
 fn is_like_pool(part: &str) -> bool {
     let key = part.split('=').next().unwrap_or_default().to_ascii_lowercase();
     key.contains("pool") || nearest(&key, &["pool"]).is_some()
@@ -108,7 +108,7 @@ impl Request {
         reply("200 OK", METRICS, "", text, self.is_head)
     }
 
-    /// The reply that says whether the host is healthy. `problem`: why not.
+    /// The reply to a health check. `problem` is set if the host is unhealthy.
     pub(super) fn health(&self, problem: Option<&str>) -> Bytes {
         let status = if problem.is_none() {
             "200 OK"

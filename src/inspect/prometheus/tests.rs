@@ -1,4 +1,4 @@
-//! Tests of the page of metrics.
+//! Tests of the Prometheus output.
 
 use std::collections::BTreeSet;
 

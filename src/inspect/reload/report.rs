@@ -14,7 +14,7 @@ pub(super) enum Skip {
     Drained,
 }
 
-/// How far the rollout has come on a host.
+/// How far the rollout has progressed on a host.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Skipped,
@@ -99,7 +99,7 @@ impl Report {
     }
 }
 
-/// Brokers and listeners admit guests. A worker takes the keys before it tries its new server, so a refused server does not matter.
+/// Brokers and listeners admit guests. A worker loads the keys before it tries its new server, so a refused server does not matter.
 fn has_new_keys(process: &Reloaded) -> bool {
     match process.outcome {
         Outcome::Done | Outcome::NeedsRestart | Outcome::OnTrial => true,
@@ -108,7 +108,7 @@ fn has_new_keys(process: &Reloaded) -> bool {
     }
 }
 
-/// The name of an outcome in JSON, and its words and colour for people.
+/// An outcome's name in JSON, and its wording and colour in text.
 const fn describe(outcome: Outcome) -> (&'static str, &'static str, Paint) {
     match outcome {
         Outcome::Done => ("done", "done", Paint::Plain),

@@ -14,7 +14,7 @@ use crate::inspect::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::troubles::{self, PoolState};
 use crate::term::{Cell, Paint};
 
-/// Shorter requests would come and go on each screen.
+/// Shorter requests would flicker in and out with each refresh.
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 
 /// Slots, waiting clients and requests of a pool on a host, or of several.
@@ -22,7 +22,7 @@ const SHOWN_AFTER: Duration = Duration::from_secs(1);
 pub(super) struct Load {
     pub(super) state: PoolState,
     pub(super) waiting: u32,
-    /// `None`: unknown.
+    /// `None` if unknown.
     pub(super) recent: Option<Recent>,
 }
 
@@ -30,9 +30,9 @@ pub(super) struct Load {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     pub(super) pools: BTreeMap<String, Load>,
-    /// Number of waiting clients. For which pools they wait may be unknown.
+    /// The number of waiting clients. Their pools may be unknown.
     pub(super) queued: u32,
-    /// `None`: all is well.
+    /// `None` if the host is healthy.
     pub(super) problem: Option<Cell>,
     /// Whether its broker has answered. Otherwise, nothing but the problem is known.
     pub(super) is_reached: bool,
@@ -43,16 +43,16 @@ pub(super) struct Host {
 pub(super) struct Facts {
     /// The cluster, and the pool if the facts are about one.
     pub(super) title: String,
-    /// What is wrong, in full; the worst comes first.
+    /// Full descriptions of the problems, worst first.
     pub(super) troubles: Vec<Cell>,
     pub(super) hosts: BTreeMap<String, Host>,
     /// How many more hosts the cluster has, which this command cannot ask.
     pub(super) unasked_hosts: usize,
-    /// The requests that have run for a second, and idle Hits in pools for whose slots clients wait. The longest come first.
+    /// Requests that have run for at least a second, and idle Hits in pools with waiting clients. The longest come first.
     pub(super) requests: Vec<Request>,
     /// The clients that have waited longest, with the hosts where they wait.
     pub(super) waiting: Vec<(String, Waiting)>,
-    /// Why requests and waiting clients are unknown; `None`: they are known.
+    /// Why requests and waiting clients are unknown, if they are.
     pub(super) refusal: Option<String>,
 }
 
@@ -67,7 +67,7 @@ impl Load {
 }
 
 impl Facts {
-    /// Describes the cluster according to these answers of its brokers. `pool`: describe only this one.
+    /// Describes the cluster from its brokers' answers, restricted to `pool` if given.
     pub(super) fn new(
         cluster: &str,
         pool: Option<&str>,

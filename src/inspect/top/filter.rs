@@ -1,8 +1,8 @@
-//! The text that the user has typed after `/`. Pure.
+//! The text that the user typed after `/`. Pure.
 
 use super::facts::Facts;
 
-/// Finds a text, in any case.
+/// A case-insensitive substring search.
 pub(super) struct Filter {
     text: String,
     /// Whether the text is the whole name of a pool or host.
@@ -26,7 +26,7 @@ impl Filter {
         text.to_lowercase().contains(&self.text)
     }
 
-    /// The same for the name of a pool or host. If there is a pool `web`, this text does not find `webhooks`.
+    /// Like `has`, but for the name of a pool or host. If a pool called `web` exists, the text `web` does not match `webhooks`.
     pub(super) fn has_name(&self, name: &str) -> bool {
         if self.is_name {
             name.eq_ignore_ascii_case(&self.text)

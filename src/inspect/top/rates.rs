@@ -1,4 +1,4 @@
-//! Requests per second and their times: the differences between the totals that workers have reported. Pure.
+//! Request rates and durations, computed from the differences between the totals that workers report. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::{Pong, PongWorker, Work};
 use zhit_core::protocol::{Moment, WorkerId};
 
-/// Rates and times are about this last part of the time. In a shorter one, rare requests would make the numbers jump.
+/// Rates and durations cover this sliding window. With a shorter one, rare requests would make the numbers jump.
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// Host, number and process id of a worker.
@@ -41,7 +41,7 @@ impl Rates {
             .retain(|_, totals| totals.back().is_some_and(|(at, _)| now.since(*at) < WINDOW));
     }
 
-    /// What a worker has done lately; `None`: it has reported no totals, or only once.
+    /// A worker's recent activity. `None` until it has reported its totals twice.
     pub(super) fn of(&self, host: &str, worker: &PongWorker) -> Option<Recent> {
         let totals = self.0.get(&process(host, worker))?;
         let ((from, before), (to, now)) = (totals.front()?, totals.back()?);
@@ -56,12 +56,12 @@ impl Rates {
     }
 }
 
-/// Requests that have ended lately.
+/// Recently finished requests.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Recent {
     pub(super) per_second: f64,
     pub(super) failed_per_second: f64,
-    /// Their number by time, as in [`Work::times`].
+    /// A histogram of their durations, as in [`Work::times`].
     times: Vec<u64>,
 }
 
@@ -78,7 +78,7 @@ impl Recent {
         self
     }
 
-    /// The step of [`REQUEST_MICROS`] that this share of the requests has not exceeded; `None`: no request has ended.
+    /// The bucket of [`REQUEST_MICROS`] that contains this percentile. `None` if no request has finished.
     pub(super) fn percentile(&self, percent: f64) -> Option<usize> {
         let all: u64 = self.times.iter().sum();
         let rank = all as f64 * percent / 100.0;
@@ -90,7 +90,7 @@ impl Recent {
     }
 }
 
-/// The times of a step, such as `≤5 s`. Workers count requests by steps, so only the upper limit is known.
+/// The label of a bucket, such as `≤5 s`. Workers count requests in buckets, so only the upper bound is known.
 pub(super) fn limit(step: usize) -> String {
     let longest = REQUEST_MICROS[REQUEST_MICROS.len() - 1];
     let (sign, micros) = REQUEST_MICROS.get(step).map_or((">", longest), |limit| ("≤", *limit));

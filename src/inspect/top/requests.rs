@@ -1,4 +1,4 @@
-//! What the busy slots do. Large clusters have more slots than can be asked each second, so the slots take turns. Pure.
+//! Tracks what the busy slots are doing. Large clusters have too many slots to ask every second, so the slots take turns. Pure.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,18 +10,18 @@ use zhit_core::protocol::{Moment, SlotId};
 use crate::inspect::hits::does_since;
 use crate::inspect::inquiry::{Answer, Inquiry, Question, Recipient};
 
-/// Most slots that are asked at a time. The connected broker forwards each question and answer.
+/// The maximum number of slots asked at a time. The connected broker has to forward each question and answer.
 const ASKED_MAX: usize = 60;
 
-/// How many of them have the longest requests, which the screen shows. They are asked each time.
+/// How many of those are the slots with the longest requests. They appear on screen, so they are asked in every round.
 const SHOWN: usize = 20;
 
-/// A request that runs, or the pause since the last request of a Hit.
+/// A running request, or the pause since a Hit's last request.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) host: String,
     pub(super) slot: SlotId,
-    /// The pool of the slot; empty: unknown.
+    /// The slot's pool; empty if unknown.
     pub(super) pool: String,
     pub(super) took: Duration,
     pub(super) state: State,

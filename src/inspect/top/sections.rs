@@ -16,14 +16,14 @@ use crate::inspect::slots::{client, progress};
 use crate::inspect::troubles::SERVERS;
 use crate::term::{Cell, Paint, Table};
 
-/// A narrow screen omits these columns of pools and hosts, in this order, before it cuts a state. SLOTS is about the sum of the
-/// next two columns.
+/// A narrow screen drops these columns of pools and hosts, in this order, before it truncates a state. SLOTS is roughly the sum of the next
+/// two columns.
 const SPARE_COLUMNS: [&str; 3] = [">SLOTS", ">MEDIAN", ">P99"];
 
-/// The column with the failed requests of a second. It exists only while some fail, so it comes last, where it moves no other column.
+/// The column of failed requests per second. It appears only while requests are failing, so it comes last to avoid shifting other columns.
 const FAILED: &str = ">FAIL/S";
 
-/// Where the tables of requests and waiting clients have the pool.
+/// The index of the pool column in the tables of requests and waiting clients.
 const POOL_COLUMN: usize = 1;
 
 /// The order of the rows.
@@ -42,7 +42,7 @@ pub(super) enum SortOrder {
 #[derive(Default)]
 struct Row {
     name: String,
-    /// Steps of the median and of the 99th percentile.
+    /// The histogram buckets of the median and the 99th percentile.
     times: [Option<usize>; 2],
     cells: Vec<Cell>,
 }
@@ -55,8 +55,8 @@ pub(super) struct Section {
     empty: String,
 }
 
-/// All tables, with the rows that contain the `text`, in any case. If this is the name of a pool or host, the numbers are
-/// about this pool or host alone.
+/// All tables, with the rows that contain `text`, ignoring case. If `text` is the name of a pool or host, the numbers cover only that pool
+/// or host.
 pub(super) fn sections(facts: &Facts, order: SortOrder, text: &str) -> [Section; 4] {
     let filter = Filter::new(text, facts);
     let unknown = |empty: &str| facts.refusal.clone().unwrap_or_else(|| empty.to_owned());
@@ -328,7 +328,7 @@ impl Section {
         if self.rows.is_empty() { 1 } else { self.rows.len() + 1 }
     }
 
-    /// The table in at most so many lines.
+    /// The table in at most `height` lines.
     pub(super) fn table(&self, height: usize) -> Table {
         let hidden = self.height().saturating_sub(height);
         if self.rows.is_empty() {

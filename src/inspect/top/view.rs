@@ -8,27 +8,28 @@ use super::filter::Filter;
 use super::sections::{Section, SortOrder, sections};
 use crate::term::{Cell, Paint, Piece, Screen, Table, fit, pad, paragraph, share, shell, wrap};
 
-/// From this width on, there is room for the ids of Hits.
+/// The minimum width at which Hit ids are shown.
 const WITH_IDS: usize = 110;
 
 /// Space between both halves of a wide screen.
 const GAP: usize = 5;
 
-/// From this width on, requests and waiting clients stand beside pools and hosts. Neither half is narrower than a usual terminal.
+/// The minimum width at which requests and waiting clients appear beside pools and hosts. Each half is at least as wide as a standard
+/// terminal.
 const WIDE: usize = 80 + GAP + WITH_IDS;
 
-/// Troubles get at most one of so many lines of the screen.
+/// Problems may take up at most one in this many lines of the screen.
 const LINES_FOR_EACH_TROUBLE: usize = 3;
 
 /// Longest filter.
 const FILTER_MAX: usize = 40;
 
-/// What the user has chosen by keys.
+/// The settings that the user has chosen with the keyboard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Choices {
     order: SortOrder,
     filter: String,
-    /// Whether the user types the filter.
+    /// Set while the user is typing the filter.
     is_typing: bool,
 }
 
@@ -42,7 +43,7 @@ pub(super) enum Quit {
 }
 
 impl Choices {
-    /// Handles a key. Returns how the user ends the command, if the key does that.
+    /// Handles a key press. Returns `Some` if the key quits the command.
     pub(super) fn on_key(&mut self, key: KeyEvent) -> Option<Quit> {
         if key.kind == KeyEventKind::Release {
             return None;
@@ -109,7 +110,7 @@ fn summary(facts: &Facts) -> String {
     )
 }
 
-/// The troubles that the filter finds.
+/// The problems that match the filter.
 fn troubles<'a>(facts: &'a Facts, choices: &Choices) -> impl Iterator<Item = &'a Cell> + use<'a> {
     let filter = Filter::new(&choices.filter, facts);
     facts.troubles.iter().filter(move |line| filter.has(line.text()))
@@ -188,7 +189,7 @@ pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usiz
     all.take(height).collect()
 }
 
-/// The tables that stand below each other, in at most so many lines.
+/// The tables of one column, in at most `room` lines.
 fn tables(sections: Vec<Section>, room: usize) -> Vec<Table> {
     let wanted: Vec<usize> = sections.iter().map(Section::height).collect();
     let sections = sections.into_iter().zip(share(&wanted, room));

@@ -87,7 +87,7 @@ fn request(number: u32) -> Request {
     }
 }
 
-/// A cluster with so many hosts, with a request on each. The last one does not answer.
+/// A cluster of `count` hosts with a request on each. The last host does not answer.
 fn facts(count: u32) -> Facts {
     with_requests(count, (1..count).map(request).collect())
 }
@@ -308,7 +308,7 @@ fn a_guest_learns_why_it_does_not_see_requests() {
     assert_eq!(shown.matches("does not allow your key").count(), 2, "{shown}");
 }
 
-/// One host with the pools `pages`, `tcl`, and so many pools `tcl1`, `tcl2` … whose servers do not start.
+/// One host with the pools `pages` and `tcl`, plus `broken` pools `tcl1`, `tcl2` … whose servers do not start.
 fn with_broken_pools(broken: u32, pool: Option<&str>) -> Facts {
     let mut pong = pong("host1", 1, 0);
     pong.workers.extend((1..=broken).map(|number| PongWorker {
