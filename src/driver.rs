@@ -224,11 +224,11 @@ impl Driver {
     /// After a wait without an event, checks whether the slot has disconnected.
     fn check_slot_connection(&mut self, ready: &Ready) {
         // A closed connection causes no event.
-        let slot = self
-            .slot
-            .as_mut()
-            .filter(|_| self.session.is_direct() && ready.is_empty());
-        if slot.is_some_and(|(_, slot)| slot.check_disconnected()) {
+        if self.session.is_direct()
+            && ready.is_empty()
+            && let Some((_, slot)) = &mut self.slot
+            && slot.check_disconnected()
+        {
             self.session.on_direct_lost(clock::now());
         }
     }

@@ -75,7 +75,8 @@ pub fn run(
         is_private,
         ..
     } = options;
-    let (grace, of_worker) = (listen.grace, Arc::clone(&foreground));
+    let grace = listen.grace;
+    let of_worker = Arc::clone(&foreground);
     let read: Option<listener::ReadOptions> = if is_private {
         None
     } else {
@@ -113,7 +114,8 @@ fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String>
         // A service manager sends SIGTERM to the keeper and to this process, in any order.
         stop.finish();
     })?;
-    let (hit, cluster) = (&options.listen.hit, &options.worker.place.cluster);
+    let hit = &options.listen.hit;
+    let cluster = &options.worker.place.cluster;
     let [wait, timeout] = [hit.wait, hit.timeout].map(|limit| limit.unwrap_or_default().as_secs_f64());
     Ok(format!("X_ZHIT_SERVES={cluster} {} {wait} {timeout}\n", hit.pool))
 }

@@ -43,7 +43,8 @@ impl Backlog {
                     .rposition(|byte| *byte == b'\n')
                     .map_or(most.len(), |at| at + 1);
             }
-            let (mut output, piece) = (*output, text.split_to(length));
+            let mut output = *output;
+            let piece = text.split_to(length);
             self.0.pop_front_if(|(_, text)| text.is_empty());
             if output == Output::Stderr {
                 // There is nowhere to report an error on stderr.

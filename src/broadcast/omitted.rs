@@ -21,8 +21,10 @@ pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
     let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
     let of_pool = of_pool.unwrap_or_default();
     // If no worker matches at all, the error and the last line say so.
-    let empty = all.empty_hosts().filter(|_| all.books().expected > 0);
-    let empty: Vec<String> = empty.cloned().collect();
+    let mut empty: Vec<String> = Vec::new();
+    if all.books().expected > 0 {
+        empty.extend(all.empty_hosts().cloned());
+    }
     if !empty.is_empty() {
         notes.push(format!(
             "not asked: {}, where no worker{of_pool} runs",

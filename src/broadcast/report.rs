@@ -57,7 +57,9 @@ impl Report<'_> {
 
     /// Adds the text for the end of the broadcast.
     pub(super) fn closed(&self, now: Moment, all: &Coordinator, text: &mut ReportText) {
-        let (members, books, took) = (all.members(), all.books(), now.since(all.began_at()));
+        let members = all.members();
+        let books = all.books();
+        let took = now.since(all.began_at());
         match self.format {
             ReportFormat::Json => {
                 let whole = json!({
@@ -107,7 +109,8 @@ impl Report<'_> {
             Channel::Body => (Output::Stdout, self.out, "stdout"),
             Channel::Stderr | Channel::Note => (Output::Stderr, self.err, "stderr"),
         };
-        let (name, mut out) = (member.name(), Vec::new());
+        let name = member.name();
+        let mut out = Vec::new();
         if self.format == ReportFormat::Text {
             add_lines(screen, &format!("{name}: "), lines, &mut out);
             return (output, out);

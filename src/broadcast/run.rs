@@ -56,7 +56,8 @@ pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, st
 /// The request: the argument, or all of stdin. A signal ends the wait for stdin.
 fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Bytes, Failure> {
     let mut bytes = options.request.clone().unwrap_or_default();
-    let (stdin, mut block) = (rustix::stdio::stdin(), vec![0; CHUNK_BYTES_MAX]);
+    let stdin = rustix::stdio::stdin();
+    let mut block = vec![0; CHUNK_BYTES_MAX];
     while options.request.is_none() && bytes.len() <= BROADCAST_BYTES_MAX {
         if stop.stage() > 0 {
             return Err(Ended::with(Exit::of_signal(stop.signal()), String::new()));
@@ -139,7 +140,8 @@ impl<'a> Runner<'a> {
         if config.mode != Mode::Cancel {
             getrandom::fill(&mut config.id.0).map_err(|error| format!("cannot get random bytes: {error}"))?;
         }
-        let (dealer, here) = (Dealer::new(context)?, &options.place.host);
+        let dealer = Dealer::new(context)?;
+        let here = &options.place.host;
         let silence_max = options.timing.silence_max();
         let brokers = BrokerClient::new(dealer, home, here, &options.others, silence_max)?;
         let now = clock::now();
@@ -411,7 +413,10 @@ impl<'a> Runner<'a> {
             stdout_failure => {
                 let exit = self.conclude();
                 // If a signal has ended the command, the signal decides the exit code.
-                stdout_failure.filter(|_| self.stop.stage() == 0).map_or(Ok(exit), Err)
+                match stdout_failure {
+                    Some(failure) if self.stop.stage() == 0 => Err(failure),
+                    _ => Ok(exit),
+                }
             }
         }
     }

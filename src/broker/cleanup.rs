@@ -52,7 +52,8 @@ pub(super) struct Cleanup {
 impl Cleanup {
     /// Starts the thread. After an interval, it also looks for workers that died before this broker started.
     pub(super) fn start(dir: &RuntimeDir, interval: Duration) -> Result<Self, Failure> {
-        let (dir, waker) = (dir.clone(), Waker::new()?);
+        let dir = dir.clone();
+        let waker = Waker::new()?;
         let (ended, received) = mpsc::channel();
         let (send, cleared) = mpsc::channel();
         let woken = waker.clone();
@@ -95,7 +96,8 @@ impl Drop for Cleanup {
 }
 
 fn run(dir: &RuntimeDir, interval: Duration, ended: &Receiver<Member>, cleared: &Sender<Cleared>, waker: &Waker) {
-    let (mut old, mut prune_at) = (OldFiles::default(), clock::now() + interval);
+    let mut old = OldFiles::default();
+    let mut prune_at = clock::now() + interval;
     loop {
         let first = ended.recv_timeout(prune_at.since(clock::now()));
         let is_last = first == Err(RecvTimeoutError::Disconnected);

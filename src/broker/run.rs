@@ -110,7 +110,8 @@ pub(super) struct Loop {
 impl Loop {
     /// Opens the socket for this host, and starts the cleanup of dead workers.
     pub(super) fn new(config: Config, context: &Context, dir: RuntimeDir, file: BrokerFile) -> Result<Self, Failure> {
-        let (interval, silence_max) = (config.interval, config.interval * config.liveness);
+        let interval = config.interval;
+        let silence_max = config.interval * config.liveness;
         let mut machine = Machine::new(clock::now(), config);
         machine.set_cluster(dir.place().cluster());
         machine.limit_slots(descriptors_max() / 2);
@@ -176,7 +177,8 @@ impl Loop {
         // watched.
         for worker in &mut workers.all {
             if !worker.alive && has_groups(worker) {
-                (worker.alive, worker.pid) = (true, 0);
+                worker.alive = true;
+                worker.pid = 0;
             }
         }
         let earlier = EarlierState {
@@ -206,7 +208,8 @@ impl Loop {
         if self.layout.listings.is_empty() {
             return Ok(());
         }
-        let (mut next, mut known) = (self.layout.clone(), BTreeMap::new());
+        let mut next = self.layout.clone();
+        let mut known = BTreeMap::new();
         let me = &self.machine.config().host;
         for (entry, listing) in &self.layout.listings {
             let records = listing.srv.as_deref().unwrap_or_default();
@@ -477,7 +480,8 @@ impl Loop {
             // If the cleanup found a registered worker only through its file, the worker has just died. Its last messages must be read
             // first, so leave it to `worker_ended`.
             if !dead.is_only_file || !self.machine.is_registered(dead.member) {
-                let (now, state) = (clock::now(), dead.state.as_ref());
+                let now = clock::now();
+                let state = dead.state.as_ref();
                 self.machine.on_worker_died(now, dead.member, state, &mut self.actions);
             }
         }

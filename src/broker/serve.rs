@@ -137,7 +137,8 @@ struct RunningBroker<'a> {
 impl RunningBroker<'_> {
     /// Serves until a signal arrives (`true`), or the broker is unused (`false`).
     fn serve(&mut self) -> Result<bool, Failure> {
-        let (mut checked_at, mut may_change_host) = (clock::now(), true);
+        let mut checked_at = clock::now();
+        let mut may_change_host = true;
         while self.stop.stage() == 0 {
             let mut must_reload = false;
             // Rule L22: check the files every interval. This comes first because another broker may have started while this process was
@@ -152,7 +153,8 @@ impl RunningBroker<'_> {
                 checked_at = clock::now();
                 if may_change_host && self.place.is_outdated(self.dir.place()) {
                     // If the reload does not change the host, don't try again until SIGHUP.
-                    (may_change_host, must_reload) = (false, true);
+                    may_change_host = false;
+                    must_reload = true;
                 }
             }
             self.broker.turn(self.waker)?;
@@ -230,7 +232,8 @@ impl RunningBroker<'_> {
             info!("exiting: another process becomes the broker");
             return Ok(());
         }
-        let (hits, grace) = (self.broker.machine().hits(), self.options.grace);
+        let hits = self.broker.machine().hits();
+        let grace = self.options.grace;
         if hits == 0 || self.broker.machine().is_replaceable() {
             info!("exiting");
             return Ok(());

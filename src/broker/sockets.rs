@@ -130,7 +130,9 @@ impl Listener {
                 "some hosts may be unable to connect; the broker tries again",
             )
         };
-        if let Some(why) = trouble.as_ref().filter(|_| self.tries == TRIES_BEFORE_WARNING) {
+        if let Some(why) = &trouble
+            && self.tries == TRIES_BEFORE_WARNING
+        {
             warn!("{why}; {long}");
         }
         self.trouble = trouble.map(|why| format!("{short}: {why}; the broker tries again"));

@@ -138,7 +138,7 @@ impl Source {
         if !block.is_empty() {
             self.parts.push_back((block, false));
         }
-        Ok(encoding_warning(&self.start).filter(|_| is_new))
+        Ok(if is_new { encoding_warning(&self.start) } else { None })
     }
 }
 

@@ -43,9 +43,10 @@ impl FromStr for HitToClose {
             Some((host, id)) => (Some(host.to_owned()), id),
             None => (None, text),
         };
-        match HitId::parse(id).filter(|_| host.as_deref().is_none_or(is_name)) {
-            Some(id) => Ok(Self::Shown(host, id)),
-            None => text.parse().map(Self::Named).map_err(|_| {
+        let is_host_valid = host.as_deref().is_none_or(is_name);
+        match HitId::parse(id) {
+            Some(id) if is_host_valid => Ok(Self::Shown(host, id)),
+            _ => text.parse().map(Self::Named).map_err(|_| {
                 "write the ID that zhit ping --hits shows, or the KEY that zhit client --open prints: HOST/ and 32 hexadecimal digits"
                     .to_owned()
             }),

@@ -150,7 +150,8 @@ impl Printer {
             let why = if note.is_empty() { status.to_string() } else { note };
             self.say(seq, &why, sink);
         }
-        (self.last, self.bytes) = (None, 0);
+        self.last = None;
+        self.bytes = 0;
         self.body.clear();
         if self.gathered.len() > GATHER_BYTES_MAX {
             self.flush(sink);
@@ -167,7 +168,11 @@ impl Printer {
 
     fn json(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session) {
         let whole = self.body.len() as u64 == self.bytes;
-        let text = std::str::from_utf8(&self.body).ok().filter(|_| whole);
+        let text = if whole {
+            std::str::from_utf8(&self.body).ok()
+        } else {
+            None
+        };
         let hex = || format!("{:x}", self.body);
         let sent_at = self.request_sent_at.remove(&seq).unwrap_or(now);
         let reply = JsonReply {

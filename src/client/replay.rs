@@ -58,11 +58,10 @@ impl Replay {
 
     /// The next request, and whether it is the last one. Each request waits for the previous reply, which may contain handles that it uses.
     pub(super) fn next_request(&mut self) -> Option<(Vec<u8>, bool)> {
-        let (request, _) = self
-            .record
-            .requests
-            .get_mut(self.sent)
-            .filter(|_| self.sent == self.replies)?;
+        if self.sent != self.replies {
+            return None;
+        }
+        let (request, _) = self.record.requests.get_mut(self.sent)?;
         let mut request = std::mem::take(&mut request.bytes);
         if calls::is_call(&request) {
             self.method = Some(self.handles.method_of(&request));
@@ -100,7 +99,8 @@ impl Replay {
             }
         };
         let number = self.replies + 1;
-        (self.replies, self.reply) = (number, Body::default());
+        self.replies = number;
+        self.reply = Body::default();
         match (call, how) {
             (Some((method, outcome)), Some(how)) => Some(format!("request {number}, {method}: {outcome}; {how}")),
             (Some((method, outcome)), None) => Some(format!("request {number}, {method}: {outcome}")),
@@ -114,7 +114,8 @@ impl Replay {
         if let Some((_, Some(Reply::Answer(recorded)))) = self.record.requests.get_mut(self.replies) {
             let old = Answer::of(recorded);
             self.handles.learn(old.handles, new.handles);
-            (*recorded, self.reply) = (old.body, new.body);
+            *recorded = old.body;
+            self.reply = new.body;
         }
         match new.raised {
             _ if !status.is_ok() => status.to_string(),

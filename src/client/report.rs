@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::iter::once;
 use std::thread;
 
 use zhit_core::Exit;
@@ -57,8 +56,9 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
         // This is only a hint, so omit it if the brokers cannot be asked.
         let hosts = &session.config.hosts;
         // A machine without a broker has no pools, and need not be a host of the cluster.
-        let here = once(&hosts.here).filter(|_| expects_broker(broker.home()).unwrap_or(true));
-        let hosts: Vec<&String> = here.chain(&hosts.others).collect();
+        let has_broker = expects_broker(broker.home()).unwrap_or(true);
+        let here = has_broker.then_some(&hosts.here);
+        let hosts: Vec<&String> = here.into_iter().chain(&hosts.others).collect();
         let pools = pools(broker, hosts.into_iter(), &mut refusals).unwrap_or_default();
         if pools.contains(&session.config.pool) && !causes.is_empty() {
             // Another host serves the pool, but the request did not arrive there.
@@ -127,7 +127,8 @@ fn pools<'a>(
     hosts: impl Iterator<Item = &'a String>,
     notes: &mut Vec<String>,
 ) -> Result<BTreeSet<String>, NetError> {
-    let (mut asked, mut pools) = (BTreeSet::new(), BTreeSet::new());
+    let mut asked = BTreeSet::new();
+    let mut pools = BTreeSet::new();
     for host in hosts {
         if broker.send(host, &Message::Ping(Ping { nonce: 0 }))? == Sent::Done {
             asked.insert(host.clone());

@@ -75,7 +75,8 @@ pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, 
 fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) -> Result<(), Failure> {
     while clock::now() < until {
         let mut poll = Poll::new();
-        let (woken, key) = (poll.fd(waker, Interest::READ), broker.watch(&mut poll));
+        let woken = poll.fd(waker, Interest::READ);
+        let key = broker.watch(&mut poll);
         let ready = poll.wait(Some(until.since(clock::now())))?;
         if broker.has_connected(&ready, key) || broker.has_route() || ready.readable(woken) {
             break;
@@ -92,7 +93,9 @@ impl Client {
         waker: &Waker,
     ) -> Result<Self, Failure> {
         let mut started_at = clock::now();
-        let (place, timing, mut hit) = (options.place, options.timing, options.hit);
+        let place = options.place;
+        let timing = options.timing;
+        let mut hit = options.hit;
         let silence_max = timing.interval * timing.liveness;
         // Create this first, because libzmq connects in the background.
         let mut broker = BrokerClient::new(dealer, home, &place.host, &options.others, silence_max)?;
@@ -111,16 +114,23 @@ impl Client {
             _ => None,
         };
         hit.wait = hit.wait.map(|wait| wait.max(WAIT_MIN));
-        hit.process = this_process().filter(|_| matches!(options.hit_use, HitUse::Own | HitUse::Hold(_)));
-        let (mut attached, mut command_words) = (None, Vec::new());
+        let owns_hit = matches!(options.hit_use, HitUse::Own | HitUse::Hold(_));
+        hit.process = if owns_hit { this_process() } else { None };
+        let mut attached = None;
+        let mut command_words = Vec::new();
         match options.hit_use {
             HitUse::Own => {}
             HitUse::Open => hit.leave = Leave::Detach,
             HitUse::Hold(command) => {
                 // This client sends no requests itself.
-                (hit.leave, hit.routing, command_words) = (Leave::Hold, Routing::Broker, command);
+                hit.leave = Leave::Hold;
+                hit.routing = Routing::Broker;
+                command_words = command;
             }
-            HitUse::Use(name) => (hit.leave, attached) = (Leave::Detach, Some(name)),
+            HitUse::Use(name) => {
+                hit.leave = Leave::Detach;
+                attached = Some(name);
+            }
             HitUse::Close(name) => attached = Some(name),
         }
         let prints_name = attached.is_none() && hit.leave == Leave::Detach;
@@ -199,8 +209,9 @@ impl Client {
             Some(ComparisonResult::Send) => {}
             // The client leaves cleanly, so that the next one can use the Hit.
             Some(ComparisonResult::Refuse(why)) => {
-                (self.source, self.replay, self.refusal) =
-                    (Source::new(&mut Input::Arguments(Vec::new())), None, Some(why));
+                self.source = Source::new(&mut Input::Arguments(Vec::new()));
+                self.replay = None;
+                self.refusal = Some(why);
             }
         }
         self.comparison = None;
@@ -262,7 +273,8 @@ impl Client {
             && let Err(error) = print(&mut Output::Stdout, format!("{name}\n"))
         {
             // Without its key, nobody could use or close the Hit.
-            let (hit, by) = (session.key().id(), "its client".to_owned());
+            let hit = session.key().id();
+            let by = "its client".to_owned();
             let _ = self.broker.say(&Message::EndHit(EndHit {
                 hit,
                 by,
@@ -340,7 +352,9 @@ impl Client {
         let silence = silence.filter(|silence| *silence >= self.patience);
         let state = session.work().map_or(WorkState::Idle, |work| work.state);
         let is_hung = matches!(state, WorkState::Stopped | WorkState::Stalled | WorkState::Held);
-        if let Some(what) = describe::silent_worker(session).filter(|_| session.wait_reason().is_some()) {
+        if let Some(what) = describe::silent_worker(session)
+            && session.wait_reason().is_some()
+        {
             if !std::mem::replace(&mut self.has_warned, true) {
                 self.say(&format!("{what}; still waiting (Ctrl-C gives up)"));
             }

@@ -33,7 +33,8 @@ pub(super) fn ask(
     prober: &mut Prober<'_>,
     mut hosts: BTreeSet<String>,
 ) -> Result<Vec<Broadcast>, NetError> {
-    let (until, refusals) = (clock::now() + options.wait, prober.brokers.refusals().len());
+    let until = clock::now() + options.wait;
+    let refusals = prober.brokers.refusals().len();
     for host in &hosts {
         let _ = prober.brokers.send(host, &Message::Roll(Roll::UNFINISHED))?;
     }

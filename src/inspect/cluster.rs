@@ -33,7 +33,7 @@ impl Prober<'_> {
         let hosts: Vec<String> = if let Some(target) = &options.target {
             vec![target.host.clone()]
         } else {
-            let here = Some(&options.place.host).filter(|_| !is_without_broker);
+            let here = (!is_without_broker).then_some(&options.place.host);
             let all = here.into_iter().chain(self.brokers.current_others().keys());
             all.cloned().collect()
         };
@@ -79,7 +79,10 @@ impl Prober<'_> {
     /// Why a host refuses to tell this command's key who is using its slots. `None` if no host that answered refuses.
     pub(super) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
         let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
-        self.brokers.refusals().first().filter(|_| is_missing).cloned()
+        if !is_missing {
+            return None;
+        }
+        self.brokers.refusals().first().cloned()
     }
 }
 

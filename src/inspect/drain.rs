@@ -76,7 +76,8 @@ fn drain_and_wait(
     prober: &mut Prober<'_>,
     known: &mut Known,
 ) -> Result<(), Failure> {
-    let (name, zhit) = (target(options), shell::zhit());
+    let name = target(options);
+    let zhit = shell::zhit();
     let mut host = Host::connect(name, "drain", options, prober)?;
     if host.state()?.drain.is_none() {
         known.is_drained = Some(false);
@@ -88,7 +89,8 @@ fn drain_and_wait(
         &format!("{name} gets no new Hits until you run {zhit} resume {name}"),
     )?;
     let began_at = clock::now();
-    let (mut bar, mut look_at) = (Bar::new(Progress::Auto, "drain", began_at), began_at);
+    let mut bar = Bar::new(Progress::Auto, "drain", began_at);
+    let mut look_at = began_at;
     // The workers confirm a drain within a heartbeat, so an idle host needs no `--wait`.
     let until = drain.wait.map(|wait| began_at + wait.max(options.timing.interval));
     loop {

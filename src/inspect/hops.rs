@@ -130,7 +130,9 @@ pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, 
     let screen = Screen::stdout();
     // On a terminal, the report shows the reason. After a signal, the user already knows it.
     let is_known = stop.stage() > 0 || (all.found.slot.is_some() && screen.is_terminal());
-    if let Some(why) = why.as_ref().filter(|_| !is_known) {
+    if let Some(why) = &why
+        && !is_known
+    {
         error(&format_args!("ping: {why}"));
     }
     all.found.ended = why;
@@ -228,9 +230,11 @@ impl Hops<'_> {
                        or measure the way to a host with ping HOST --count 10";
             return Some((exit, why.to_owned()));
         }
-        let hint = Some(())
-            .filter(|()| exit == Exit::NoBroker)
-            .and_then(|()| runtime::other_brokers(home));
+        let hint = if exit == Exit::NoBroker {
+            runtime::other_brokers(home)
+        } else {
+            None
+        };
         Some((exit, hint.map_or(why.clone(), |hint| format!("{why}; {hint}"))))
     }
 

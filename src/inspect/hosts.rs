@@ -83,7 +83,8 @@ pub(super) fn unstored_drain(state: &HostState) -> Option<String> {
 
 /// The line that describes this host's drain, if it is drained.
 pub(super) fn drain_of(pong: &Pong) -> Option<Cell> {
-    let (by, host) = (drained_by(pong)?, &pong.host);
+    let by = drained_by(pong)?;
+    let host = &pong.host;
     let mut text = format!(
         "{by} has drained {host}, so it gets no new Hits; to end this, run {} resume {host}",
         shell::zhit()

@@ -81,13 +81,14 @@ impl<'a, 'b> Host<'a, 'b> {
         if let Some((exit, why)) = obstacle {
             return Err(host.error(exit, &why));
         }
-        host.prober.brokers.connect_to_host(Some(name).filter(|_| !is_here))?;
+        let other_host = if is_here { None } else { Some(name) };
+        host.prober.brokers.connect_to_host(other_host)?;
         Ok(host)
     }
 
     /// The other hosts of the cluster.
     pub(super) fn others(&mut self) -> Vec<String> {
-        let here = Some(&self.options.place.host).filter(|_| !self.options.is_outside);
+        let here = (!self.options.is_outside).then_some(&self.options.place.host);
         let all = self.prober.brokers.current_others().keys().chain(here);
         all.filter(|host| *host != self.name).cloned().collect()
     }

@@ -96,8 +96,10 @@ impl Series<'_> {
             let hosts = std::mem::take(&mut self.broadcasting);
             if seq == 1 && !hosts.is_empty() {
                 unfinished = broadcasts::ask(self.options, &mut self.prober, hosts)?;
-                for one in unfinished.iter().filter(|_| self.options.format == Format::Text) {
-                    print(&mut Output::Stdout, one.line())?;
+                if self.options.format == Format::Text {
+                    for one in &unfinished {
+                        print(&mut Output::Stdout, one.line())?;
+                    }
                 }
             }
             if seq < self.options.count {
@@ -108,15 +110,14 @@ impl Series<'_> {
             }
         }
         self.prober.note_unasked_hosts(self.options);
-        let (elapsed, notes) = (clock::now().since(started_at), self.rollout.notes(shell::zhit()));
+        let elapsed = clock::now().since(started_at);
+        let notes = self.rollout.notes(shell::zhit());
         print(&mut Output::Stdout, self.report.summary(elapsed, &notes, &unfinished))?;
         let versions = self.rollout.mixed_versions();
-        for text in notes
-            .iter()
-            .chain(&versions)
-            .filter(|_| self.options.format == Format::Text)
-        {
-            note(&format_args!("ping: {}", one_line(text)));
+        if self.options.format == Format::Text {
+            for text in notes.iter().chain(&versions) {
+                note(&format_args!("ping: {}", one_line(text)));
+            }
         }
         Ok(match signal {
             Some(number) => Exit::of_signal(number),

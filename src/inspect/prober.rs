@@ -59,7 +59,8 @@ impl<'a> Prober<'a> {
         stop: &'a Stop,
     ) -> Result<Self, NetError> {
         let own_host = options.place.host.clone();
-        let (dealer, silence_max) = (Dealer::new(context)?, options.timing.silence_max());
+        let dealer = Dealer::new(context)?;
+        let silence_max = options.timing.silence_max();
         let mut brokers = BrokerClient::new(dealer, home, &own_host, &options.others, silence_max)?;
         if !options.place.is_given {
             brokers.follow_host();
@@ -107,7 +108,7 @@ impl<'a> Prober<'a> {
         self.brokers.connect_to_host(None)?;
         let obstacle = self.ask(&mut hosts, wait, needs_broker)?;
         let is_absent = matches!(obstacle, Some(Obstacle::NoBroker));
-        Ok(hosts.into_answer().filter(|_| !is_absent))
+        Ok(if is_absent { None } else { hosts.into_answer() })
     }
 
     /// Asks the brokers of several hosts, through the connected broker. If no answer arrives within `wait`, the broker of
@@ -151,7 +152,8 @@ impl<'a> Prober<'a> {
         let began_at = clock::now();
         let mut ends_at = began_at + wait;
         let earlier_refusals = self.brokers.refusals().clone();
-        let (mut sent_at, mut ask_at) = (BTreeMap::new(), began_at);
+        let mut sent_at = BTreeMap::new();
+        let mut ask_at = began_at;
         let obstacle = loop {
             if self.brokers.other_host().is_none() {
                 self.brokers.connect_to_host(None)?;
@@ -263,7 +265,9 @@ impl<'a> Prober<'a> {
 /// Looks up the client's user name if the slot does not know it. Only for this host: elsewhere, the same uid may belong to a different
 /// user.
 fn name_user(state: &mut State) {
-    if let Some(uid) = state.client_uid.filter(|_| state.user.is_empty()) {
+    if let Some(uid) = state.client_uid
+        && state.user.is_empty()
+    {
         let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
         state.user = user.map_or_else(String::new, |user| user.name);
     }

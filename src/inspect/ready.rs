@@ -1,7 +1,6 @@
 //! `zhit ping --wait-ready`: waits until workers can serve.
 
 use std::collections::BTreeSet;
-use std::iter::once;
 use std::time::Duration;
 
 use zhit_core::Exit;
@@ -38,7 +37,8 @@ struct Found {
 
 /// Waits until enough workers are ready, but no longer than `patience`.
 pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Prober<'_>) -> Result<(), Failure> {
-    let (ends_at, mut last) = (clock::now() + patience, None);
+    let ends_at = clock::now() + patience;
+    let mut last = None;
     // Needed by: scripts that start a worker on a machine outside the cluster, and wait for it.
     let prefers_own = options.pool.is_none() && options.workers.is_none();
     let mut has_other = false;
@@ -99,8 +99,11 @@ fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Resu
     let is_outside = prober.needs_no_broker(options)?;
     let is_of_cluster = is_outside || (options.workers.is_some() && options.target.is_none());
     let pongs: Vec<Pong> = if is_of_cluster {
-        let here = once(options.place.host.clone()).filter(|_| !is_outside);
-        let hosts: Vec<String> = here.chain(prober.brokers.current_others().keys().cloned()).collect();
+        let mut hosts: Vec<String> = Vec::new();
+        if !is_outside {
+            hosts.push(options.place.host.clone());
+        }
+        hosts.extend(prober.brokers.current_others().keys().cloned());
         if !is_outside {
             prober.brokers.connect_to_host(None)?;
         } else if prober.brokers.other_host().is_none() {

@@ -36,7 +36,8 @@ fn roll_out(
         None => all_hosts(options, reload, prober, report)?,
     };
     report.plan(&hosts);
-    let (mut too_old, mut has_process) = (Vec::new(), false);
+    let mut too_old = Vec::new();
+    let mut has_process = false;
     for name in &hosts {
         let mut host = Host::connect(name, "reload", options, prober)?;
         let processes = reload_host(&mut host, reload)?;
@@ -141,7 +142,9 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
             "{name} has not finished within {limit}; see {} ping {name}, or raise --wait",
             shell::zhit()
         )
-    } else if let Some(tried) = tried.filter(|_| reload.hosts.is_none()) {
+    } else if let Some(tried) = tried
+        && reload.hosts.is_none()
+    {
         format!(
             "no request has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle or the host \
              is drained, send one meanwhile: {} client --on {name} --pool {}",
@@ -171,9 +174,12 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
             Outcome::OnTrial => waits_for_trials,
             _ => false,
         });
-        let Some(open) = open.filter(|_| clock::now() < until) else {
+        let Some(open) = open else {
             return Ok(processes);
         };
+        if clock::now() >= until {
+            return Ok(processes);
+        }
         let trial = if open.outcome == Outcome::OnTrial {
             "a request that succeeds on the new server of "
         } else {

@@ -136,8 +136,10 @@ impl Report {
     }
 
     fn full_answer(&self, pong: &Pong, rtt: Duration) -> String {
-        let (host, version) = (self.strong(&pong.host), one_line(&pong.version));
-        let (up, rtt) = (span(Duration::from_millis(pong.uptime_ms)), millis(rtt));
+        let host = self.strong(&pong.host);
+        let version = one_line(&pong.version);
+        let up = span(Duration::from_millis(pong.uptime_ms));
+        let rtt = millis(rtt);
         let mut text = format!(
             "{host}  broker pid {}  term {}  up {up}  zhit {version}  rtt {rtt} ms\n",
             pong.pid, pong.term

@@ -142,7 +142,8 @@ fn row(name: String, state: &State, rtt: Duration) -> Vec<Cell> {
 
 /// The JSON object of a slot. Programs read it: add keys, but never change one. `null` means unknown or not applicable.
 pub(super) fn object(seen: &Seen<'_>) -> Value {
-    let (host, answer) = (seen.host, seen.answer);
+    let host = seen.host;
+    let answer = seen.answer;
     let state = answer.map(|(state, _)| state);
     let leased = state.filter(|state| !state.hit.is_none());
     let progress = leased.and_then(|state| state.progress.as_ref());

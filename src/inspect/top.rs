@@ -56,7 +56,8 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Res
         requests: Requests::default(),
         has_answer: false,
     };
-    let (screen, choices) = (Screen::stdout(), Choices::default());
+    let screen = Screen::stdout();
+    let choices = Choices::default();
     if !screen.is_terminal() {
         return poller.run(|facts| print(&mut Output::Stdout, view::text(facts, &choices)));
     }

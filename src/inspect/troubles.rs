@@ -20,7 +20,8 @@ pub(super) const SERVERS: &str = ">SERVERS";
 pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
     Some(if worker.hung > 0 && stopped >= INTERVAL * LIVENESS {
-        let (span, pid) = (span(stopped), worker.pid);
+        let span = span(stopped);
+        let pid = worker.pid;
         let text = format!("hung: its loop has stopped for {span}; if a signal has stopped it: kill -CONT {pid}");
         ("hung", text)
     } else if worker.processes.stuck > 0 {

@@ -27,7 +27,8 @@ pub(super) fn run(options: &PingOptions, home: &RuntimePath) -> Result<Exit, Fai
             .is_none_or(|at| now.since(at) >= options.timing.silence_max())
     };
     let hung = voters.iter().filter(|voter| voter.vote != 0).count();
-    let (of, needed) = (voters.len(), voters.len() / 2 + 1);
+    let of = voters.len();
+    let needed = of / 2 + 1;
     let silent = voters.iter().filter(|voter| is_silent(voter));
     let silent: Vec<String> = silent.map(|voter| voter.id.to_string()).collect();
     let sentence = if of == 0 {

@@ -144,7 +144,8 @@ impl Incident {
 
 impl fmt::Display for Incident {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self { host, pid, term, .. }, Tally { votes, of, .. }) = (self, &self.tally);
+        let Self { host, pid, term, .. } = self;
+        let Tally { votes, of, .. } = &self.tally;
         let stopped = span(self.evidence.loop_stopped());
         write!(
             f,

@@ -147,10 +147,8 @@ impl Host for ThisHost {
     }
 
     fn log_pause(&self, pause: Duration) {
-        let (pause, dir) = (
-            humantime::format_duration(Duration::from_millis(pause.as_millis() as u64)),
-            self.dir.path().display(),
-        );
+        let pause = humantime::format_duration(Duration::from_millis(pause.as_millis() as u64));
+        let dir = self.dir.path().display();
         warn!(
             "the last brokers exited soon after their start; starting the next one in {pause}; the reason may be in \
              {dir}/broker.log"
@@ -188,7 +186,8 @@ impl Host for ThisHost {
         match action {
             detector::Action::Vote(last_turn, evidence) => {
                 file.set_vote(last_turn.to_word());
-                let (pid, stopped) = (last_turn.pid, span(evidence.loop_stopped()));
+                let pid = last_turn.pid;
+                let stopped = span(evidence.loop_stopped());
                 let unanswered = span(Duration::from_millis(evidence.unanswered_ms));
                 warn!(
                     "the broker (pid {pid}) seems to hang: its loop has stopped for {stopped}, and a PING is unanswered \
@@ -209,7 +208,8 @@ impl Host for ThisHost {
     }
 
     fn kill_broker(&mut self, case: (LastTurn, Tally, Evidence), served: Term, hangs: impl FnOnce(&Self) -> bool) {
-        let (pid, file) = (case.0.pid, self.me.file());
+        let pid = case.0.pid;
+        let file = self.me.file();
         let process = match &self.broker {
             Some(Ok(process)) => process,
             Some(Err(error)) => {

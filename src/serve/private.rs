@@ -24,10 +24,8 @@ pub fn private_pool(address: &ServerAddress) -> String {
     let (name, hash) = match address {
         ServerAddress::Path(path) => {
             let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-            let (dir, name) = (
-                path.parent().unwrap_or(Path::new("/")),
-                path.file_name().unwrap_or_default(),
-            );
+            let dir = path.parent().unwrap_or(Path::new("/"));
+            let name = path.file_name().unwrap_or_default();
             let place = dir.canonicalize().unwrap_or_else(|_| dir.to_owned()).join(name);
             (
                 name.to_string_lossy().into_owned(),
@@ -60,7 +58,8 @@ pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
     let living = workers.filter(|worker| life_of_worker(dir, *worker) != Life::Ended);
     let pool_of = |worker| Some(WorkerFile::open(dir, worker).ok()??.state(worker)?.pool);
     let used: BTreeSet<String> = living.filter_map(pool_of).collect();
-    let (mut name, mut number) = (pool.to_owned(), 1);
+    let mut name = pool.to_owned();
+    let mut number = 1;
     while used.contains(&name) {
         number += 1;
         name = format!("{pool}-{number}");
@@ -72,9 +71,11 @@ pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
 pub(super) fn confine(options: &mut ServeOptions, pool: &str) {
     let ServeOptions { worker, listen, .. } = options;
     pool.clone_into(&mut worker.pool);
-    (worker.direct, worker.guests) = (None, BTreeSet::new());
+    worker.direct = None;
+    worker.guests = BTreeSet::new();
     pool.clone_into(&mut listen.hit.pool);
-    (listen.pool, listen.others) = (Some(pool.to_owned()), Others::default());
+    listen.pool = Some(pool.to_owned());
+    listen.others = Others::default();
     listen.hit.hosts.others.clear();
     listen.hit.hosts.may_join = false;
 }

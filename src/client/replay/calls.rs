@@ -98,7 +98,8 @@ impl Answer {
     pub(super) fn of(reply: &Body) -> Self {
         let is_known = reply.missing == reply.tail.len() as u64;
         let known = [&reply.bytes[..], if is_known { &reply.tail[..] } else { &[] }].concat();
-        let (mut answer, mut rest) = (Self::default(), &known[..]);
+        let mut answer = Self::default();
+        let mut rest = &known[..];
         while rest.starts_with(b"{\"piece\":") || rest.starts_with(b"{\"note\":") {
             let line = line_of(rest);
             let size = value_of(line, b"piece").and_then(|size| str::from_utf8(size).ok()?.parse().ok());
@@ -125,7 +126,9 @@ impl Answer {
     /// Extracts a message's handles and error, and returns the message with the handle numbers masked.
     fn read(&mut self, message: &[u8]) -> Vec<u8> {
         let line = line_of(message);
-        let (markers, mut handles, mut places) = (markers_of(line), BTreeMap::<_, Handle>::new(), Vec::new());
+        let markers = markers_of(line);
+        let mut handles = BTreeMap::<_, Handle>::new();
+        let mut places = Vec::new();
         for Scalar {
             object,
             key,

@@ -17,10 +17,12 @@ pub(super) struct Scalar<'a> {
 
 /// The scalars of a line, in order. For invalid JSON, the result is unspecified.
 pub(super) fn scalars(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
-    let (mut at, mut objects) = (0, Vec::<(usize, &[u8])>::new());
+    let mut at = 0;
+    let mut objects = Vec::<(usize, &[u8])>::new();
     std::iter::from_fn(move || {
         loop {
-            let (start, byte) = (at, *line.get(at)?);
+            let start = at;
+            let byte = *line.get(at)?;
             at += 1;
             let place = match byte {
                 b'"' => {
@@ -44,7 +46,8 @@ pub(super) fn scalars(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
                 }
                 _ => continue,
             };
-            let ((object, key), value) = (objects.last_mut()?, &line[place.clone()]);
+            let (object, key) = objects.last_mut()?;
+            let value = &line[place.clone()];
             if !line[at..].trim_ascii_start().starts_with(b":") {
                 return Some(Scalar {
                     object: *object,
@@ -64,7 +67,8 @@ const fn is_in_word(byte: u8) -> bool {
 
 /// Returns `bytes` with the given ranges replaced. The ranges must be in order.
 pub(super) fn replaced<'a>(bytes: &[u8], changes: impl Iterator<Item = (Range<usize>, &'a [u8])>) -> Vec<u8> {
-    let (mut result, mut done) = (Vec::with_capacity(bytes.len()), 0);
+    let mut result = Vec::with_capacity(bytes.len());
+    let mut done = 0;
     for (place, new) in changes {
         result.extend_from_slice(&bytes[done..place.start]);
         result.extend_from_slice(new);

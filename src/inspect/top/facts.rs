@@ -109,8 +109,10 @@ impl Facts {
             }
         }
         facts.troubles = troubles_of(&pongs);
-        for host in facts.hosts.values_mut().filter(|_| pool.is_some()) {
-            host.queued = host.pools.values().map(|load| load.waiting).sum();
+        if pool.is_some() {
+            for host in facts.hosts.values_mut() {
+                host.queued = host.pools.values().map(|load| load.waiting).sum();
+            }
         }
         facts.waiting.sort_by_key(|(_, client)| Reverse(client.waited_ms));
         for request in &mut facts.requests {
@@ -155,7 +157,9 @@ fn troubles_of(pongs: &[Pong]) -> Vec<Cell> {
 
 impl Host {
     fn describe(&mut self, pong: &Pong, rates: &Rates) {
-        (self.is_reached, self.queued, self.problem) = (true, pong.queued, short_problem(pong));
+        self.is_reached = true;
+        self.queued = pong.queued;
+        self.problem = short_problem(pong);
         if self.problem.is_none() && drained_by(pong).is_some() {
             self.problem = Some(Cell::painted("drained", Paint::Warn));
         }

@@ -44,7 +44,8 @@ impl Rates {
     /// A worker's recent activity. `None` until it has reported its totals twice.
     pub(super) fn of(&self, host: &str, worker: &PongWorker) -> Option<Recent> {
         let totals = self.0.get(&process(host, worker))?;
-        let ((from, before), (to, now)) = (totals.front()?, totals.back()?);
+        let (from, before) = totals.front()?;
+        let (to, now) = totals.back()?;
         let seconds = to.since(*from).as_secs_f64();
         let before_times = before.times.iter().chain(std::iter::repeat(&0));
         let times = now.times.iter().zip(before_times);

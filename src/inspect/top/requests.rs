@@ -72,7 +72,10 @@ impl Requests {
             let (Question::Slot(slot), Some(state)) = (*question, state) else {
                 return None;
             };
-            let took = does_since(state).filter(|_| !state.hit.is_none())?;
+            if state.hit.is_none() {
+                return None;
+            }
+            let took = does_since(state)?;
             Some(Request {
                 host: host.clone(),
                 slot,

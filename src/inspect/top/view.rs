@@ -50,12 +50,17 @@ impl Choices {
         }
         match key.code {
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Some(Quit::Interrupted),
-            KeyCode::Esc => (self.is_typing, self.filter) = (false, String::new()),
+            KeyCode::Esc => {
+                self.is_typing = false;
+                self.filter = String::new();
+            }
             KeyCode::Enter => self.is_typing = false,
             KeyCode::Backspace if self.is_typing => _ = self.filter.pop(),
             KeyCode::Char(typed) if self.is_typing => {
                 let has_room = self.filter.chars().count() < FILTER_MAX;
-                self.filter.extend(Some(typed).filter(|_| has_room));
+                if has_room {
+                    self.filter.push(typed);
+                }
             }
             KeyCode::Char('q') => return Some(Quit::Done),
             KeyCode::Char('/') => self.is_typing = true,
