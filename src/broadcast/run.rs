@@ -439,7 +439,7 @@ impl<'a> Runner<'a> {
             return Exit::of_signal(self.stop.signal());
         }
         if all.books().expected == 0 && all.timed_out() {
-            note(&"no worker was asked: the timeout has passed before all hosts had listed their workers");
+            note(&"no worker was asked: the timeout expired before all hosts had listed their workers");
         } else if let (0, Some(why)) = (all.books().expected, &self.options.unlisted_pool) {
             error(&format_args!("broadcast: {why}"));
             return Exit::Usage;

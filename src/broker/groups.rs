@@ -62,7 +62,7 @@ pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -
         }
     }
     if !running.is_empty() {
-        warn!("processes {running:?}, which handlers of dead workers have started, do not end after SIGKILL");
+        warn!("processes {running:?}, started by handlers of dead workers, are still running after SIGKILL");
     }
     killed.len()
 }
@@ -106,7 +106,7 @@ fn is_in(groups: &BTreeSet<Group>, pid: u32) -> bool {
 fn kill(pid: u32, started: u64) -> Option<Signalled> {
     let process = signal_process(pid, started, Signal::KILL)?;
     if let Some(error) = &process.refusal {
-        warn!("cannot kill process {pid}, which a handler of a dead worker has started: {error}; end it yourself");
+        warn!("cannot kill process {pid}, started by a dead worker's handler: {error}; kill it yourself");
         return None;
     }
     Some(process)

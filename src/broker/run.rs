@@ -54,7 +54,7 @@ fn log_notice(host: &str, notice: &Notice) {
             one_line(other)
         ),
         Notice::CannotConnect => warn!(
-            "host {host} cannot connect to this host, and this host can connect there: open this host's port in the firewall, or \
+            "host {host} cannot connect to this host, although this host can reach it: open this host's port in the firewall, or \
             correct its address in the layout"
         ),
         Notice::Refuses(why) => warn!("cannot reach host {host}: {why}"),

@@ -246,7 +246,7 @@ impl RunningBroker<'_> {
         }
         let hits = self.broker.machine().hits();
         if hits > 0 {
-            warn!("exiting; {hits} Hits still run, and the next broker takes them over");
+            warn!("exiting; {hits} Hits are still running, and the next broker will take them over");
         }
         Ok(())
     }

@@ -98,7 +98,7 @@ impl Comparison {
             None if self.pong.is_some() || first.is_some_and(|first| now.since(first) >= self.timing.patience) => {
                 let slot = session.slot_name();
                 note(&format_args!(
-                    "client: cannot check --pool {typed}: the broker does not tell the pool of {slot}, which serves this Hit in any case"
+                    "client: cannot check --pool {typed}: the broker does not report the pool of {slot}, which serves this Hit regardless"
                 ));
             }
             None => {

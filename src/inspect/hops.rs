@@ -227,7 +227,7 @@ impl Hops<'_> {
         let (exit, why) = describe::ending(&self.driver.session, &home.broker_socket(), START_WORKER, shell::zhit())?;
         if exit == Exit::NoBroker && self.options.is_outside {
             let why = "cannot measure the hops from this machine, because it is not a host of the cluster; run this command on a host, \
-                       or measure the way to a host with ping HOST --count 10";
+                       or measure the round trip to a host with ping HOST --count 10";
             return Some((exit, why.to_owned()));
         }
         let hint = if exit == Exit::NoBroker {

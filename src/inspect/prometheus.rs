@@ -44,12 +44,12 @@ const COUNTERS: [Counter<Work>; 7] = [
 const SERVER_COUNTERS: [Counter<ServerHistory>; 3] = [
     (
         "zhit_server_starts_total",
-        "Processes of servers that have started.",
+        "Server processes that were started.",
         |all| all.starts,
     ),
     (
         "zhit_server_crashes_total",
-        "Processes of servers that have crashed, or have failed by themselves.",
+        "Server processes that crashed or failed on their own.",
         |all| all.crashes,
     ),
     ("zhit_server_hangs_total", "Servers that have hung.", |all| all.hangs),
@@ -71,7 +71,7 @@ const METHOD_COUNTERS: [Counter<MethodWork>; 4] = [
     ),
     (
         "zhit_method_crashes_total",
-        "Calls during which the server has ended.",
+        "Calls during which the server exited.",
         |method| method.crashes,
     ),
 ];
@@ -264,12 +264,12 @@ fn pools(text: &mut MetricsText, pong: &Pong) {
     });
     let pools: BTreeMap<&str, &PoolTotals> = served.chain(counted).collect();
     let name = "zhit_turned_away_total";
-    text.family(name, "counter", "Clients that have got no slot.");
+    text.family(name, "counter", "Clients that got no slot.");
     for (pool, totals) in &pools {
         text.sample(name, &[("pool", pool)], totals.turned_away);
     }
     let name = "zhit_wait_duration_seconds";
-    text.family(name, "histogram", "Time until a client in the queue has got its slot.");
+    text.family(name, "histogram", "Time that queued clients waited for their slot.");
     for (pool, totals) in &pools {
         text.histogram(name, &[("pool", pool)], &totals.waits, totals.micros);
     }

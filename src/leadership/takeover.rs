@@ -66,7 +66,7 @@ pub fn become_broker(
     // The kernel does not report when another process releases a lock, so this polls.
     let wait = |waited: Duration, reason: String| -> Result<(), Failure> {
         if stop.stage() > 0 {
-            return Err("cannot become the broker: stopped by a signal before the current broker has exited".into());
+            return Err("cannot become the broker: stopped by a signal before the current broker exited".into());
         }
         if waited >= EXIT_TIMEOUT {
             let advice = "to kill the current broker, repeat the command with --takeover --force";
@@ -101,7 +101,7 @@ pub fn become_broker(
             signalled_at = clock::now();
         }
         let what = if ended.is_empty() {
-            "has not finished its start"
+            "has not finished starting"
         } else {
             "has not exited"
         };

@@ -92,7 +92,7 @@ impl BrokerWatcher {
         }
         if has_failed && self.is_starting() {
             let dir = self.host.dir.path().display();
-            warn!("the new broker has failed; the reason is in {dir}/broker.log");
+            warn!("the new broker failed; see {dir}/broker.log for the reason");
         }
         self.on_end(ended, none_left);
     }
@@ -150,7 +150,7 @@ impl Host for ThisHost {
         let pause = humantime::format_duration(Duration::from_millis(pause.as_millis() as u64));
         let dir = self.dir.path().display();
         warn!(
-            "the last brokers exited soon after their start; starting the next one in {pause}; the reason may be in \
+            "the last brokers exited soon after starting; starting the next one in {pause}; the reason may be in \
              {dir}/broker.log"
         );
     }
@@ -170,7 +170,7 @@ impl Host for ThisHost {
     }
 
     fn kill_started(&mut self) {
-        warn!("killing the broker that this worker started: it has not begun to serve");
+        warn!("killing the broker that this worker started: it never began to serve");
         for started in &self.started {
             // If a process has exited meanwhile, `on_process_end` notices that.
             let _ = started.signal(Signal::KILL);

@@ -65,7 +65,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
             return Some(Err(refusal("400 Bad Request", "", text)));
         }
         _ => {
-            let text = "there is no such page; there are: /metrics, /healthz";
+            let text = "unknown path; use /metrics or /healthz";
             return Some(Err(refusal("404 Not Found", "", text)));
         }
     };
@@ -198,7 +198,7 @@ mod tests {
     fn the_reply_to_head_has_no_body() {
         let request = read(b"HEAD /healthz HTTP/1.1\r\n\r\n")
             .expect("complete")
-            .expect("a page");
+            .expect("a valid request");
         let reply = request.health(Some("1 slot hung"));
         let reply = String::from_utf8_lossy(&reply);
         assert!(reply.starts_with("HTTP/1.1 503 Service Unavailable\r\n"), "{reply}");
