@@ -53,11 +53,11 @@ use crate::term::shell;
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum RuntimeError {
     #[error(
-        "invalid name of a {0}: {1:?}; use 1 to 64 letters (a-z, A-Z), digits, '.', '_' or '-', and do not start with '.' or '-'"
+        "invalid name for a {0}: {1:?}; use 1 to 64 letters (a-z, A-Z), digits, '.', '_' or '-', and do not start with '.' or '-'"
     )]
     Name(&'static str, String),
     #[error(
-        "the path of the runtime directory {} is too long: it has {} bytes, and may have {DIR_BYTES_MAX}; \
+        "the path of the runtime directory {} is too long: it has {} bytes, and the limit is {DIR_BYTES_MAX}; \
          set ZHIT_RUNTIME_DIR to a shorter path", .0.display(), .0.as_os_str().len()
     )]
     TooLong(PathBuf),

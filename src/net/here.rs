@@ -107,13 +107,13 @@ impl Remote {
             // The address may be assigned later. Until then, trying to listen on it reports the error.
             Address::Ip(address) => Ok(at(vec![*address])),
             Address::Name { host, .. } if own.is_empty() => Err(format!(
-                "cannot listen for {host}: this machine does not have its address {texts}; write the address of this \
-                 machine in digits into the layout, or give each host a key (zhit keygen)"
+                "cannot listen for {host}: this machine does not have its address {texts}; put this machine's \
+                 IP address in the layout, or give each host a key (zhit keygen)"
             )),
             Address::Name { host, .. } => Ok(Places {
                 trouble: Some(format!(
-                    "other machines cannot connect: on this machine, {host} means {texts} (see /etc/hosts); write this \
-                     host's address in digits into the layout, or give each host a key (zhit keygen)"
+                    "other machines cannot connect: on this machine, {host} means {texts} (see /etc/hosts); put this \
+                     host's IP address in the layout, or give each host a key (zhit keygen)"
                 )),
                 ..at(own)
             }),
@@ -200,7 +200,7 @@ mod tests {
         );
         let why = places("beta:7420", &["203.0.113.5"], false).unwrap_err();
         assert!(
-            why.contains("does not have its address 203.0.113.5; write the address of this machine in digits"),
+            why.contains("does not have its address 203.0.113.5; put this machine's IP address in the layout"),
             "{why}"
         );
         let why = places("beta:7420", &[], false).unwrap_err();

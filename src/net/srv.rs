@@ -163,7 +163,7 @@ fn ask(server: SocketAddr, name: &str) -> io::Result<Listed> {
         }
         return complete(server, &question, answer);
     }
-    Err(io::Error::other("it sends other answers"))
+    Err(io::Error::other("its answers do not match the query"))
 }
 
 /// Completes the list from a UDP answer. Consul omits records without setting the TC flag, so this repeats the query over
@@ -247,8 +247,8 @@ fn read(answer: &[u8]) -> io::Result<Listed> {
         if let Some(first) = listed.get(&name) {
             SAME_NAME.call_once(|| {
                 warn!(
-                    "the name server lists {first} and {address}, and both are host {name}; zhit uses only {first}: give each host another \
-                    first part of its domain name"
+                    "the name server lists {first} and {address}, and both are host {name}; zhit uses only {first}: make the first part of \
+                    each host's domain name unique"
                 );
             });
         } else {

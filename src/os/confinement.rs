@@ -58,7 +58,7 @@ impl Guards {
         let version = unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, ptr::null::<u8>(), 0, ASK_VERSION) };
         if version < 1 {
             return Err(match io::Error::last_os_error().raw_os_error() {
-                Some(libc::EOPNOTSUPP) => "Landlock is switched off; add landlock to the kernel's parameter lsm=",
+                Some(libc::EOPNOTSUPP) => "Landlock is disabled; add landlock to the lsm= kernel parameter",
                 _ => "this system has no Landlock; it needs Linux 5.13 or later, and a container must allow its system calls",
             }
             .to_owned());

@@ -534,7 +534,7 @@ impl fmt::Display for Family {
             write!(f, "{separator}{} (pid {pid}): ", program_name(*pid))?;
             match refusal {
                 Some(refusal) => f.write_str(refusal)?,
-                None => f.write_str("it does not end")?,
+                None => f.write_str("it has not exited")?,
             }
         }
         Ok(())

@@ -47,7 +47,7 @@ impl RoleThread {
         let own_waker = waker.clone();
         let thread = signals::spawn(name, move || {
             let result = panic::catch_unwind(AssertUnwindSafe(|| serve(&own_stop)));
-            let result = result.unwrap_or_else(|_| Err(format!("the {name} has panicked; please report this").into()));
+            let result = result.unwrap_or_else(|_| Err(format!("the {name} panicked; please report this").into()));
             let has_failed = result.is_err();
             // This fails if the command has given up.
             let _ = sender.send(result);

@@ -68,7 +68,7 @@ impl Identity {
         let written: io::Result<()> = write();
         if let Err(error) = written {
             tracing::warn!(
-                "cannot write {}: {error}; if this machine gets another name or address, its clients may not find their workers",
+                "cannot write {}: {error}; if this machine's name or address changes, its clients may not find their workers",
                 path.display()
             );
         }

@@ -94,7 +94,7 @@ fn not_in_home(path: &Path, sandbox: &Sandbox) -> Option<String> {
     let name = name.display();
     let path = shell::quote(path);
     (is_searched && !is_linked).then(|| {
-        format!("the sandbox has another HOME, so a program does not find ~/{name} there; if it looks there, add --allow-home {path}")
+        format!("the sandbox has its own HOME, so a program does not find ~/{name} there; if it looks there, add --allow-home {path}")
     })
 }
 

@@ -417,7 +417,7 @@ fn without_keys_a_host_asks_for_its_address_in_digits() {
     let beta = &network.hosts[1];
     let worker = with_names(beta, "127.0.1.1 beta.example.com beta", &["worker"]).start();
     beta.wait_for("the reason", |pong| {
-        pong.trouble.starts_with("local only: ") && pong.trouble.contains("write this host's address in digits")
+        pong.trouble.starts_with("local only: ") && pong.trouble.contains("put this host's IP address")
     });
     worker.end_by(Signal::TERM).code(0);
 }

@@ -5,7 +5,7 @@ pub(super) enum Filter {}
 
 impl Filter {
     pub(super) fn new(_allows_network: bool, _ignores_chmod: bool, _guards_truncation: bool) -> Result<Self, String> {
-        Err("zhit has a sandbox only on x86-64 and 64-bit Arm".to_owned())
+        Err("zhit supports sandboxes only on x86-64 and 64-bit Arm".to_owned())
     }
 
     pub(super) fn apply(&self) -> std::io::Result<()> {
