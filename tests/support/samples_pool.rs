@@ -263,6 +263,13 @@ fn broadcasts() -> Vec<Sample> {
                 ..Ask::default()
             }),
         ),
+    ]
+}
+
+fn broadcast_checks() -> Vec<Sample> {
+    let id = ID;
+    let member = MEMBER;
+    vec![
         sample(
             "CHECK",
             Message::Check(Check {
@@ -381,7 +388,10 @@ fn mesh() -> Vec<Sample> {
 }
 
 pub(super) fn all() -> Vec<Sample> {
-    [probes(), broadcasts(), mesh()].into_iter().flatten().collect()
+    [probes(), broadcasts(), broadcast_checks(), mesh()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Returns samples with the greatest allowed lengths.
