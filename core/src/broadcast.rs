@@ -1,4 +1,4 @@
-//! The machines of broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See "Broadcasts" in core/src/broadcast/README.md.
+//! The state machines for broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See core/src/broadcast/README.md.
 
 pub mod answers;
 pub mod coordinator;
@@ -13,7 +13,7 @@ pub use target::Targets;
 /// What the issuer wants from the workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Mode {
-    /// Run the request, and reply at its end.
+    /// Run the request and reply when it finishes.
     #[default]
     Reply,
     /// Run the request, and send the output as it is written (`--stream`).
@@ -25,7 +25,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Whether the workers get a request to run.
+    /// Whether the workers receive a request to run.
     pub const fn sends_request(self) -> bool {
         matches!(self, Self::Reply | Self::Stream)
     }
@@ -41,7 +41,7 @@ pub enum Batch {
 }
 
 impl Batch {
-    /// The number of workers, if the broadcast has `expected` in all. It is at least one.
+    /// The batch size for a broadcast to `expected` workers. Always at least one.
     pub fn count(self, expected: usize) -> usize {
         match self {
             Self::Members(count) => count as usize,

@@ -87,15 +87,15 @@ pub struct Machine {
     mesh: Mesh,
     operations: Operations,
     access: Access,
-    /// Why other hosts cannot reach this broker; `None`: they can.
+    /// Why other hosts cannot reach this broker, if they cannot.
     trouble: Option<String>,
     tick_at: Moment,
-    /// When a worker was registered, a client was waiting, or a question arrived last.
+    /// The last time that a worker was registered, a client was waiting, or a query arrived.
     last_used_at: Moment,
 }
 
 impl Machine {
-    /// The machine of a broker that starts now.
+    /// Creates the state machine for a broker that starts now.
     pub fn new(now: Moment, config: Config) -> Self {
         Self {
             members: Members::new(now),
@@ -125,7 +125,7 @@ impl Machine {
         self.shared.now = now;
         let interval = self.shared.config.interval;
         if now.since(self.tick_at) > interval && !is_off(Rule::A3) {
-            // The broker's loop has stopped for a while, so a silence in this time proves nothing.
+            // The broker's own loop was stalled, so silence during that time proves nothing.
             let ticked_at = self.tick_at.before(interval);
             self.shared.registry.restart_clocks(now);
             self.members.restart_clock(now);
@@ -142,7 +142,7 @@ impl Machine {
         result
     }
 
-    /// A pool begins or ends on this host (rules Q3 to Q6).
+    /// Handles a change in a pool's availability on this host (rules Q3 to Q6).
     fn on_pool_turned(&mut self, pool: &str) {
         if is_off(Rule::UntoldEnd) {
             return;
@@ -172,8 +172,8 @@ impl Machine {
         });
     }
 
-    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a full disk needs it most.
-    /// A resume does not, or the next broker would silently drain the host again.
+    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a full disk needs it
+    /// most. A resume does not, since the next broker would silently drain the host again.
     pub fn on_drain_stored(
         &mut self,
         now: Moment,
@@ -199,7 +199,7 @@ impl Machine {
         });
     }
 
-    /// MANAGE could not be sent to this peer, because its connection has ended.
+    /// Handles a failure to send MANAGE because this peer has disconnected.
     pub fn on_order_undelivered(&mut self, peer: Peer) {
         self.operations.on_disconnected(peer);
     }
@@ -209,7 +209,7 @@ impl Machine {
         self.operations.own = state;
     }
 
-    /// Handles a message of another user of this host, who is a member of the services' group. Such a user may not manage the host.
+    /// Handles a message from another local user in the services' group. Such users may not manage the host.
     pub fn on_member_message(&mut self, now: Moment, from: Peer, mut message: Message, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             if let Message::Manage(_) = message {
@@ -220,8 +220,8 @@ impl Machine {
         });
     }
 
-    /// Handles `--on` of a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may have a slot
-    /// already (rule O6), so it only loses its pin.
+    /// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may already have
+    /// a slot (rule O6), so it only loses its pin.
     fn refuses_pin(&mut self, from: Peer, message: &mut Message) -> bool {
         let Message::Open(open) = message else { return false };
         let is_first = !open.resume && open.age_ms == 0 && self.leasing.owner_of(open.hit).is_none();
@@ -242,7 +242,7 @@ impl Machine {
         is_refused
     }
 
-    /// Returns the receiver of a message of an open Hit; `None`: drop the message.
+    /// Returns the recipient of a message for an open Hit, or `None` to drop the message.
     pub fn route(&mut self, now: Moment, from: Peer, head: Head, out: &mut Vec<Action>) -> Option<Peer> {
         self.handle(now, out, |machine| match head.direction {
             Direction::ToSlot => machine.leasing.route_to_slot(&mut machine.shared, from, head),
@@ -255,7 +255,7 @@ impl Machine {
         self.leasing.on_closed(&self.shared, from, closed);
     }
 
-    /// OPENED of this Hit could not be sent to this client, because its connection has ended.
+    /// Handles a failure to send this Hit's OPENED because the client has disconnected.
     pub fn on_opened_undelivered(&mut self, now: Moment, client: Peer, hit: HitKey, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             machine.leasing.on_opened_undelivered(&mut machine.shared, client, hit);
@@ -320,7 +320,7 @@ impl Machine {
                 shared.forward_reply(from, message);
             }
             Message::State(_) => shared.forward_reply(from, message),
-            // Rule B1: while unknown workers may still register, do not answer. The issuer repeats ROLL.
+            // Rule B1: do not answer while unknown workers may still register. The issuer repeats ROLL.
             Message::Roll(roll) if roll == Roll::UNFINISHED || !self.leasing.may_miss_workers(shared.now) => {
                 self.members.on_roll(shared, from, &roll);
             }
@@ -332,7 +332,7 @@ impl Machine {
         }
     }
 
-    /// Handles OPEN. `owner` is the name that the layout gives to the sender's key; empty without a key.
+    /// Handles OPEN. `owner` is the layout's name for the sender's key, or empty if there is no key.
     fn on_open(&mut self, from: Peer, owner: String, open: Open) {
         self.last_used_at = self.shared.now;
         if open.attach == Attach(0) {
@@ -429,8 +429,8 @@ impl Machine {
         self.shared.send(from, Message::Pong(pong));
     }
 
-    /// How many clients wait here or in listeners, for up to `max` pools that this peer may see. Clients can invent names, so pools with
-    /// workers are first.
+    /// The number of clients waiting here or in listeners, for up to `max` pools that this peer may see. Clients can invent names, so pools
+    /// with workers come first.
     fn queues(&self, from: Peer, max: usize) -> Vec<PoolQueue> {
         let Shared { registry, backlogs, .. } = &self.shared;
         let mut lengths = BTreeMap::<(bool, String), u32>::new();
@@ -447,7 +447,7 @@ impl Machine {
             .collect()
     }
 
-    /// Answers who uses the slots of this host.
+    /// Replies with a report on who is using this host's slots.
     fn on_probe(&mut self, from: Peer, nonce: u64) {
         let Shared {
             now,
@@ -472,14 +472,14 @@ impl Machine {
         self.shared.send(from, Message::Usage(usage));
     }
 
-    /// Handles the end of a worker's process. Its slots get no new Hits, but processes of its handlers may still run.
-    /// Returns the worker's connections.
+    /// Handles the exit of a worker's process. Its slots receive no new Hits, but its handler processes may still be running. Returns the
+    /// worker's connections.
     pub fn on_process_ended(&mut self, worker: Member) -> BTreeSet<Peer> {
         self.members.on_process_ended(&mut self.shared, worker)
     }
 
-    /// Handles the end of a worker after the last process of its handlers has ended (rule O9). The state file shows
-    /// which requests ran; `None`: there is no such file.
+    /// Handles a worker's death once its last handler process has exited (rule O9). `state` is its state file, if there is one, and shows
+    /// which requests ran.
     pub fn on_worker_died(&mut self, now: Moment, id: Member, state: Option<&WorkerState>, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             let (members, leasing) = (&mut machine.members, &mut machine.leasing);
@@ -498,7 +498,7 @@ impl Machine {
         });
     }
 
-    /// Sets the permissions of keys. Hits end if their owners may no longer use the pool.
+    /// Sets each key's permissions, and ends the Hits whose owners may no longer use their pool.
     pub fn set_access(&mut self, access: Access, out: &mut Vec<Action>) {
         self.access = access;
         self.handle(self.shared.now, out, |machine| {
@@ -506,7 +506,7 @@ impl Machine {
         });
     }
 
-    /// Whether the owner of `key` may send this message of an open Hit. `None`: the cluster uses no keys, and
+    /// Whether the owner of `key` may send this message for an open Hit. `key` is `None` if the cluster uses no keys, in which case
     /// everything is allowed.
     pub fn admits(&self, key: Option<PublicKey>, head: Head) -> bool {
         let may_send = |guest: &Principal| {
@@ -516,7 +516,7 @@ impl Machine {
         key.is_none_or(|key| self.access.get(&key).is_some_and(may_send))
     }
 
-    /// Handles a message from the socket for other hosts. The sender has this key, if the cluster uses keys.
+    /// Handles a message from the socket for other hosts. `key` is the sender's key, if the cluster uses keys.
     pub fn on_public_message(
         &mut self,
         now: Moment,
@@ -560,7 +560,7 @@ impl Machine {
                     open.host.clone_from(&guest.name);
                 }
                 if guest.role < AccessRole::Host {
-                    // A guest could claim any waiting time. So its wait counts from its first OPEN here.
+                    // A guest could claim any waiting time, so measure its wait from its first OPEN here.
                     open.waited_ms = 0;
                 }
                 if guest.hits_max.is_some() && !open.resume && !machine.leasing.knows_all_hits(shared.now) {
@@ -604,7 +604,8 @@ impl Machine {
                 );
                 shared.send(from, mesh::undeliverable(relay.host, relay.path, note));
             }
-            // The client tries another host, and looks up the address again. A Hit to resume is lost, because its host has gone.
+            // The client will try another host and resolve the address again. A Hit that it wants to resume is lost, because its host is
+            // gone.
             Message::Open(open)
                 if !open.resume && !open.wanted_host.is_empty() && open.wanted_host != shared.config.host =>
             {
@@ -615,14 +616,14 @@ impl Machine {
                 (open.process, open.listener) = (None, 0);
                 self.on_open(from, owner, open);
             }
-            // MANAGE is never relayed, so the key of its connection shows who has sent it.
+            // MANAGE is never relayed, so the connection's key identifies the sender.
             Message::Withdraw(_) | Message::Backlog(_) | Message::Manage(_) => self.dispatch(from, message),
             // Workers must be on the broker's host.
             _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
         }
     }
 
-    /// Handles a message that arrived inside RELAY. `from` has forwarded it for `sender`.
+    /// Handles a message that arrived inside RELAY, forwarded by `from` on behalf of `sender`.
     fn dispatch_relayed(&mut self, from: Peer, sender: Peer, relay: &Relay) {
         match relay.message() {
             Some(Ok(message)) if mesh::is_question(&message) => self.dispatch(sender, message),
@@ -644,53 +645,53 @@ impl Machine {
         });
     }
 
-    /// Sets the other hosts of the layout. Hosts that were there before keep their state.
+    /// Sets the other hosts in the layout. Hosts that were already listed keep their state.
     pub fn set_other_hosts(&mut self, now: Moment, layout: LayoutDigest, others: impl IntoIterator<Item = String>) {
         self.shared.now = now;
         self.mesh.set_hosts(&mut self.shared, layout, others);
     }
 
-    /// The connection that this broker made to another host has broken.
+    /// Handles the loss of this broker's outgoing connection to another host.
     pub fn on_connection_broken(&mut self, now: Moment, host: &str) {
         self.mesh.on_connection_broken(now, host);
     }
 
-    /// Whether this other host has not answered for so long that it counts as unreachable.
+    /// Whether this host has been silent long enough to count as unreachable.
     pub fn is_unreachable(&self, host: &str) -> bool {
         self.mesh.is_unreachable(&self.shared, host)
     }
 
-    /// Logs why hosts refuse this broker. `refusal_of` returns the reason of a host, if there is one.
+    /// Logs why other hosts refuse this broker. `refusal_of` returns a host's reason, if any.
     pub fn check_refusals(&mut self, refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
         self.mesh.check_refusals(refusal_of, out);
     }
 
-    /// Returns the connection and the message to send. If the receiver is behind another broker, the message is wrapped
-    /// in RELAY. `None`: that broker is no longer connected.
+    /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another broker. Returns `None` if
+    /// that broker is no longer connected.
     pub fn wrap_for_relay(&self, to: Peer, message: Message) -> Option<(Peer, Message)> {
         self.mesh.wrap_for_relay(&self.shared.config, to, message)
     }
 
-    /// Stores when the loops of a worker turned last, and whether their handlers hang. The control thread is first,
-    /// then its slots follow.
+    /// Records when each of a worker's loops last turned, and whether its handler is hung. The control thread comes first, followed by the
+    /// slots.
     pub fn on_loop_turns(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
         self.shared.registry.set_loops(id, loops);
     }
 
-    /// Leases no more slots, and refuses the clients in the queue.
+    /// Stops leasing slots, and refuses the clients in the queue.
     pub fn stop_leasing(&mut self, out: &mut Vec<Action>) {
         self.handle(self.shared.now, out, |machine| {
             machine.leasing.stop(&mut machine.shared);
         });
     }
 
-    /// Tells all workers and slots that this broker exits.
+    /// Tells all workers and slots that this broker is exiting.
     pub fn disconnect_workers(&self, out: &mut Vec<Action>) {
         let peers = self.shared.registry.peers();
         out.extend(peers.map(|peer| Action::Send(peer, Message::Disconnect(Disconnect::Leaving))));
     }
 
-    /// Does what is due. A tick that comes too early changes nothing.
+    /// Handles the timers that are due. An early tick has no effect.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             machine.mesh.tick(&mut machine.shared);
@@ -719,12 +720,12 @@ impl Machine {
         &self.shared.config
     }
 
-    /// Registers at most this many slots, but at least one of each worker.
+    /// Limits the number of registered slots. Every worker may still register at least one.
     pub fn limit_slots(&mut self, slots_max: usize) {
         self.members.limit_slots(slots_max);
     }
 
-    /// Number of slots that are not used, because there was no room for them.
+    /// The number of slots that are unused because there was no room to register them.
     pub fn refused_slots(&self) -> usize {
         self.members.refused()
     }
@@ -739,12 +740,12 @@ impl Machine {
         host.clone_into(&mut self.shared.config.host);
     }
 
-    /// Sets the reason why other hosts cannot reach this broker, which PONG contains; `None`: they can.
+    /// Sets or clears the reason why other hosts cannot reach this broker. PONG reports it.
     pub fn set_trouble(&mut self, trouble: Option<&str>) {
         self.trouble = trouble.map(str::to_owned);
     }
 
-    /// The term of a later broker, if a slot knows one. Slots then decline all leases of this broker (rule L10).
+    /// The term of a newer broker, if a slot has reported one. Slots then decline all leases from this broker (rule L10).
     pub fn later_term(&self) -> Option<Term> {
         Some(self.members.highest_term()).filter(|highest| *highest > self.shared.config.term)
     }
@@ -769,12 +770,12 @@ impl Machine {
         self.shared.registry.workers().any(|(_, worker)| worker.votes)
     }
 
-    /// When a message of this host, or an OPEN, arrived last.
+    /// When a local message or an OPEN last arrived.
     pub const fn last_used_at(&self) -> Moment {
         self.last_used_at
     }
 
-    /// Whether a worker has started this broker, and it has been unused for long enough to exit.
+    /// Whether this broker was started by a worker and has been unused for long enough to exit.
     pub fn is_unused(&self, now: Moment) -> bool {
         let (registered, leases, queued, _) = self.counts();
         self.shared.config.started_by_worker
@@ -782,13 +783,13 @@ impl Machine {
             && now.since(self.last_used_at) >= UNUSED_BROKER_LIFETIME
     }
 
-    /// Number of workers' connections, Hits with a slot, Hits in the queue, and ended Hits that the broker remembers.
+    /// The numbers of worker connections, Hits with a slot, queued Hits, and ended Hits that the broker remembers.
     pub fn counts(&self) -> (usize, usize, usize, usize) {
         let (leases, queued, ended) = self.leasing.counts();
         (self.shared.registry.len(), leases, queued, ended)
     }
 
-    /// Workers with a Hit whose slot hangs, for the simulator.
+    /// The workers that have a Hit in a hung slot. Used by the simulator.
     pub fn hung_workers(&self, now: Moment) -> Vec<Member> {
         self.shared.registry.hung_workers(now, self.shared.config.patience)
     }

@@ -1,5 +1,5 @@
-//! The decisions by which workers keep one working broker per host: [`starter`] says when to start one, and [`detector`] whether the
-//! current one hangs.
+//! How workers keep one working broker on each host: [`starter`] decides when to start one, and [`detector`] whether the current one is
+//! hung.
 
 pub mod detector;
 pub mod starter;

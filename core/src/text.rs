@@ -1,7 +1,7 @@
-//! Text as people save and type it. Layouts, keys, options and environment variables pass through here.
+//! Cleans up text that people type or save. Layouts, keys, options and environment variables pass through here.
 //!
-//! Editors and spreadsheets add a byte order mark, white space or quotes around a value. These do not matter, and are
-//! removed. Inside a value, characters that look like others or like nothing are errors, and [`misleading`] names them.
+//! Editors and spreadsheets add a byte order mark, white space or quotes around a value. These are harmless and are removed. Inside a
+//! value, lookalike and invisible characters are errors, and [`misleading`] identifies them.
 
 pub mod choice;
 pub mod escape;
@@ -16,19 +16,19 @@ pub use self::escape::{Escaper, one_line};
 pub const NEWLINE_HINT: &str = "the program printed nothing; if it uses read, which needs a final newline that this request lacks, \
                                 start it with zhit's --add-newline";
 
-/// Most characters of a wrong value in a message.
+/// The maximum number of characters of an invalid value that a message quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 
 /// Prefix of a secret key, before the `1`. `net/keys.rs` encodes and decodes keys.
 pub const SECRET_PREFIX: &str = "zhit-secret-";
 
-/// Characters of a key after the `1`: 32 bytes and a checksum.
+/// The length of a key after the `1`, which encodes 32 bytes and a checksum.
 pub const KEY_CHARS: usize = 58;
 
-/// Fewest characters of a part of a key that messages hide. Fewer do not help anybody to guess the rest.
+/// The length of the shortest key fragment that messages redact. A shorter one does not help anyone guess the rest.
 const KEY_PART_CHARS_MIN: usize = 20;
 
-/// The characters of such a text (BIP 173).
+/// The characters used to encode a key (BIP 173).
 const KEY_ALPHABET: &str = "qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 
 /// Pairs of quotes that people put around a value.
@@ -41,12 +41,12 @@ const QUOTES: [(char, char); 6] = [
     ('\u{ab}', '\u{bb}'),
 ];
 
-/// What a character is taken for.
+/// What a character is mistaken for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Looks {
     /// A plain space.
     Space,
-    /// Nothing.
+    /// Nothing: the character is invisible.
     Nothing,
     /// A plain quote.
     Quote,
@@ -56,7 +56,7 @@ pub enum Looks {
     Plain,
 }
 
-/// Characters that people take for others, each with its name.
+/// Characters that are easily mistaken for others, each with its name.
 const MISLEADING: [(char, &str, Looks); 17] = [
     ('\u{a0}', "a no-break space", Looks::Space),
     ('\u{2007}', "a figure space", Looks::Space),
@@ -87,12 +87,12 @@ const DASHES: [(char, &str, Looks); 6] = [
     ('\u{2212}', "a minus sign", Looks::Hyphen),
 ];
 
-/// A character that people take for another one.
+/// A character that is easily mistaken for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misleading {
-    /// Its number in the text, from 0.
+    /// Its zero-based position in the text, in characters.
     pub index: usize,
-    /// What it is taken for.
+    /// What it is mistaken for.
     pub looks: Looks,
     character: char,
     name: &'static str,
@@ -127,12 +127,13 @@ impl fmt::Display for Misleading {
     }
 }
 
-/// The first character of this text that people take for another one. Dashes are not among them.
+/// The first character in this text that is easily mistaken for another. Dashes are ignored.
 pub fn misleading(text: &str) -> Option<Misleading> {
     all_misleading(text).next()
 }
 
-/// The first character of a name or number that people take for a plain one, such as a Cyrillic letter. A path can have them.
+/// The first character in a name or number that is easily mistaken for a plain one, such as a Cyrillic letter. Paths may contain such
+/// letters.
 pub fn misleading_in_name(text: &str) -> Option<Misleading> {
     let lookalike = |(index, character)| {
         let name = match character {
@@ -152,7 +153,7 @@ pub fn misleading_in_name(text: &str) -> Option<Misleading> {
     misleading(text).or_else(|| characters.find_map(lookalike))
 }
 
-/// All characters of this text that people take for others. Dashes are not among them.
+/// All characters in this text that are easily mistaken for others. Dashes are ignored.
 pub fn all_misleading(text: &str) -> impl Iterator<Item = Misleading> {
     let mut before = ' ';
     text.chars().enumerate().filter_map(move |(index, character)| {
@@ -165,7 +166,7 @@ pub fn all_misleading(text: &str) -> impl Iterator<Item = Misleading> {
     })
 }
 
-/// The first dash of this text that people take for a hyphen. Behind a space, it is a dash.
+/// The first dash in this text that is easily mistaken for a hyphen. A dash after a space is assumed to be intentional.
 pub fn misleading_dash(text: &str) -> Option<Misleading> {
     let mut before = 'a';
     text.chars().enumerate().find_map(|(index, character)| {
@@ -179,7 +180,7 @@ pub fn is_dash(character: char) -> bool {
     character == '-' || DASHES.iter().any(|(dash, ..)| *dash == character)
 }
 
-/// Whether the text has characters of other scripts, accents or symbols, so that it is written for people.
+/// Whether the text contains other scripts, accents or symbols, which suggests that it is meant for human readers.
 pub fn has_other_scripts(text: &str) -> bool {
     let is_other = |c: char| !c.is_ascii() && !is_dash(c) && MISLEADING.iter().all(|(known, ..)| *known != c);
     text.chars().any(is_other)
@@ -211,13 +212,13 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, (usize, usize)> {
     })
 }
 
-/// Line and column, from 1, of what follows this text.
+/// The one-based line and column of the position just after this text.
 pub fn end_of(text: &str) -> (usize, usize) {
     let last = text.rsplit('\n').next().unwrap_or_default();
     (text.matches('\n').count() + 1, last.chars().count() + 1)
 }
 
-/// The value in a text, without the white space, invisible characters and quotes around it.
+/// Strips the white space, invisible characters and quotes around a value.
 pub fn value(text: &str) -> &str {
     let is_quote = |c: char| QUOTES.iter().any(|(open, close)| [*open, *close].contains(&c));
     let is_around = |c: char| c.is_whitespace() || (!is_quote(c) && MISLEADING.iter().any(|(known, ..)| *known == c));
@@ -226,14 +227,14 @@ pub fn value(text: &str) -> &str {
     QUOTES.iter().find_map(within).unwrap_or(text).trim_matches(is_around)
 }
 
-/// A wrong value for a message: in quotes, with escapes, cut, and without secret keys.
+/// Formats an invalid value for a message: quoted, escaped, truncated, and with secret keys redacted.
 pub fn quoted(text: &str) -> String {
     format!("{:?}", shortened(text))
 }
 
-/// The start of a wrong value, without secret keys.
+/// Truncates an invalid value, and redacts any secret keys.
 pub fn shortened(text: &str) -> String {
-    // A secret key begins at the latest where the message is cut, so the rest of a long text is not searched.
+    // Only a key that starts before the cut can be shown, so there is no need to search the rest of a long text.
     let searched: String = text.chars().take(4 * QUOTED_CHARS_MAX).collect();
     let text = without_secrets(&searched);
     let mut start: String = text.chars().take(QUOTED_CHARS_MAX).collect();
@@ -243,7 +244,7 @@ pub fn shortened(text: &str) -> String {
     start
 }
 
-/// A message without the secret keys in it, complete or not. Of each, only the prefix remains.
+/// Redacts complete and partial secret keys in a message, leaving only their prefixes.
 pub fn without_secrets(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     let mut is_within = false;
@@ -254,7 +255,7 @@ pub fn without_secrets(text: &str) -> String {
             .checked_sub(SECRET_PREFIX.len())
             .and_then(|at| safe.get(at..));
         let is_behind_prefix = start.is_some_and(|start| start.eq_ignore_ascii_case(SECRET_PREFIX));
-        // People also copy the characters behind the last hyphen alone: a double click selects them.
+        // People also copy just the characters after the last hyphen, which is what a double click selects.
         let is_secret = is_within || is_key_data(word) || (is_behind_prefix && word.len() > 1);
         if !is_secret {
             safe.push_str(part);
@@ -272,16 +273,16 @@ pub fn without_secrets(text: &str) -> String {
     safe
 }
 
-/// Whether a word looks like a part of a secret key without its prefix. A public key has its prefix in the same word.
+/// Whether a word looks like a fragment of a secret key without its prefix. A public key's prefix is part of the same word.
 fn is_key_data(word: &str) -> bool {
     let data = word.strip_prefix('1').unwrap_or(word).to_ascii_lowercase();
     let distinct = KEY_ALPHABET.chars().filter(|c| data.contains(*c)).count();
     (KEY_PART_CHARS_MIN..=KEY_CHARS).contains(&data.len())
         && data.chars().all(|c| KEY_ALPHABET.contains(c))
-        // These are not random: long words, numbers and lines of one character.
+        // Rule out text that is not random: long words, numbers and runs of one character.
         && data.contains(|c: char| c.is_ascii_digit())
         && distinct > KEY_PART_CHARS_MIN / 3
-        // Ids of traces and commits are hexadecimal. Of the shortest parts of keys, one in ten million is.
+        // Trace and commit ids are hexadecimal, which is true of only one in ten million of the shortest key fragments.
         && !data.chars().all(|c| c.is_ascii_hexdigit())
 }
 

@@ -16,14 +16,14 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Moment, Status};
 
-/// The answer to broadcasts that an exiting worker has not started.
+/// The answer to broadcasts that the worker will not start because it is exiting.
 const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
 
-/// The answer of a private pool to other hosts. Only brokers of release 0.2.0 forward their broadcasts to it.
-/// Needed by: workers below a broker of 0.2.0.
+/// How a private pool answers other hosts. Only brokers of release 0.2.0 forward their broadcasts to it. Needed by: workers below a broker
+/// of 0.2.0.
 const PRIVATE: &str = "this pool serves only its own host";
 
-/// The note of a broadcast that was too late to start.
+/// The note for a broadcast that timed out before it could start.
 pub(super) const EXPIRED: &str = "the timeout passed before the command could start";
 
 /// An action for the control thread.
@@ -31,9 +31,9 @@ pub(super) const EXPIRED: &str = "the timeout passed before the command could st
 pub enum Action {
     /// Send this to the broker.
     Send(Answer),
-    /// Run this broadcast. No other runs.
+    /// Run this broadcast. No other broadcast is running.
     Run(Ask),
-    /// End the command of this broadcast, as at its deadline.
+    /// Stop this broadcast's command, as if its deadline had passed.
     Stop(BroadcastId),
 }
 
@@ -43,9 +43,9 @@ pub enum Action {
 pub struct Broadcasts {
     me: Member,
     interval: Duration,
-    /// Answers are ready in the same turn, so no earlier message is needed.
+    /// Set if answers are ready in the same turn, so that no progress report is needed first.
     is_prompt: bool,
-    /// In the order of their arrival, in which they also run.
+    /// In order of arrival, which is also the order in which they run.
     entries: VecDeque<Entry>,
     is_leaving: bool,
     is_private: bool,
@@ -54,7 +54,7 @@ pub struct Broadcasts {
 }
 
 impl Broadcasts {
-    /// The broadcasts of this worker. Unless it `is_prompt`, it reports each interval that it is still at work.
+    /// Creates the state machine for this worker. Unless `is_prompt` is set, it reports unfinished broadcasts every interval.
     pub const fn new(me: Member, interval: Duration, is_prompt: bool) -> Self {
         Self {
             me,
@@ -89,23 +89,23 @@ impl Broadcasts {
         self
     }
 
-    /// How many bytes to read from the running command now (rule B9); `None`: its output is limited like a reply.
+    /// How many bytes to read from the running command now (rule B9), or `None` if its output is limited like a reply.
     pub fn output_room(&self, now: Moment) -> Option<usize> {
         let mut entries = self.entries.iter().rev();
         let running = entries.find(|entry| matches!(entry.state, State::Running))?;
         running.stream.as_ref()?.room(now)
     }
 
-    /// Whether no broadcast runs, waits, or has output left to stream.
+    /// True if no broadcast is running, waiting or still streaming output.
     pub fn is_idle(&self) -> bool {
         self.entries.iter().all(|entry| entry.has_run() && entry.is_delivered())
     }
 
-    /// Handles ASK: a new broadcast, a repeated one, its cancellation, or the confirmation of its answer. If the answer is not ready, the
-    /// next tick reports that the broadcast is at work.
+    /// Handles ASK, which may start, repeat or cancel a broadcast, or confirm its answer. If the answer is not ready, the next tick reports
+    /// that the broadcast is in progress.
     pub fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         if !ask.members.contains(&self.me) {
-            // The message is for an earlier or later worker of the same number.
+            // The message is for an earlier or later worker with the same number.
             return;
         }
         let is_local = Peer::from_path(&ask.path).is_some_and(|issuer| issuer.side() == Side::Local);
@@ -158,7 +158,7 @@ impl Broadcasts {
             self.entries.push_back(new);
         }
         let Some(entry) = self.find(id) else { return };
-        // A worker that was delayed reads the request and its cancellation in one turn.
+        // A delayed worker may read the request and its cancellation in the same turn.
         let starts = out.extract_if(.., |action| matches!(action, Action::Run(ask) if ask.id == id));
         entry.has_started &= starts.count() == 0;
         if !entry.has_started && !entry.has_run() {
@@ -195,7 +195,7 @@ impl Broadcasts {
         self.run_next(now, out);
     }
 
-    /// The command of a streamed broadcast has written this.
+    /// Handles output from the command of a streamed broadcast.
     pub fn on_output(&mut self, id: BroadcastId, channel: Channel, bytes: &[u8], out: &mut Vec<Action>) {
         if let Some(entry) = self.find(id)
             && let Some(stream) = &mut entry.stream
@@ -207,7 +207,7 @@ impl Broadcasts {
     }
 
     fn find(&mut self, id: BroadcastId) -> Option<&mut Entry> {
-        // Most questions are about the newest ones.
+        // Most lookups are for the newest entries.
         self.entries.iter_mut().rev().find(|entry| entry.answer.id == id)
     }
 
@@ -235,7 +235,7 @@ impl Broadcasts {
         }
     }
 
-    /// The worker exits: the running broadcast may finish, and the waiting ones are refused.
+    /// Prepares for the worker's exit: the running broadcast may finish, but waiting ones are refused.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.is_leaving = true;
         for entry in &mut self.entries {
@@ -245,7 +245,7 @@ impl Broadcasts {
         }
     }
 
-    /// The running broadcast has ended with this answer. The way back to the issuer is added here.
+    /// Finishes the running broadcast with this answer, and adds the return path to the issuer.
     pub fn on_done(&mut self, now: Moment, answer: Answer, out: &mut Vec<Action>) {
         if let Some(entry) = self.find(answer.id) {
             entry.end(now, answer, out);
@@ -253,7 +253,7 @@ impl Broadcasts {
         self.run_next(now, out);
     }
 
-    /// Does what is due at this time. `state`: the running broadcast, and what its handler does.
+    /// Handles the timers that are due. `state` identifies the running broadcast and what its handler is doing.
     pub fn on_tick(&mut self, now: Moment, state: Option<(BroadcastId, WorkState)>, out: &mut Vec<Action>) {
         // Broadcasts wait only while another one runs.
         if state.is_some() {
@@ -298,7 +298,7 @@ impl Broadcasts {
     }
 }
 
-/// The answer to a request that may no longer start (rule B6).
+/// Returns the answer to send if it is too late to start the request (rule B6).
 pub fn expired(now: Moment, ask: &Ask) -> Option<Answer> {
     let is_late = ask.start_before.is_some_and(|end| now.as_micros() >= end) && !is_off(Rule::B6);
     is_late.then(|| Answer {

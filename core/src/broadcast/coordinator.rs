@@ -1,9 +1,8 @@
-//! The coordinator of a broadcast: asks the workers, follows their answers, and decides when the broadcast is over.
-//! Pure.
+//! The coordinator of a broadcast: asks the workers, tracks their answers, and decides when the broadcast is over. Pure.
 //!
-//! It fixes the list of workers of all hosts before it asks the first one (rule B1). If a broker dies, it asks the same
-//! workers through the next broker, and none of them runs the request twice (rule B2). If a host cannot list its
-//! workers, the host itself is on the list. The counts add up at every moment (rule B4).
+//! It fixes the list of workers on all hosts before it asks the first one (rule B1). If a broker dies, it asks the same workers through the
+//! next broker, and none of them runs the request twice (rule B2). If a host cannot list its workers, the host itself goes on the list. The
+//! counts always add up (rule B4).
 
 mod cancel;
 mod roster;
@@ -41,15 +40,15 @@ pub struct Config {
     pub body: Bytes,
     /// How long a worker or host may be silent.
     pub patience: Duration,
-    /// Period of the heartbeats.
+    /// The heartbeat interval.
     pub interval: Duration,
-    /// Time limit of the whole broadcast.
+    /// Time limit for the whole broadcast.
     pub timeout: Option<Duration>,
-    /// How many workers to ask at a time; `None`: all.
+    /// How many workers to ask at a time. `None` asks them all together.
     pub batch: Option<Batch>,
-    /// After this many workers without success, ask no further ones.
+    /// Skip the remaining workers once this many have been unsuccessful.
     pub stop_after: Option<u32>,
-    /// Ask nobody if fewer workers match.
+    /// The minimum number of matching workers. If fewer match, none is asked.
     pub expect: Option<u32>,
     /// What to ask of the workers.
     pub mode: Mode,
@@ -61,7 +60,7 @@ pub enum Phase {
     /// Not all hosts have listed their workers yet.
     #[default]
     Rolling,
-    /// The list of workers is fixed, and the workers are asked.
+    /// The list of workers is fixed, and they are being asked.
     Asking,
     /// All results are known, or the broadcast was ended early.
     Closed,
@@ -73,9 +72,9 @@ pub enum Phase {
 pub enum Action {
     /// Send this to the broker of this host.
     Send(usize, Message),
-    /// The result of this worker is known. The number is its index in [`Coordinator::members`].
+    /// The worker at this index in [`Coordinator::members`] now has a result.
     Settled(usize),
-    /// This worker has written these lines. Only its last line can lack the newline.
+    /// Output from this worker. Only its very last line can lack a newline.
     Lines(usize, Channel, Vec<u8>),
 }
 
@@ -91,7 +90,7 @@ pub struct Coordinator {
     /// When to ask about outstanding workers next.
     check_at: Moment,
     tick_at: Moment,
-    /// When this process last continued after it was stopped.
+    /// When this process last resumed after being stopped.
     woke_at: Moment,
     hosts: Vec<Host>,
     /// Whether any broker has answered.
@@ -100,7 +99,7 @@ pub struct Coordinator {
     members: Vec<Member>,
     /// Index of each worker in `members`, by host and worker.
     places: BTreeMap<(usize, ids::Member), usize>,
-    /// Workers whose answers are not confirmed yet, by host.
+    /// Workers whose answers still need to be confirmed, by host.
     unconfirmed: BTreeMap<usize, Vec<ids::Member>>,
     /// Workers that joined too late to be asked.
     late: BTreeSet<(usize, ids::Member)>,
@@ -109,23 +108,23 @@ pub struct Coordinator {
     books: Books,
     /// Index of the next worker to ask.
     next: usize,
-    /// How many workers were asked and have no result yet.
+    /// How many workers have been asked but have no result yet.
     under_way: usize,
     /// Index of the worker with which the next check starts.
     check_from: usize,
     timed_out: bool,
-    /// How many workers did not fit into the lists of their hosts.
+    /// How many workers did not fit in their hosts' lists.
     unlisted: usize,
     is_pool_private: bool,
-    /// How many workers match, if they are fewer than expected.
+    /// The number of matching workers, if it is lower than expected.
     too_few: Option<usize>,
     is_cancelling: bool,
-    /// While the reader of the output is behind: the workers whose next pull is held back.
+    /// Set while the output's reader is behind. Lists the workers whose next pull is held back.
     paused: Option<BTreeSet<usize>>,
 }
 
 impl Coordinator {
-    /// A broadcast that starts now.
+    /// Starts a broadcast.
     pub fn new(now: Moment, config: Config) -> Self {
         Self {
             hosts: vec![Host::new(now); config.hosts.len()],
@@ -159,17 +158,17 @@ impl Coordinator {
         self.books
     }
 
-    /// Whether the time limit has ended the broadcast.
+    /// Whether the broadcast ended because it timed out.
     pub const fn timed_out(&self) -> bool {
         self.timed_out
     }
 
-    /// How many workers match, if nobody was asked because more were expected.
+    /// The number of matching workers, if none was asked because there were too few.
     pub const fn too_few(&self) -> Option<usize> {
         self.too_few
     }
 
-    /// The time until the limit, if there is one.
+    /// The time left before the timeout, if there is one.
     fn time_left(&self, now: Moment) -> Option<Duration> {
         Some(self.config.timeout?.saturating_sub(now.since(self.began_at)))
     }
@@ -180,7 +179,7 @@ impl Coordinator {
         late.map(|(host, member)| (self.config.hosts[*host].as_str(), *member))
     }
 
-    /// How many workers were not asked because they did not fit into the lists of their hosts.
+    /// How many workers were not asked because they did not fit in their hosts' lists.
     pub const fn unlisted(&self) -> usize {
         self.unlisted
     }
@@ -240,14 +239,14 @@ impl Coordinator {
             return;
         };
         if !answer.is_about_cancel {
-            // Confirm also a repeated answer, so that the worker stops repeating it.
+            // Confirm repeated answers too, so that the worker stops resending them.
             self.unconfirmed.entry(host).or_default().push(answer.member);
         }
         if let Some(place) = place {
             // The exit code must not depend on whether the worker or the issuer notices the timeout first.
             self.timed_out |= answer.note == EXPIRED && self.time_left(now) == Some(Duration::ZERO);
             if status == Status::Cancelled && answer.failed_servers.as_ref().is_none_or(Vec::is_empty) {
-                // The cancellation may not have reached the next batch yet, and workers of 0.8.0 never get it.
+                // The cancellation may not have reached the next batch yet, and 0.8.0 workers never receive it.
                 self.skip_unasked(now, out);
             }
             self.members[place].behind.take_if(|_| answer.note != EXPIRED);
@@ -278,7 +277,7 @@ impl Coordinator {
         (verdict.is_none() || again).then_some(place)
     }
 
-    /// The result of a worker that has not answered, from what its broker knows; `None`: wait longer.
+    /// Derives the result of a worker that has not answered from its broker's report. Returns `None` to keep waiting.
     fn judge(&mut self, now: Moment, place: usize, known: &Condition) -> Option<BroadcastVerdict> {
         let [silent, stopped] = [known.silent_ms, known.loop_stopped_ms].map(|ms| Duration::from_millis(ms.into()));
         let ran = match known.ran {
@@ -296,7 +295,7 @@ impl Coordinator {
             )),
             None => {
                 let member = &mut self.members[place];
-                // The message may be old, if the broker's connection or this process was interrupted.
+                // The message may be stale if the broker's connection or this process was interrupted.
                 let is_old = now.since(self.hosts[member.host_index].resumed_at) < CHECK_EVERY;
                 if is_old || now.since(self.woke_at) < CHECK_EVERY {
                     return None;
@@ -322,8 +321,8 @@ impl Coordinator {
         }
     }
 
-    /// Rule A3: if this process was stopped, all clocks restart. For the next [`CHECK_EVERY`], messages may still be
-    /// from the time of the pause, so they decide nothing.
+    /// Restarts all clocks if this process was stopped (rule A3). For the next [`CHECK_EVERY`], messages may still date from the pause, so
+    /// no decision is based on them.
     fn check_own_pause(&mut self, now: Moment) {
         if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_off(Rule::A3) {
             self.woke_at = now;
@@ -333,7 +332,7 @@ impl Coordinator {
         self.tick_at = now;
     }
 
-    /// Confirms all new answers, so that the workers can forget them. One message serves many workers.
+    /// Confirms all new answers, so that the workers can discard them. One message covers many workers.
     pub fn confirm_answers(&mut self, out: &mut Vec<Action>) {
         let id = self.config.id;
         for (host, mut all) in std::mem::take(&mut self.unconfirmed) {
@@ -350,7 +349,7 @@ impl Coordinator {
         }
     }
 
-    /// Time has passed.
+    /// Handles the timers that are due.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.check_own_pause(now);
         match self.phase {
@@ -364,7 +363,7 @@ impl Coordinator {
                     self.roll_at = now + CHECK_EVERY;
                     self.roll(out);
                 }
-                // Without any host, the list is complete at once.
+                // With no hosts, the list is complete immediately.
                 self.pin_if_complete(now, out);
                 self.give_up_silent_hosts(now, out);
             }

@@ -11,7 +11,7 @@ use crate::protocol::message::{FailedServer, ListedWorker, WorkState};
 use crate::protocol::{Moment, Status, ids};
 use crate::text::human::span;
 
-/// A worker that never confirms the request is refused after this many checks at least, however short the patience is.
+/// The minimum number of checks before a worker that never confirms the request counts as refused, however short the patience is.
 const MISSED_CONFIRMATIONS_MIN: u32 = 4;
 
 /// The result of a worker.
@@ -27,7 +27,7 @@ pub enum BroadcastVerdict {
     Held(String),
     /// Its process died.
     Dead(String),
-    /// It exited in order.
+    /// It exited cleanly.
     Left(String),
     /// Its host cannot be reached, for this reason.
     Unreachable(String),
@@ -35,7 +35,7 @@ pub enum BroadcastVerdict {
     Skipped,
 }
 
-/// A worker on the list; or a whole host, if its workers are unknown.
+/// A worker on the list, or a whole host if its workers are unknown.
 #[derive(Clone, Debug, Default)]
 pub struct Member {
     /// The worker's host.
@@ -46,37 +46,37 @@ pub struct Member {
     pub id: ids::Member,
     /// The worker's pool.
     pub pool: String,
-    /// When it was asked first; `None`: not yet.
+    /// When it was first asked, if it has been.
     pub first_asked_at: Option<Moment>,
-    /// When its result was known.
+    /// When its result became known.
     pub settled_at: Option<Moment>,
-    /// Its result; `None`: outstanding.
+    /// Its result, or `None` while it is outstanding.
     pub verdict: Option<BroadcastVerdict>,
     /// Its reply.
     pub reply: Bytes,
-    /// What it reports although it has succeeded, such as the stderr of its command; empty: nothing.
+    /// Any warning that came with a successful answer, such as the command's stderr. May be empty.
     pub warning: String,
     /// Whether its command printed nothing, perhaps because the request lacked a final newline.
     pub may_have_missed_request: bool,
-    /// Its server processes that have not succeeded; `None`: it has not listed them.
+    /// Its unsuccessful server processes, or `None` if it did not list them.
     pub failed_servers: Option<Vec<FailedServer>>,
-    /// How many of its servers slept; `None`: they never do.
+    /// How many of its servers were asleep, or `None` if they never sleep.
     pub asleep: Option<u32>,
-    /// The broadcast behind which it waited at its last report.
+    /// The broadcast that it was queued behind at its last report.
     pub behind: Option<ids::BroadcastId>,
     /// Whether it and its broker are new enough to cancel.
     pub(super) can_cancel: bool,
-    /// Its output, once it has shown that it has the request and can stream.
+    /// Its output stream. Set once the worker has shown that it received the request and can stream.
     pub(super) stream: Option<Box<Receiver>>,
-    /// Whether its command has ended, and its answer waits behind streamed output.
+    /// Set if its command has finished, but the answer is queued behind streamed output.
     pub has_unread_output: bool,
-    /// When it was asked last.
+    /// When it was last asked.
     pub last_asked_at: Moment,
-    /// When its last message arrived; `None`: it has not confirmed the request yet.
+    /// When its last message arrived. `None` until it confirms the request.
     last_message_at: Option<Moment>,
-    /// Since when it reports that its handler makes no progress.
+    /// When it started reporting that its handler is making no progress.
     stopped_since: Option<Moment>,
-    /// How many checks in a row have found it alive although it had not confirmed the request.
+    /// The number of consecutive checks that found it alive but without a confirmation of the request.
     missed_confirmations: u32,
 }
 
@@ -93,20 +93,20 @@ impl Member {
         }
     }
 
-    /// The worker has confirmed the request, or reports that it still works.
+    /// Records that the worker confirmed the request or is still working on it.
     pub fn on_running(&mut self, now: Moment, state: WorkState) {
         self.last_message_at = Some(now);
         let stopped = matches!(state, WorkState::Stopped | WorkState::Stalled);
         self.stopped_since = stopped.then(|| self.stopped_since.unwrap_or(now));
     }
 
-    /// The worker is asked again through another broker. It may not have got the first request, so this restarts the
-    /// count of missed confirmations. The state of its handler stays, because the worker itself reports it.
+    /// Records that the worker is being asked again through another broker. It may have missed the first request, so this resets the count
+    /// of missed confirmations. The handler's state is kept, because the worker reports that itself.
     pub const fn on_asked_again(&mut self, now: Moment) {
         (self.last_asked_at, self.missed_confirmations) = (now, 0);
     }
 
-    /// The issuer was stopped itself, so it knows nothing about the time in between (rule A3).
+    /// Restarts the clocks after the issuer was stopped, because it knows nothing about that period (rule A3).
     pub const fn restart_clocks(&mut self) {
         (self.stopped_since, self.missed_confirmations) = (None, 0);
     }
@@ -116,8 +116,8 @@ impl Member {
         self.last_message_at.is_some_and(|at| now.since(at) < 2 * interval)
     }
 
-    /// Decides whether a living worker hangs (rule A2) or does not support broadcasts. `silent`: time since its last
-    /// heartbeat. `stopped`: how long its loop has stopped; zero: unknown.
+    /// Decides whether a live worker is hung (rule A2) or does not support broadcasts. `silent` is the time since its last heartbeat, and
+    /// `stopped` is how long its loop has been stalled, or zero if unknown.
     pub fn judge(
         &mut self,
         now: Moment,
@@ -147,7 +147,7 @@ impl Member {
             let evidence = "its handler was stopped, or no longer reports progress";
             return Some(BroadcastVerdict::Hung(evidence.to_owned()));
         }
-        // The worker is alive, but has not confirmed any of the requests. Perhaps its version does not know broadcasts.
+        // The worker is alive, but has not confirmed any of the requests. Its version may not support broadcasts.
         let is_alive = silent.max(stopped) < 2 * interval;
         self.missed_confirmations = if is_alive && self.last_message_at.is_none() {
             self.missed_confirmations + 1

@@ -1,5 +1,5 @@
-//! Both ends of a worker's streamed output (rules B8 and B9). The worker stores the output, and the issuer pulls one part at a time, so a
-//! slow reader never fills a broker. Pure.
+//! Both ends of a worker's streamed output (rules B8 and B9). The worker buffers the output and the issuer pulls one part at a time, so a
+//! slow reader never makes output pile up in a broker. Pure.
 
 mod buffer;
 mod receiver;
@@ -9,14 +9,14 @@ pub(super) use receiver::{Lines, Receiver};
 pub use sender::Limits;
 pub(super) use sender::Sender;
 
-/// Bytes of one channel that all workers together may have in flight. Brokers forward this much within milliseconds.
+/// The bytes per channel that may be in flight across all workers. Brokers forward this much within milliseconds.
 const WINDOW_BYTES: usize = 512 * 1024;
 
 /// Limits of one worker's share. Smaller parts would be mostly header, and larger ones would hold up other messages.
 const SHARE_BYTES_MIN: usize = 512;
 const SHARE_BYTES_MAX: usize = 64 * 1024;
 
-/// The room of a pull while this many workers run.
+/// The bytes per channel that a pull may request while this many workers are running.
 pub(super) fn share(workers: usize) -> u32 {
     (WINDOW_BYTES / workers.max(1)).clamp(SHARE_BYTES_MIN, SHARE_BYTES_MAX) as u32
 }

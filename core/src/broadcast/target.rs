@@ -8,12 +8,11 @@ use crate::protocol::WorkerId;
 /// Selects workers. A worker must meet all conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Targets {
-    /// The pool; `None`: every pool.
+    /// The pool, or `None` for every pool.
     pub pool: Option<String>,
-    /// Patterns for the name, such as `alpha/w1`. One must match; empty: all names do.
+    /// Patterns for the name, such as `alpha/w1`. At least one must match, unless the list is empty.
     pub globs: Vec<Glob>,
-    /// The pools and hosts with the requested tag. The worker's pool or host must be one of them; `None`: no tag was
-    /// requested.
+    /// The pools and hosts with the requested tag, if a tag was given. The worker's pool or host must be among them.
     pub tagged: Option<Tagged>,
     /// Patterns for workers to leave out (`--except`).
     pub except: Vec<Glob>,
@@ -61,8 +60,8 @@ impl Targets {
     }
 }
 
-/// A pattern for names of workers, such as `alpha/w1`. `*` stands for any text, `?` for one character, and `[1-8,12]`
-/// for a number, as `--fold` prints it, with any number of leading zeros. A pattern without a slash matches all workers of a host.
+/// A pattern for worker names, such as `alpha/w1`. `*` matches any text, `?` one character, and `[1-8,12]` a number, as `--fold` prints it,
+/// with any number of leading zeros. A pattern without a slash matches all workers of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Glob {
     text: String,
@@ -106,7 +105,7 @@ impl Range {
         (!numbers.is_empty()).then_some(Self { numbers, width })
     }
 
-    /// A number with the padding of this range.
+    /// Formats a number with this range's padding.
     fn spell(&self, number: u64) -> String {
         let digits = number.to_string();
         "0".repeat(self.width.saturating_sub(digits.len())) + &digits
@@ -120,7 +119,7 @@ impl Range {
 }
 
 impl Glob {
-    /// Reads a list of patterns, such as `alpha/w[1-8],beta/*`.
+    /// Parses a list of patterns, such as `alpha/w[1-8],beta/*`.
     ///
     /// # Errors
     /// A text that names the invalid pattern.
@@ -146,7 +145,7 @@ impl Glob {
         glob().ok_or_else(|| format!("invalid pattern {text:?}; write it like alpha/*, */w1 or alpha/w[1-8,12]"))
     }
 
-    /// Whether the pattern matches this name. The time grows with the product of both lengths, not exponentially.
+    /// Whether the pattern matches this name. The running time is proportional to the product of the two lengths, never exponential.
     pub fn matches(&self, name: &str) -> bool {
         let (host, worker) = name.split_once('/').unwrap_or((name, ""));
         self.matches_host(host) && matches(&self.worker, worker, Widths::Any)
@@ -161,13 +160,13 @@ impl Glob {
         matches_with(Widths::Any) && !matches_with(Widths::AsWritten)
     }
 
-    /// The pattern as the user has written it.
+    /// The pattern as the user wrote it.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The pattern once for each number in it: `a[01-02]/*` has the parts `a01/*` and `a02/*`, which together match the same names. If
-    /// there are more than `max`, the only part is the whole pattern.
+    /// Splits the pattern into one pattern per number: `a[01-02]/*` becomes `a01/*` and `a02/*`, which together match the same names.
+    /// Returns the pattern unsplit if there would be more than `max`.
     pub fn split(&self, max: usize) -> Vec<Self> {
         let (Some(hosts), Some(workers)) = (expand(&self.host, max), expand(&self.worker, max)) else {
             return vec![self.clone()];
@@ -208,7 +207,7 @@ impl Glob {
     }
 }
 
-/// Parses the host or the worker of a pattern; `None`: it is invalid.
+/// Parses the host or worker half of a pattern. Returns `None` if it is invalid.
 fn parts(text: &str) -> Option<Vec<Part>> {
     let mut chars = text.chars();
     let mut parts = Vec::new();
@@ -227,7 +226,7 @@ fn parts(text: &str) -> Option<Vec<Part>> {
     Some(parts)
 }
 
-/// A copy of `parts` for each combination of their numbers; `None`: there are more than `max`.
+/// Returns a copy of `parts` for each combination of their numbers, or `None` if there are more than `max`.
 fn expand(parts: &[Part], max: usize) -> Option<Vec<Vec<Part>>> {
     let mut copies = vec![Vec::new()];
     for part in parts {

@@ -1,4 +1,4 @@
-//! Messages of brokers and workers, for the tests of this folder.
+//! Broker and worker messages for the tests in this folder.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub fn running(number: u32, state: WorkState) -> Message {
     })
 }
 
-/// The first answer of a worker: it has got the request.
+/// A worker's first answer, which acknowledges the request.
 pub fn receipt(number: u32) -> Message {
     running(number, WorkState::Idle)
 }

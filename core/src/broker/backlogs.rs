@@ -1,4 +1,4 @@
-//! What listeners report about the pages that wait in them. No lease depends on it.
+//! The listeners' reports about their waiting callers. No lease depends on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Backlogs {
         }
     }
 
-    /// Takes only the numbers of pages from a listener of another machine. Such listeners get half of the places.
+    /// Stores only the queue lengths from a listener on another machine. Such listeners may use half of the entries.
     pub(super) fn set_remote(&mut self, now: Moment, report: BacklogReport) {
         if self.reports.len() < BACKLOGS_MAX / 2 || self.reports.contains_key(&report.listener) {
             let mut numbers = BacklogReport {
@@ -42,7 +42,7 @@ impl Backlogs {
         self.reports.retain(|_, (at, _)| now.since(*at) < silence_max);
     }
 
-    /// Returns a higher number than before if a report has arrived.
+    /// A counter that increases whenever a report arrives.
     pub(super) const fn changes(&self) -> u64 {
         self.changes
     }
@@ -55,7 +55,7 @@ impl Backlogs {
         self.reports.values().flat_map(|(_, report)| &report.usage.queues)
     }
 
-    /// The pages that have waited longest in each listener.
+    /// The callers that have waited longest in each listener.
     pub(super) fn longest(&self, now: Moment) -> impl Iterator<Item = Waiting> {
         self.reports.values().flat_map(move |(at, report)| {
             report.usage.waiting.iter().map(move |caller| Waiting {
@@ -65,7 +65,7 @@ impl Backlogs {
         })
     }
 
-    /// The slots that serve these listeners. If their pages are short, the broker has no lease for them.
+    /// The slots that serve these listeners. If their Hits are short, the broker has no lease for them.
     pub(super) fn busy_slots(&self) -> BTreeSet<SlotId> {
         let busy = self.reports.values().flat_map(|(_, report)| &report.usage.busy);
         busy.copied().collect()

@@ -1,5 +1,5 @@
-//! The broadcasts that run or wait on this host, for `zhit ping`. The broker learns them from the answers that it forwards. Workers
-//! repeat those every interval, so a new broker needs no record.
+//! The broadcasts that are running or waiting on this host, for `zhit ping`. The broker learns about them from the answers that it
+//! forwards. Workers repeat those every interval, so nothing needs to be stored for the next broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(super) struct Broadcasts(BTreeMap<(Member, BroadcastId), Seen>);
 struct Seen {
     received_at: Moment,
     reported_at: Moment,
-    /// `None`: the worker has release 0.8.0 or older.
+    /// `None` if the worker runs release 0.8.0 or older.
     waits: Option<bool>,
 }
 

@@ -11,12 +11,12 @@ use crate::protocol::Moment;
 /// How long the log stays quiet about a cluster after mentioning it.
 const LOG_PAUSE: Duration = Duration::from_secs(600);
 
-/// Most clusters that are logged within that time. Senders can invent names.
+/// The maximum number of clusters logged within that time, since senders can invent names.
 const LOGGED_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clusters {
-    /// The name of this broker's cluster; empty: unknown.
+    /// The name of this broker's cluster, or empty if unknown.
     pub(super) own: String,
     logged_at: BTreeMap<String, Moment>,
 }

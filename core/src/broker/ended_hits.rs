@@ -1,4 +1,4 @@
-//! Hits that get no slot any more. The broker remembers each one while a repeated OPEN may arrive (rule O4).
+//! Hits that may no longer be given a slot. The broker remembers each one for as long as a repeated OPEN may arrive (rule O4).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,15 +7,15 @@ use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
-/// Most Hits of which the broker remembers why their handlers or operators have ended them. Each text can have 4 KiB.
+/// The maximum number of Hits for which the broker remembers why a handler or operator ended them. Each note can take 4 KiB.
 const CAUSES_MAX: usize = 1024;
 
-/// Why a Hit gets no slot any more.
+/// Why a Hit may no longer be given a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The client withdrew this attempt. A later attempt may get a slot.
     Withdrawn(Attempt),
-    /// A slot has served the Hit, and it has ended.
+    /// A slot served the Hit, which has now ended.
     Ended(End),
 }
 
@@ -25,7 +25,7 @@ pub(super) struct End {
     reason: ClosedReason,
     /// The slot's own reason, for the client that had the lease. Later clients only learn that there is no such Hit.
     own_reason: Option<ClosedReason>,
-    /// Number of the last request that started, and of the last request that was answered; `SEQ_UNKNOWN` if unknown.
+    /// The numbers of the last request started and the last request answered, or `SEQ_UNKNOWN`.
     started: u64,
     answered: u64,
     /// The client that sent these requests; 0 if unknown.
@@ -42,7 +42,7 @@ impl End {
         }
     }
 
-    /// The same end for the client with this attach number.
+    /// The same end, attributed to the client with this attach number.
     pub(super) const fn of(self, attach: Attach) -> Self {
         Self { attach, ..self }
     }
@@ -51,13 +51,13 @@ impl End {
         self.started == 0
     }
 
-    /// Whether this OPEN may get a slot, although the Hit has ended: its client knows that nothing of the Hit has run, and
-    /// starts again with a higher attach number (rule O3).
+    /// Whether this OPEN may be given a slot although the Hit has ended. That is the case if its client knows that nothing ran and starts
+    /// over with a higher attach number (rule O3).
     pub(super) fn admits(self, open: &Open) -> bool {
         !open.resume && self.attach > Attach(0) && open.attach > self.attach
     }
 
-    /// It is unknown which requests ran.
+    /// An end for which it is unknown which requests ran.
     pub(super) const fn with_unknown_requests(reason: ClosedReason) -> Self {
         Self {
             reason,
@@ -68,7 +68,7 @@ impl End {
         }
     }
 
-    /// A slot, or the state file of its worker, has reported which requests ran.
+    /// An end for which a slot, or its worker's state file, reported which requests ran.
     pub(super) const fn with_requests(reason: ClosedReason, last: &LastHit) -> Self {
         Self {
             reason,
@@ -79,7 +79,7 @@ impl End {
         }
     }
 
-    /// The slot has ended its lease with this message (rule N3).
+    /// The end that a slot reported when it closed its lease with this message (rule N3).
     pub(super) const fn of_lease(closed: &Closed) -> Self {
         Self {
             reason: ClosedReason::Done,
@@ -90,7 +90,7 @@ impl End {
         }
     }
 
-    /// The same end for a sender of ATTACH, which may only happen to have the attach number of the last client.
+    /// The same end as told to a sender of ATTACH, whose attach number may match the last client's only by coincidence.
     pub(super) const fn for_any_client(self) -> Self {
         Self {
             own_reason: None,
@@ -98,16 +98,15 @@ impl End {
         }
     }
 
-    /// Whether this report says more than an earlier one: it is about a later client of the Hit, or more exact. A late
-    /// report of the first slot must not hide what the next one has run (rule O3).
+    /// Whether this report supersedes an earlier one, because it concerns a later client of the Hit or is more precise. A late report from
+    /// the first slot must not hide what the next slot ran (rule O3).
     fn replaces(self, known: Self) -> bool {
         self.attach > known.attach || (self.attach == known.attach && known.started == SEQ_UNKNOWN)
     }
 
-    /// Returns CLOSED for a client. If the numbers belong to another client, this one gets unknown numbers (rules O3 and
-    /// O8).
+    /// Builds CLOSED for a client. If the request numbers belong to another client, they are reported as unknown (rules O3 and O8).
     pub(super) fn closed(self, hit: HitKey, attach: Attach, note: &str) -> Message {
-        // With `Done`, only a slot adds a note: who has ended the Hit.
+        // With `Done`, only a slot adds a note, which says who ended the Hit.
         self.closed_with(hit, attach, if self.reason == ClosedReason::Done { "" } else { note })
     }
 
@@ -136,7 +135,7 @@ pub(super) struct EndedHits {
     order: VecDeque<(HitKey, Moment, Moment)>,
     /// Some Hits that ended before this time were forgotten too early.
     forgotten_until: Moment,
-    /// The last Hits that their handlers or operators have ended, with the end and the note that their slots have reported.
+    /// The latest Hits that a handler or operator ended, with the end and the note that the slot reported.
     causes: VecDeque<(HitKey, End, String)>,
 }
 
@@ -159,7 +158,7 @@ impl EndedHits {
         }
     }
 
-    /// Remembers the end of a Hit, unless more is known already.
+    /// Records how a Hit ended, unless a better record already exists.
     pub(super) fn insert_end(&mut self, at: Moment, ttl: Duration, key: HitKey, end: End) {
         let is_news = |outcome| matches!(outcome, Outcome::Ended(known) if end.replaces(known));
         if self.get(key).is_none_or(is_news) {
@@ -167,7 +166,8 @@ impl EndedHits {
         }
     }
 
-    /// Remembers the CLOSED of a slot if it says why the handler has ended the Hit, or who has closed it. The client may miss it, or attach later.
+    /// Remembers a slot's CLOSED if it says why the handler ended the Hit or who closed it. The client may miss the message, or attach
+    /// later.
     pub(super) fn insert_cause(&mut self, closed: Closed) {
         let has_cause = matches!(closed.reason, ClosedReason::HandlerEnded | ClosedReason::Done);
         if !has_cause || closed.note.is_empty() || closed.attach == Attach(0) {
@@ -185,7 +185,7 @@ impl EndedHits {
         self.causes.push_back((closed.hit, end, closed.note));
     }
 
-    /// Returns CLOSED for a client of a Hit with this end, with the cause if it is known.
+    /// Builds CLOSED for a client of a Hit that ended this way, including the cause if it is known.
     pub(super) fn closed(&self, end: End, hit: HitKey, attach: Attach) -> Message {
         let mut causes = self.causes.iter();
         let cause = causes.find(|(key, known, _)| (*key, known.attach) == (hit, end.attach));
@@ -193,7 +193,7 @@ impl EndedHits {
         end.closed_with(hit, attach, note)
     }
 
-    /// Stores that Hits which ended before `until` may be unknown.
+    /// Records that Hits that ended before `until` may have been forgotten.
     pub(super) fn forget_until(&mut self, until: Moment) {
         self.forgotten_until = self.forgotten_until.max(until);
     }
@@ -210,14 +210,13 @@ impl EndedHits {
         let Some((key, _, until)) = self.order.pop_front() else {
             return;
         };
-        // If the key was inserted again, a later entry holds it.
+        // If the key was inserted again, it belongs to a later entry.
         if self.outcomes.get(&key).is_some_and(|(_, latest)| *latest == until) {
             self.outcomes.remove(&key);
         }
     }
 
-    /// Forgets Hits whose time is over. The entries are in the order of insertion. So a Hit behind one with a longer
-    /// ttl is forgotten a little later.
+    /// Forgets expired Hits. Entries are in insertion order, so a Hit behind one with a longer ttl is forgotten a little late.
     pub(super) fn expire(&mut self, now: Moment) {
         while self.order.front().is_some_and(|(.., until)| *until <= now) {
             self.forget_oldest();

@@ -23,15 +23,15 @@ pub(super) fn may_send(access: &Access, guest: &Principal, message: &Message) ->
         }
 }
 
-/// Whether the owner of a key may give itself this name. The key of a host is valid for that host only, and a shared key for
-/// all hosts without their own one.
+/// Whether the owner of a key may claim this name. A host's key is valid only for that host, and a shared key for every host without a key
+/// of its own.
 pub(super) fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
     let has_name = |other: &Principal| other.name == name;
     has_name(guest) || (guest.is_shared && !name.is_empty() && !access.values().any(has_name))
 }
 
-/// Writes into ENDHIT and MANAGE which guest has sent them, also if another host must get ENDHIT. Only operators may end the Hits of
-/// others.
+/// Stamps ENDHIT and MANAGE with the guest that sent them, even if the ENDHIT is relayed to another host. Only operators may end other
+/// people's Hits.
 pub(super) fn sign(guest: &Principal, message: &mut Message) {
     match message {
         Message::Manage(manage) if guest.role == AccessRole::Host => {
@@ -56,7 +56,7 @@ pub(super) fn sign(guest: &Principal, message: &mut Message) {
     }
 }
 
-/// The reason to refuse an OPEN of a guest; `None`: the guest may have a slot.
+/// Returns the reason to refuse a guest's OPEN, or `None` if the guest may have a slot.
 pub(super) fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registry) -> Option<RefusalReason> {
     let pool = leasing.pool_of(registry, open.hit).unwrap_or(&open.pool);
     if !guest.may_use(pool) || !guest.may_use(&open.pool) {
@@ -68,7 +68,7 @@ pub(super) fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registr
     (others >= hits_max).then_some(RefusalReason::Limit)
 }
 
-/// Ends all Hits whose owners may no longer use the pool. Call this after a change of the layout.
+/// Ends all Hits whose owners may no longer use the pool. Call this after the layout changes.
 pub(super) fn end_all_forbidden(access: &Access, leasing: &mut Leasing, shared: &mut Shared) {
     let owned: Vec<HitKey> = leasing.owners().map(|(hit, _)| hit).collect();
     for hit in owned {

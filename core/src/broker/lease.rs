@@ -16,18 +16,18 @@ use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};
 
 #[cfg(test)]
 thread_local! {
-    /// How often this thread has read the owner of a lease. A test limits this number.
+    /// How often this thread has read a lease's owner. A test checks that this stays low.
     pub(super) static OWNER_READS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// The last answer of the slot.
+/// The slot's latest answer.
 #[derive(Clone, Debug)]
 enum State {
-    /// None. The broker has forwarded this OPEN.
+    /// The broker forwarded this OPEN, and the slot has not answered yet.
     Asked(Box<PendingOpen>),
     /// The slot serves the Hit.
     Leased,
-    /// The slot has served the Hit, and the broker has asked whether it still does.
+    /// The slot was serving the Hit, and the broker has asked whether it still is.
     Rechecking,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Lease {
     state: State,
     /// The client that uses the Hit, and its attach number.
     client: Option<(Attach, Peer)>,
-    /// A client that has asked to use the Hit, and has no answer yet.
+    /// A client that asked to use the Hit and is waiting for an answer.
     candidate: Option<(Attach, Peer)>,
     /// The holder (`--hold`). Its messages have the attach number 0.
     holder: Option<Peer>,
@@ -48,10 +48,10 @@ pub(super) struct Lease {
     ttl: Duration,
     /// The owner of the key that opened the Hit; empty without a key.
     owner: String,
-    /// Whether the last message to the client was the first OPENED, the OPEN had no request, and only this connection
-    /// shows whether the client lives.
+    /// Set if the last message to the client was the first OPENED, the OPEN carried no request, and only this connection shows whether the
+    /// client is alive.
     is_new: bool,
-    /// The listener to which the slot offers itself after this Hit; 0: none.
+    /// The listener to which the slot will offer itself after this Hit, or 0 for none.
     listener: u64,
     tenure: Tenure,
 }
@@ -63,11 +63,11 @@ struct Tenure {
     attach: Attach,
     /// Whether another client has replaced the one that opened the Hit.
     is_taken_over: bool,
-    /// The client for which the broker has told the slot to end the Hit, because it could not be reached.
+    /// Set to the attach number of an unreachable client once the broker has told the slot to end the Hit.
     abandoned: Option<Attach>,
-    /// The OPEN of a client that gave up this lease and has returned. It waits until the lease has ended.
+    /// The OPEN of a client that gave up this lease and came back. It waits until the lease ends.
     successor: Option<Box<PendingOpen>>,
-    /// The end, as the slot has reported it.
+    /// How the lease ended, as reported by the slot.
     end: Option<End>,
 }
 
@@ -93,7 +93,7 @@ impl Lease {
         }
     }
 
-    /// A lease that a slot has reported. `old`: an unanswered lease of the same Hit to another slot.
+    /// A lease that a slot reported. `old` is an unanswered lease of the same Hit to another slot.
     pub(super) fn reported(now: Moment, slot: SlotKey, ttl: Duration, last: &LastHit, old: Option<Self>) -> Self {
         Self {
             slot,
@@ -118,8 +118,8 @@ impl Lease {
         self.slot
     }
 
-    /// Whether the slot may have started a request. Without an answer of the slot, only the state file of its worker shows
-    /// whether the slot got the OPEN.
+    /// Whether the slot may have started a request. Until the slot answers, only its worker's state file shows whether it received the
+    /// OPEN.
     pub(super) fn may_run(&self) -> bool {
         match &self.state {
             State::Asked(pending) => pending.may_run,
@@ -139,7 +139,7 @@ impl Lease {
         }
     }
 
-    /// The OPEN that the slot has not accepted, or its successor; `None`: the slot has served the Hit.
+    /// Returns the OPEN that the slot has not accepted, or its successor. Returns `None` if the slot served the Hit.
     pub(super) fn into_unanswered(self) -> Option<PendingOpen> {
         match self.state {
             State::Asked(pending) => Some(*self.tenure.successor.unwrap_or(pending)),
@@ -147,7 +147,7 @@ impl Lease {
         }
     }
 
-    /// Whether this OPEN comes from a client, or an attach number, that a later one has replaced.
+    /// Whether this OPEN comes from a client or attach number that has since been replaced.
     pub(super) fn supersedes(&self, open: &Open) -> bool {
         open.attach < self.attach() || (self.tenure.is_taken_over && !open.resume)
     }
@@ -186,7 +186,7 @@ impl Lease {
         (self.is_earlier(attach) && !self.was_served()) || self.tenure.abandoned == Some(attach)
     }
 
-    /// Keeps what the slot's CLOSED says about the requests (rule N3).
+    /// Records what the slot's CLOSED says about the requests (rule N3).
     pub(super) fn on_closed(&mut self, closed: &Closed) {
         if closed.attach != Attach(0) && !self.is_earlier(closed.attach) && !is_off(Rule::N3) {
             self.tenure.end = Some(End::of_lease(closed));
@@ -202,7 +202,7 @@ impl Lease {
         matches!(self.state, State::Leased)
     }
 
-    /// Whether the slot may have served the Hit. Then the Hit gets no other slot, and never starts anew.
+    /// Whether the slot may have served the Hit. If so, the Hit is never moved to another slot or restarted.
     pub(super) const fn was_served(&self) -> bool {
         !matches!(self.state, State::Asked(_))
     }
@@ -244,10 +244,10 @@ impl Lease {
         }
     }
 
-    /// Stores that a client wants to withdraw its OPEN. This is too late, unless the slot declines it.
+    /// Records that a client wants to withdraw its OPEN. The withdrawal only takes effect if the slot declines the OPEN.
     pub(super) fn withdraw(&mut self, client: Peer, attempt: Attempt) {
         if attempt < self.attempt {
-            // This message is late, and its connection may have ended.
+            // This message is stale, and its connection may have closed.
             return;
         }
         if let State::Asked(pending) = &mut self.state {
@@ -260,14 +260,14 @@ impl Lease {
         }
     }
 
-    /// Whether to ask the slot again. An unanswered OPEN is repeated after `span`. A slot that serves the Hit is asked
-    /// once a ttl, because CLOSED may have been lost.
+    /// Whether to ask the slot again. An unanswered OPEN is repeated after `span`. A slot that is serving the Hit is asked once per ttl,
+    /// because CLOSED may have been lost.
     pub(super) fn needs_recheck(&self, now: Moment, span: Duration) -> bool {
         now.since(self.open_sent_at) >= if self.is_answered() { self.ttl } else { span }
     }
 
-    /// Returns the OPEN to send now: the same one again if it is unanswered, and otherwise the question whether the
-    /// slot still serves the Hit.
+    /// Returns the OPEN to send now: a repeat if the original is unanswered, or else one that asks whether the slot is still serving the
+    /// Hit.
     pub(super) fn recheck(&mut self, now: Moment) -> Open {
         self.open_sent_at = now;
         if let State::Asked(pending) = &mut self.state {
@@ -275,7 +275,7 @@ impl Lease {
             return pending.open.clone();
         }
         self.state = State::Rechecking;
-        // Without an attach number, the slot does not take this for a sign of life of the client.
+        // Omit the attach number, so that the slot does not treat this as a sign of life from the client.
         Open {
             attempt: self.attempt,
             resume: true,
@@ -284,11 +284,11 @@ impl Lease {
         }
     }
 
-    /// Handles a client's message for the slot. Returns whether to forward it. KEEPALIVE of an earlier client is not
-    /// forwarded; the slot drops other messages of earlier clients (rule O8).
+    /// Handles a client's message for the slot, and returns whether to forward it. KEEPALIVE from an earlier client is not forwarded; the
+    /// slot itself drops such a client's other messages (rule O8).
     pub(super) fn route_to_slot(&mut self, from: Peer, head: Head) -> bool {
         if head.command == Command::Close {
-            // The slot may never have got the page's connection, and then makes no offer.
+            // The slot may never have received the caller's connection, in which case it makes no offer.
             self.listener = 0;
         }
         match self.client {
@@ -315,7 +315,7 @@ impl Lease {
             Command::Occupied => candidate,
             Command::Opened => {
                 if let State::Asked(pending) = &self.state {
-                    // A listener may have passed the connection to the slot already. Then the slot watches both.
+                    // A listener may already have passed the connection to the slot, which then watches both.
                     let is_watched = pending.open.tell && pending.open.process.is_some();
                     self.is_new = !pending.may_run && !is_watched;
                 }
@@ -332,8 +332,8 @@ impl Lease {
         to.map(|(_, peer)| peer)
     }
 
-    /// The first OPENED has not reached this connection, because the connection has ended. If the Hit has no other client,
-    /// gives up the lease, and returns the attach number with which the caller must end the Hit.
+    /// Handles a first OPENED that could not be delivered because this connection has closed. If the Hit has no other client, gives up the
+    /// lease and returns the attach number that must be used to end the Hit.
     pub(super) fn abandon_if_unused(&mut self, client: Peer) -> Option<Attach> {
         let (attach, _) = self.client.filter(|(_, known)| *known == client && self.is_new)?;
         self.is_new = false;
@@ -341,17 +341,17 @@ impl Lease {
         Some(attach)
     }
 
-    /// All clients that must learn when the Hit ends.
+    /// All clients that must be notified when the Hit ends.
     pub(super) fn clients(&self) -> impl Iterator<Item = (Attach, Peer)> + use<> {
         let holder = self.holder.map(|holder| (Attach(0), holder));
         [self.client, self.candidate, holder].into_iter().flatten()
     }
 }
 
-/// All leases. Indexes find the leases of a slot and the number of leases of a guest, without reading all leases.
+/// All leases, indexed so that finding a slot's leases or counting a guest's needs no full scan.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leases {
-    /// Sorted, so that the broker's actions do not depend on chance.
+    /// Sorted, so that the broker's actions are deterministic.
     all: BTreeMap<HitKey, Lease>,
     by_slot: BTreeSet<(SlotKey, HitKey)>,
     owners: Owners,
@@ -380,7 +380,7 @@ impl Leases {
         self.all.get_mut(&hit)
     }
 
-    /// Adds a lease, and removes an earlier one of the same Hit.
+    /// Adds a lease, replacing any earlier lease of the same Hit.
     pub(super) fn insert(&mut self, hit: HitKey, lease: Lease) {
         self.remove(hit);
         self.by_slot.insert((lease.slot, hit));

@@ -42,17 +42,17 @@ pub(super) struct Leasing {
     end_orders: EndOrders,
     recovery: Recovery,
     permits: Permits,
-    /// The ends that the broker has not confirmed yet, by the connection of their slot, with its pool.
+    /// The Hit ends that the broker has not confirmed yet, with their pools, keyed by the slot's connection.
     unconfirmed_ends: BTreeMap<Peer, (String, HitKey)>,
     wants: Wants,
-    /// When the queue of a pool has waited long enough for a wake.
+    /// When each pool's queue will have waited long enough to wake a server.
     wake_at: BTreeMap<String, Moment>,
     /// When to check whether clients in the queue of a pool may take the slots of failing workers (rule Q6).
     hold_check_at: BTreeMap<String, Moment>,
     is_stopping: bool,
 }
 
-/// The ttl of a Hit, at least the silence limit.
+/// A Hit's ttl, which is never shorter than the silence limit.
 fn ttl_of(shared: &Shared, open: &Open) -> Duration {
     Duration::from_millis(open.ttl_ms.into()).max(shared.config.silence_max())
 }
@@ -66,7 +66,7 @@ impl Leasing {
         }
     }
 
-    /// Whether there may be workers that have neither registered nor a state file.
+    /// Whether there may be unregistered workers that have no state file.
     pub(super) fn may_miss_workers(&self, now: Moment) -> bool {
         self.recovery.may_miss_workers(now)
     }
@@ -75,7 +75,7 @@ impl Leasing {
         self.is_stopping
     }
 
-    /// Whether all slots with a Hit have registered, or had the time to.
+    /// Whether all slots with a Hit have registered, or have had time to.
     pub(super) fn knows_all_hits(&self, now: Moment) -> bool {
         self.recovery.knows_all_hits(now)
     }
@@ -85,12 +85,12 @@ impl Leasing {
         registry.busy_slots().chain(self.recovery.busy_slots())
     }
 
-    /// Number of Hits that have a slot, that wait, and that have ended.
+    /// The numbers of leased, queued and ended Hits.
     pub(super) fn counts(&self) -> (usize, usize, usize) {
         (self.leases.len(), self.queue.len(), self.ended_hits.len())
     }
 
-    /// Which pool has waiting clients, but no worker; `None`: each has one, or may have one.
+    /// Describes a pool that has waiting clients but no worker. Returns `None` if every such pool has a worker, or may have one.
     pub(super) fn trouble(&self, shared: &Shared) -> Option<String> {
         let is_unserved = |pool: &String| {
             let is_known_here = shared.registry.pools(shared.now, Duration::MAX).contains_key(pool);
@@ -103,7 +103,7 @@ impl Leasing {
         ))
     }
 
-    /// The Hits that have a slot or wait for one, and have an owner, with its name.
+    /// The leased and queued Hits that have an owner, each with the owner's name.
     pub(super) fn owners(&self) -> impl Iterator<Item = (HitKey, &str)> {
         let queued = self.queue.iter().map(|pending| &pending.open);
         let queued = queued.map(|open| (open.hit, open.owner.as_str()));
@@ -135,18 +135,18 @@ impl Leasing {
         }
     }
 
-    /// Restarts the clocks, because the broker's loop had stopped since `ticked_at` (rule A3).
+    /// Restarts the clocks because the broker's loop has been stalled since `ticked_at` (rule A3).
     pub(super) fn restart_clocks(&mut self, shared: &Shared, ticked_at: Moment) {
         self.queue.restart_clocks(shared.now);
         self.recovery
             .restart_clock(ticked_at, shared.now, shared.config.silence_max());
     }
 
-    /// Does what is due once an interval.
+    /// Runs the tasks that are due every interval.
     pub(super) fn tick(&mut self, shared: &mut Shared, members: &Members) {
         let (now, interval) = (shared.now, shared.config.interval);
         if !self.recovery.is_starting(now) {
-            // Workers without a state file have had the time to register. If one has not, it is dead.
+            // Workers without a state file have had time to register, so any that are still missing are dead.
             let registry = &shared.registry;
             let is_missing = |worker: &Member| registry.worker(*worker).is_none() && !members.expects(*worker);
             let unconfirmed = self.recovery.slots().map(|(worker, _)| worker);
@@ -168,7 +168,7 @@ impl Leasing {
         self.tick_waiting(shared);
     }
 
-    /// Leases no more slots, and refuses the clients in the queue.
+    /// Stops leasing slots, and refuses the clients in the queue.
     pub(super) fn stop(&mut self, shared: &mut Shared) {
         self.is_stopping = true;
         for pending in self.queue.drain() {
@@ -176,7 +176,7 @@ impl Leasing {
         }
     }
 
-    /// Ends the lease of a Hit. `serving`: the other Hit that the slot serves; `None`: the slot is idle.
+    /// Ends a Hit's lease. `serving` is the other Hit that the slot is serving, or `None` if the slot is idle.
     fn end_lease(&mut self, shared: &mut Shared, hit: HitKey, reason: ClosedReason, serving: Option<HitKey>) {
         let Some(lease) = self.leases.remove(hit) else { return };
         let end = lease
@@ -204,14 +204,14 @@ impl Leasing {
         }
     }
 
-    /// Marks a slot as idle, and finds its next client. Otherwise it offers itself to this listener; 0: to none.
+    /// Marks a slot as idle and looks for its next client. If there is none, the slot offers itself to `listener`, unless that is 0.
     fn release(&mut self, shared: &mut Shared, slot: SlotKey, listener: u64) {
         if let Some(pool) = shared.registry.release(slot) {
             self.on_room(shared, &pool, listener);
         }
     }
 
-    /// Ends the Hit that ENDHIT names, if the sender may do that.
+    /// Ends the Hit named in ENDHIT, if the sender is allowed to.
     pub(super) fn on_end_hit(&mut self, shared: &mut Shared, from: Peer, end: &EndHit) {
         let is_allowed = |lease: &Lease| end.owner.is_empty() || end.owner == lease.owner();
         let named = self.leases.named(end.hit).filter(|(_, lease)| is_allowed(lease));

@@ -23,15 +23,15 @@ use crate::state::{RanBroadcast, WorkerState};
 pub(super) struct Members {
     ended: BTreeMap<Member, EndedWorker>,
     ended_order: VecDeque<Member>,
-    /// Workers that lived when this broker started, and have not registered yet. Their state files had this content.
+    /// Workers that were alive when this broker started and have not registered yet, as described by their state files.
     expected: BTreeMap<Member, PongWorker>,
-    /// Workers whose processes have ended, and whose state files were not read yet. They do not count as hung.
+    /// Workers whose processes have exited, but whose state files have not been read yet. They do not count as hung.
     ending: BTreeSet<Member>,
-    /// Since when workers can reach this broker: since its start, or since its loop last stopped (rule A3).
+    /// When workers became able to reach this broker: at its start, or after its loop last stalled (rule A3).
     listening_since: Moment,
-    /// The highest term that a slot has named.
+    /// The highest term that any slot has reported.
     highest_term: Term,
-    /// Most connections of slots. Each needs a file descriptor, and clients need some, too.
+    /// The maximum number of slot connections. Each needs a file descriptor, and some must be left for clients.
     slots_max: usize,
     /// Slots for which there was no room.
     refused: BTreeSet<SlotKey>,
@@ -45,7 +45,7 @@ pub(super) struct Members {
 struct EndedWorker {
     fate: Fate,
     at: Moment,
-    /// The broadcasts that it ran, according to its state file; `None`: there is no such file.
+    /// The broadcasts that it ran according to its state file, or `None` if there is no such file.
     broadcasts: Option<Vec<RanBroadcast>>,
 }
 
@@ -74,7 +74,7 @@ impl Members {
         }
     }
 
-    /// Registers at most this many slots, but at least one of each worker.
+    /// Limits the number of registered slots. Every worker may still register at least one.
     pub(super) fn limit_slots(&mut self, slots_max: usize) {
         self.slots_max = slots_max.min(REGISTERED_MAX);
     }
@@ -84,12 +84,12 @@ impl Members {
         self.refused.len()
     }
 
-    /// Counts the silence of all workers from now on, because this broker's loop had stopped (rule A3).
+    /// Measures every worker's silence from now, because this broker's loop was stalled (rule A3).
     pub(super) const fn restart_clock(&mut self, now: Moment) {
         self.listening_since = now;
     }
 
-    /// Adds a living worker that has not registered yet.
+    /// Adds a live worker that has not registered yet.
     fn expect(&mut self, state: &WorkerState) {
         let worker = PongWorker {
             worker: state.member.worker,
@@ -103,24 +103,24 @@ impl Members {
         self.expected.insert(state.member, worker);
     }
 
-    /// Whether this worker probably lives, and has not registered yet.
+    /// Whether this worker is probably alive but has not registered yet.
     pub(super) fn expects(&self, member: Member) -> bool {
         self.expected.contains_key(&member)
     }
 
-    /// The living workers that have not registered yet. Some may be private.
+    /// The live workers that have not registered yet. Some may be private.
     pub(super) fn expected(&self) -> impl Iterator<Item = &PongWorker> {
         self.expected.values()
     }
 
-    /// The highest term that a slot has named.
+    /// The highest term that any slot has reported.
     pub(super) const fn highest_term(&self) -> Term {
         self.highest_term
     }
 
     /// Adds a worker of an earlier broker, according to its state file.
     pub(super) fn recover(&mut self, shared: &mut Shared, leasing: &mut Leasing, state: &WorkerState) {
-        // If the worker has left, its process may still live, and have registered as another worker.
+        // If the worker left, its process may still be alive and registered as another worker.
         if !state.alive || state.left {
             return self.on_ended(shared, leasing, (state.member, state.left), Some(state));
         }
@@ -135,7 +135,7 @@ impl Members {
         let (id, number) = (register.member(), register.slot.number);
         if register.leaves {
             if number == 0 && leasing.awaits(id) {
-                // The answer of a slot is on its way, or lost. The state file shows it when the process has ended.
+                // A slot's answer is in flight or lost. The state file will settle this once the process exits.
                 shared.registry.drain(id);
             } else if number == 0 {
                 self.on_ended(shared, leasing, (id, true), None);
@@ -161,8 +161,8 @@ impl Members {
         } else if known.is_some_and(|known| known != (id, number)) {
             Some(Disconnect::Unexpected)
         } else {
-            // The worker has already left, so this message is late. If it were registered again, the end of its process
-            // might never remove it, because that process can live on as another worker.
+            // The worker has already left, so this message is stale. If the worker were registered again, it might never be removed,
+            // because its process can keep running as another worker.
             let has_left = self.ended.get(&id).is_some_and(|ended| ended.fate == Fate::Left);
             has_left.then_some(Disconnect::Leaving)
         };
@@ -204,7 +204,7 @@ impl Members {
         if number > 0 {
             leasing.on_registered(shared, (id, number), register.last.as_ref());
         } else if !was_responsive && shared.is_responsive(id) {
-            // The worker runs again, or its server takes connections again.
+            // The worker is running again, or its server is accepting connections again.
             leasing.on_room(shared, &register.pool, 0);
         } else {
             leasing.serve_queue(shared, &register.pool);
@@ -212,13 +212,13 @@ impl Members {
         leasing.wake(shared, &register.pool);
     }
 
-    /// Handles the end of a worker's process. Its slots get no new Hits. Returns its connections.
+    /// Handles the exit of a worker's process. Its slots receive no new Hits. Returns its connections.
     pub(super) fn on_process_ended(&mut self, shared: &mut Shared, id: Member) -> BTreeSet<Peer> {
         self.ending.insert(id);
         shared.registry.drain(id)
     }
 
-    /// Handles the end of a worker, after the last process of its handlers has ended. `state` is its state file.
+    /// Handles a worker's end once its last handler process has exited. `state` is its state file.
     pub(super) fn on_died(
         &mut self,
         shared: &mut Shared,
@@ -231,7 +231,7 @@ impl Members {
         self.on_ended(shared, leasing, (id, has_left), state);
     }
 
-    /// Removes a worker that has died or left. If a worker has left, its process ends later, and this is called again.
+    /// Removes a worker that died or left. For a worker that left, this is called again when its process exits.
     fn on_ended(
         &mut self,
         shared: &mut Shared,
@@ -294,8 +294,8 @@ impl Members {
         (registry.workers().count() + self.expected.len(), all)
     }
 
-    /// Answers ROLL with the list of workers. In the first interval, expected workers may still be registering. Then
-    /// there is no answer, and the issuer repeats ROLL (rule B1).
+    /// Answers ROLL with the list of workers. During the first interval, expected workers may still be registering. In that case no answer
+    /// is sent, and the issuer repeats ROLL (rule B1).
     pub(super) fn on_roll(&self, shared: &mut Shared, from: Peer, roll: &Roll) {
         if *roll == Roll::UNFINISHED {
             let unfinished = self.broadcasts.list(shared, from).collect();
@@ -348,7 +348,7 @@ impl Members {
         }
     }
 
-    /// The condition of a worker; `None`: it is not known yet, and the issuer repeats CHECK.
+    /// A worker's condition, or `None` if it is not known yet, in which case the issuer repeats CHECK.
     fn condition(&self, shared: &Shared, member: Member, id: BroadcastId) -> Option<Condition> {
         let now = shared.now;
         let silence = now.since(self.listening_since);
@@ -362,7 +362,7 @@ impl Members {
                 Ran::Unknown,
             )
         } else if self.expects(member) {
-            // The worker lives, because this broker watches its process, but it has not registered.
+            // The worker has not registered, but this broker watches its process and so knows that it is alive.
             (silence, Duration::ZERO, None, Ran::Unknown)
         } else if let Some(ended) = self.ended.get(&member) {
             (now.since(ended.at), Duration::ZERO, Some(ended.fate), ended.ran(id))

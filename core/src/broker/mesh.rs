@@ -1,9 +1,9 @@
 //! The brokers of other hosts: whether they are reachable, which slots they have, and messages to forward to them.
 //!
-//! Each broker connects to every other one. On the connections that it has made, it sends GREET and questions. The
-//! other broker answers there, and sends NEWS: soon after a change, and otherwise less often the more hosts there are.
-//! If NEWS is overdue, the broker sends GREET. If that is not answered either, the host counts as unreachable. The broker
-//! tells the host so, if that has made a connection itself.
+//! Each broker connects to every other one, and sends GREET and queries on its outgoing connections. The other broker answers on the same
+//! connection, and sends NEWS: soon after a change, and otherwise at a rate that falls with the number of hosts. If NEWS is overdue, the
+//! broker sends GREET. If that also goes unanswered, the host counts as unreachable, and the broker tells it so over the host's own
+//! connection, if there is one.
 
 mod backoff;
 mod callers;
@@ -24,26 +24,26 @@ use crate::protocol::message::{Disconnect, Message, ServerState};
 use crate::protocol::time::{Moment, earliest, milliseconds};
 use crate::text::human::span;
 
-/// A broker sends GREET again after this many NEWS. A greeted broker sends NEWS for twice as long.
+/// A broker repeats GREET after this many NEWS periods. The recipient keeps sending NEWS for twice as long.
 const NEWS_PER_GREETING: u32 = 10;
 
-/// How often in an interval a new host is greeted until it answers.
+/// How many times per interval a new host is greeted until it answers.
 const GREETINGS_PER_INTERVAL: u32 = 4;
 
-/// Most unreachable hosts for which the broker asks the reason, because each takes two sockets.
+/// The maximum number of unreachable hosts whose refusal the broker investigates, because each takes two sockets.
 const REFUSALS_MAX: usize = 16;
 
-/// Most hosts that the reason for a problem names.
+/// The maximum number of hosts named in the description of a problem.
 const HOSTS_SHOWN_MAX: usize = 5;
 
-/// An event of another host, for the log.
+/// An event concerning another host, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The host is reachable. This is the term of its broker.
     Joined(Term),
     /// The host has a new broker with this term.
     Replaced(Term),
-    /// The host counts as unreachable, because its broker has been silent for so long.
+    /// The host counts as unreachable, because its broker has been silent for this long.
     Expired(Duration),
     /// The host has a different layout.
     OtherLayout,
@@ -58,19 +58,18 @@ pub enum Notice {
     Refuses(String),
     /// This broker can connect to the host, but the host cannot connect to this one.
     CannotConnect,
-    /// The host has forwarded a message that does not decode.
+    /// The host forwarded a message that cannot be decoded.
     Dropped(MessageError),
 }
 
 impl Notice {
-    /// Logs that a message of this peer was dropped.
+    /// Logs that a message from this peer was dropped.
     pub(super) fn dropped(from: Peer, error: MessageError) -> Action {
         Action::Log(format!("{from:?}"), Self::Dropped(error))
     }
 }
 
-/// How many intervals pass between two messages to each of `others` hosts, so that their number per interval stays the
-/// same.
+/// The number of intervals between two messages to each of `others` hosts, chosen to keep the total per interval constant.
 pub fn period_factor(others: usize) -> u32 {
     let others = u32::try_from(others).unwrap_or(u32::MAX);
     others.div_ceil(MESH_NEWS_PER_INTERVAL).max(1)
@@ -85,12 +84,12 @@ struct Link {
     last_message_at: Moment,
     /// When to send the next GREET.
     greet_at: Moment,
-    /// Until then, a host that is down is greeted often and is not parked.
+    /// Until this moment, a host that is down is greeted frequently and is not parked.
     turn_ends_at: Moment,
     is_up: bool,
-    /// Since when GREET is unanswered.
+    /// When the first unanswered GREET was sent.
     unanswered_since: Option<Moment>,
-    /// Whether the log says that the host has a different layout.
+    /// Set once the host's different layout has been logged.
     has_other_layout: bool,
     /// Why the host refuses this broker.
     refusal: Option<String>,
@@ -98,22 +97,22 @@ struct Link {
     earlier_refusal: Option<String>,
     /// The name of another host that answers at the address of this one.
     answers_as: Option<String>,
-    /// The connection that the host has made to this one.
+    /// The host's incoming connection to this broker.
     caller: Option<Peer>,
-    /// Whether this broker has told the host that it cannot connect there.
+    /// Whether this broker has told the host that it cannot connect to the host.
     has_told: bool,
-    /// Since when the host says that it cannot connect to this one.
+    /// When the host started reporting that it cannot connect to this one.
     cannot_connect_since: Option<Moment>,
-    /// Whether the log says so, too.
+    /// Set once that failure has been logged.
     cannot_connect: bool,
-    /// Whether the host was drained at its last NEWS. This stays if the host becomes unreachable.
+    /// Whether the host was drained at its last NEWS. This is kept if the host becomes unreachable.
     is_drained: bool,
 }
 
 /// All other hosts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Mesh {
-    /// The GREET of this broker; `None` until [`set_hosts`](Self::set_hosts) was called.
+    /// This broker's GREET. `None` until [`set_hosts`](Self::set_hosts) is called.
     own_greeting: Option<Greeting>,
     /// The hosts that are not parked.
     links: BTreeMap<String, Link>,
@@ -146,7 +145,7 @@ impl Link {
         (self.last_message_at, self.unanswered_since) = (now, None);
     }
 
-    /// The host has answered GREET or sent NEWS. Returns an event if it was unreachable before.
+    /// Records that the host answered GREET or sent NEWS. Returns an event if it was unreachable before.
     fn mark_up(&mut self, now: Moment) -> Option<Notice> {
         self.record_message(now);
         self.answers_as = None;
@@ -159,22 +158,22 @@ impl Link {
         self.greeting.as_ref().map_or(Term(0), |greeting| greeting.term)
     }
 
-    /// Whether the host has not answered for so long that it counts as unreachable (rule B3).
+    /// Whether the host has been silent long enough to count as unreachable (rule B3).
     fn is_unreachable(&self, now: Moment, config: &Config) -> bool {
         !self.is_up && now.since(self.last_message_at) >= config.silence_max().max(config.patience)
     }
 
-    /// Finds out whether the host cannot connect to this one. Returns whether that is new. If this host was only stopped for a
-    /// while, the other one connects again soon.
+    /// Checks whether the host is unable to connect to this one, and returns true if that is a new finding. If this host was only stopped
+    /// for a while, the other one will reconnect soon.
     fn check_connection(&mut self, now: Moment, silence_max: Duration) -> bool {
         let since = self.cannot_connect_since.filter(|_| self.is_up);
-        // A host that has said nothing for half of this time counts as down, and no longer as a witness.
+        // A host that has been silent for half this time counts as down, and its report is then ignored.
         let cannot_connect = since.is_some_and(|at| now.since(at) >= silence_max * 2);
         let could_not = std::mem::replace(&mut self.cannot_connect, cannot_connect);
         cannot_connect && !could_not
     }
 
-    /// Marks the host as unreachable if it has been silent for too long. Returns how long.
+    /// Marks the host as unreachable if it has been silent for too long, and returns the length of the silence.
     fn expire(&mut self, now: Moment, config: &Config) -> Option<Duration> {
         let silent = now.since(self.last_message_at);
         let is_unanswered = self
@@ -187,7 +186,7 @@ impl Link {
         Some(silent)
     }
 
-    /// Returns whether to send GREET now, and plans the next one. If NEWS is overdue, GREET does not wait for its time.
+    /// Returns whether to send GREET now, and schedules the next one. If NEWS is overdue, GREET is sent early.
     fn schedule_greeting(&mut self, now: Moment, config: &Config) -> bool {
         let (interval, silent) = (config.interval, now.since(self.last_message_at));
         let is_overdue =
@@ -211,7 +210,7 @@ impl Mesh {
         earliest(greets, self.news_at)
     }
 
-    /// Counts the silence of all hosts from now on, because this broker's loop had stopped (rule A3).
+    /// Measures every host's silence from now, because this broker's loop was stalled (rule A3).
     pub(super) fn restart_clocks(&mut self, now: Moment) {
         for link in self.links.values_mut() {
             link.record_message(now);
@@ -219,7 +218,7 @@ impl Mesh {
         }
     }
 
-    /// Why some hosts cannot reach this one; `None`: they can, as far as is known.
+    /// Why some hosts cannot reach this one, or `None` if no such problem is known.
     pub(super) fn trouble(&self) -> Option<String> {
         let hosts = self.links.iter().filter(|(_, link)| link.cannot_connect);
         let hosts: Vec<&str> = hosts.map(|(host, _)| host.as_str()).take(HOSTS_SHOWN_MAX).collect();
@@ -272,7 +271,7 @@ impl Mesh {
         config.interval * period_factor(self.host_count())
     }
 
-    /// Sets the other hosts of the layout. Hosts that were there before keep their state.
+    /// Sets the other hosts in the layout. Hosts that were already listed keep their state.
     pub(super) fn set_hosts(
         &mut self,
         shared: &mut Shared,
@@ -280,7 +279,7 @@ impl Mesh {
         others: impl IntoIterator<Item = String>,
     ) {
         let (now, config) = (shared.now, &shared.config);
-        // Other hosts read only this of a GREET. They get it at once if it is new, but not each time a host joins.
+        // Other hosts read only these fields of a GREET. Send one immediately if they changed, but not every time a host joins.
         let has_news = |own: &Greeting| (&own.host, own.layout) != (&config.host, layout);
         let has_news = self.own_greeting.as_ref().is_none_or(has_news);
         let mut others: BTreeSet<String> = others.into_iter().collect();
@@ -312,7 +311,7 @@ impl Mesh {
         });
     }
 
-    /// Logs why unreachable hosts refuse this broker. `refusal_of` returns the reason of a host, if there is one.
+    /// Logs why unreachable hosts refuse this broker. `refusal_of` returns a host's reason, if any.
     pub(super) fn check_refusals(&mut self, mut refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
         let unreachable = self.links.iter_mut().filter(|(_, link)| !link.is_up);
         for (host, link) in unreachable.take(REFUSALS_MAX) {
@@ -331,7 +330,7 @@ impl Mesh {
         }
     }
 
-    /// Handles GREET on a connection that the other host has made. The sender gets NEWS from now on.
+    /// Handles GREET on an incoming connection. The sender receives NEWS from now on.
     pub(super) fn on_greet(&mut self, shared: &mut Shared, from: Peer, greeting: &Greeting) {
         let Some(mut own_greeting) = self.own_greeting.clone() else {
             return shared.send(from, Message::Disconnect(Disconnect::Unexpected));
@@ -352,14 +351,14 @@ impl Mesh {
         if let Some(link) = self.links.get_mut(&greeting.host)
             && (!link.is_up || greeting.term > link.term())
         {
-            // The other broker runs, so it will answer GREET now.
+            // The other broker is running, so it will answer GREET now.
             link.greet_at = shared.now;
             link.turn_ends_at = backoff::end_of_turn(shared, &greeting.host);
         }
     }
 
-    /// The connection to a host has broken. In a large cluster, its NEWS may not be due for many minutes, and the socket would
-    /// keep reconnecting until then. So GREET finds out now whether the host is down.
+    /// Handles a broken connection to a host. In a large cluster, the host's NEWS may not be due for many minutes, and the socket would
+    /// keep reconnecting until then, so send GREET now to find out whether the host is down.
     pub(super) fn on_connection_broken(&mut self, now: Moment, host: &str) {
         if self.host_count() > DIALLED_HOSTS_MAX
             && let Some(link) = self.links.get_mut(host)
@@ -402,13 +401,14 @@ impl Mesh {
         }
     }
 
-    /// A listener of another machine wants to know the pools of this host, from now on.
+    /// Subscribes a listener on another machine to this host's pools.
     pub(super) fn on_watch(&mut self, shared: &mut Shared, from: Peer) {
         self.callers.record_message(shared.now, from).watches = true;
         shared.send(from, Message::News(news_for_listeners(shared)));
     }
 
-    /// A pool has begun or ended here. Brokers and listeners hear of it at once, because the host may be gone in a moment (rule Q3).
+    /// Tells brokers and listeners immediately that a pool has appeared or disappeared here, because the host may be gone in a moment
+    /// (rule Q3).
     pub(super) fn announce(&mut self, shared: &mut Shared) {
         self.news_at = self.news_at.map(|_| shared.now);
         let mut news = None;
@@ -418,14 +418,13 @@ impl Mesh {
         }
     }
 
-    /// Returns the address of a process that has sent a message through the broker `caller`. `None`: the return path is
-    /// invalid.
+    /// Returns the address of a process that sent a message through another broker, or `None` if the return path is invalid.
     pub(super) fn sender_behind(&mut self, now: Moment, caller: Peer, path: &ReturnPath) -> Option<Peer> {
         Peer::behind(self.callers.record_message(now, caller).number, path)
     }
 
-    /// Returns the connection and the message to send. If the receiver is behind another broker, the message is wrapped
-    /// in RELAY. `None`: that broker is no longer connected.
+    /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another broker. Returns `None` if
+    /// that broker is no longer connected.
     pub(super) fn wrap_for_relay(&self, config: &Config, to: Peer, message: Message) -> Option<(Peer, Message)> {
         let Side::Behind(number) = to.side() else {
             return Some((to, message));
@@ -441,7 +440,7 @@ impl Mesh {
         Some((self.callers.peer(number)?, Message::Relay(relayed)))
     }
 
-    /// Forwards a message to another host's broker. If the host is unreachable, answers why.
+    /// Forwards a message to another host's broker. If the host is unreachable, replies with the reason.
     pub(super) fn forward(&mut self, shared: &mut Shared, from: Peer, relay: Relay) {
         let (now, config, host) = (shared.now, &shared.config, relay.host.clone());
         let here = &config.host;
@@ -489,8 +488,8 @@ impl Mesh {
         };
         let mut served = Vec::new();
         match message {
-            // A GREET with a lower term is a late message of the host's earlier broker. But if the host was
-            // unreachable, it may have rebooted with its clock set back, and terms begin with the time.
+            // A GREET with a lower term is a stale message from the host's previous broker. However, a host that was unreachable may have
+            // rebooted with its clock set back, and terms are initialised from the time.
             Message::Greet(greeting) if greeting.host == host && (greeting.term >= link.term() || !link.is_up) => {
                 let (term, incarnation) = (greeting.term, greeting.incarnation);
                 let before = link.greeting.replace(greeting.clone());
@@ -526,7 +525,7 @@ impl Mesh {
         served
     }
 
-    /// Logs once that another host has a different layout. Both brokers do this, so the logs of both hosts have it.
+    /// Logs once that another host has a different layout. Both brokers do this, so it appears in both hosts' logs.
     fn compare_layout(&mut self, shared: &mut Shared, other: &Greeting) {
         let has_other_layout = self.own_greeting.as_ref().is_some_and(|own| own.layout != other.layout);
         if let Some(link) = self.links.get_mut(&other.host) {
@@ -569,8 +568,8 @@ impl Mesh {
         self.send_news(shared);
     }
 
-    /// Sends NEWS if it is due, or if something has changed. This is called in every turn of the loop. So it must find
-    /// out quickly that there is nothing to send, however many slots there are.
+    /// Sends NEWS if it is due or something has changed. This runs on every turn of the loop, so it must return quickly when there is
+    /// nothing to send, however many slots there are.
     fn send_news(&mut self, shared: &mut Shared) {
         let (now, changes) = (shared.now, shared.registry.changes() + shared.backlogs.changes());
         let is_due = self.news_at.is_none_or(|at| at <= now);
@@ -599,7 +598,7 @@ fn own_news(shared: &Shared) -> News {
     let silence_max = shared.config.silence_max();
     let mut pools = shared.registry.pools(shared.now, silence_max);
     for pool in shared.backlogs.full_pools() {
-        // Slots with short pages only look idle.
+        // Slots that serve short Hits only appear to be idle.
         pools.entry(pool.clone()).and_modify(|(_, idle)| *idle = 0);
     }
     let pools = pools

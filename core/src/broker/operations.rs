@@ -1,7 +1,7 @@
-//! The orders of operators: reloads, drains and their ends (rule Q5).
+//! Operators' orders: reload, drain and resume (rule Q5).
 //!
 //! The broker stores nothing about a reload. The command repeats MANAGE, and each time the broker forwards it to the processes that have
-//! not reported its id. So a reload goes on with the next broker.
+//! not reported its id. A reload therefore survives a change of broker.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::protocol::message::{
 };
 use crate::protocol::{Moment, Peer};
 
-/// The layouts of the broker and of this host's listeners. The registry has the layouts of the workers.
+/// The layouts of the broker and of this host's listeners. The workers' layouts are in the registry.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Operations {
     pub(super) own: LayoutState,
-    /// The last heartbeat of each listener, and when it has arrived.
+    /// Each listener's last heartbeat, and when it arrived.
     listeners: BTreeMap<Peer, (Moment, Listens)>,
 }
 
@@ -29,9 +29,9 @@ struct Reader<'a> {
     pool: &'a str,
     /// `None` for the broker, and for a worker whose control thread has not registered.
     peer: Option<Peer>,
-    /// `None`: unknown.
+    /// `None` if unknown.
     layout: Option<&'a LayoutState>,
-    /// Whether this is a listener without heartbeats. It has probably exited.
+    /// Set for a listener that has stopped sending heartbeats and has probably exited.
     is_silent: bool,
 }
 
@@ -40,13 +40,12 @@ impl Reader<'_> {
         self.layout.is_none() && self.peer.is_some()
     }
 
-    /// Whether it would take this order for a full reload.
-    /// Needed by: workers and listeners of 0.8.0.
+    /// Whether it would mistake this order for a full reload. Needed by: workers and listeners of 0.8.0.
     fn would_misread(&self, manage: &Manage) -> bool {
         manage.is_layout_only && self.peer.is_some() && self.layout.is_some_and(|layout| !layout.knows_layout_only)
     }
 
-    /// How far this reload has come.
+    /// This process's progress with the reload.
     fn progress(&self, manage: &Manage) -> Reloaded {
         let (outcome, detail) = match self.layout.filter(|layout| layout.reloads.contains(&manage.id)) {
             None if self.is_too_old() || self.would_misread(manage) => (Outcome::TooOld, String::new()),
@@ -80,12 +79,12 @@ impl Operations {
         }
     }
 
-    /// An order could not be sent to this peer. Only this tells a listener that has exited from a stopped one.
+    /// Handles a failure to send an order to this peer. This is the only way to distinguish a listener that has exited from a stopped one.
     pub(super) fn on_disconnected(&mut self, peer: Peer) {
         self.listeners.remove(&peer);
     }
 
-    /// The broker, the workers that stay, and the listeners. Private pools are missing.
+    /// The broker, the workers that are not draining, and the listeners. Private pools are excluded.
     fn readers<'a>(&'a self, shared: &'a Shared) -> impl Iterator<Item = Reader<'a>> {
         let broker = Reader {
             name: "broker".to_owned(),
@@ -115,7 +114,7 @@ impl Operations {
         std::iter::once(broker).chain(workers).chain(listeners)
     }
 
-    /// The processes that do not use the whole current layout.
+    /// The processes that have not fully applied the current layout.
     pub(super) fn remarks(&self, shared: &Shared) -> Vec<Remark> {
         let remarks = self
             .readers(shared)
@@ -133,13 +132,13 @@ impl Operations {
         remarks.take(REMARKS_MAX).collect()
     }
 
-    /// Whether a process has refused its last reload.
+    /// Whether any process refused its last reload.
     pub(super) fn has_refused(&self, shared: &Shared) -> bool {
         let mut living = self.readers(shared).filter(|reader| !reader.is_silent);
         living.any(|reader| reader.layout.is_some_and(|layout| layout.outcome == Outcome::Refused))
     }
 
-    /// Handles MANAGE of a sender that has the right to it.
+    /// Handles MANAGE from an authorised sender.
     pub(super) fn on_manage(&self, shared: &mut Shared, members: &Members, from: Peer, manage: Manage) {
         match manage.order {
             _ if manage.host != shared.config.host => {
@@ -153,7 +152,7 @@ impl Operations {
             OperatorOrder::Drain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
             OperatorOrder::Drain if shared.is_new() && members.expected().next().is_some() => {}
             OperatorOrder::Drain => match self.too_old_worker(shared) {
-                // Its slots would go on offering themselves to listeners.
+                // Its slots would keep offering themselves to listeners.
                 Some(worker) => {
                     let refusal = format!(
                         "its worker {worker} has a release of zhit that is too old; restart it with this release"
@@ -166,12 +165,12 @@ impl Operations {
         }
     }
 
-    /// The name of a worker that knows no orders.
+    /// The name of a worker that is too old to understand orders.
     fn too_old_worker(&self, shared: &Shared) -> Option<String> {
         Some(self.readers(shared).find(Reader::is_too_old)?.name)
     }
 
-    /// Forwards the order to the processes that have not got it, and answers how far all have come.
+    /// Forwards the order to the processes that have not received it, and replies with every process's progress.
     fn reload(&self, shared: &mut Shared, members: &Members, from: Peer, manage: &Manage) {
         let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
         let (mut processes, mut actions) = (Vec::new(), Vec::new());
@@ -215,7 +214,7 @@ fn is_silent(shared: &Shared, last_heartbeat_at: Moment) -> bool {
     shared.now.since(last_heartbeat_at) >= shared.config.silence_max()
 }
 
-/// Answers an order. `refusal` is empty if the broker has followed it.
+/// Answers an order. `refusal` is empty if the broker carried it out.
 pub(super) fn answer(shared: &mut Shared, to: Peer, manage: &Manage, refusal: String) {
     let managed = Managed {
         nonce: manage.nonce,

@@ -1,4 +1,5 @@
-//! The slots of other hosts: what their last NEWS has said, and which hosts this broker has asked to report idle slots at once (rule Q1).
+//! The slots on other hosts: what each host's last NEWS said, and which hosts this broker has asked to report idle slots immediately
+//! (rule Q1).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,11 +16,12 @@ use crate::protocol::time::milliseconds;
 pub(super) struct OtherHosts {
     /// The last NEWS of each host.
     news: BTreeMap<String, News>,
-    /// For each pool, the hosts that have got WANT in this interval.
+    /// For each pool, the hosts that were sent WANT in this interval.
     wanted: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// WANT for this host. `waiting`: the time of the first client, and [`Want::wakes_enough`]; `None`: no client waits.
+/// Builds WANT for this host. `waiting` holds the first client's waiting time and [`Want::wakes_enough`], or is `None` if no client is
+/// waiting.
 fn want_message(host: &str, pool: &str, waiting: Option<(Duration, bool)>) -> Action {
     let want = Want {
         pool: pool.to_owned(),
@@ -55,7 +57,7 @@ impl OtherHosts {
         self.serving(pool).next().is_some()
     }
 
-    /// Whether another host serves this pool, and the [state](PoolNews::server) of its workers fits.
+    /// Whether another host serves this pool with workers whose [state](PoolNews::server) satisfies `fits`.
     pub(super) fn serve_with(&self, pool: &str, fits: impl Fn(ServerState) -> bool) -> bool {
         self.serving(pool).any(|(.., slots)| fits(slots.server))
     }
@@ -71,8 +73,8 @@ impl OtherHosts {
         self.serving(pool).map(|(.., slots)| u64::from(slots.idle)).sum()
     }
 
-    /// Hosts that serve a pool. The host with the most idle slots is first; if these are equal, the one with the most slots. The idle
-    /// slots of a [wanted](Self::is_wanted) host do not count, because they belong to the clients in the queue.
+    /// The hosts that serve a pool, in descending order of idle slots and then of total slots. The idle slots of a
+    /// [wanted](Self::is_wanted) host do not count, because they belong to the clients in the queue.
     pub(super) fn hints(&self, pool: &str) -> Vec<Hint> {
         let idle = |host, slots: &PoolNews| if self.is_wanted(host, pool) { 0 } else { slots.idle };
         let serving = self
@@ -92,7 +94,7 @@ impl OtherHosts {
         self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
     }
 
-    /// Clients wait for this pool, as in [`want_message`]. Sends WANT to the hosts that serve it, unless they have got it in this interval.
+    /// Sends WANT to the hosts that serve this pool, unless they already received it in this interval. See [`want_message`] for `waiting`.
     pub(super) fn want(&mut self, now: Moment, pool: &str, waiting: (Duration, bool), out: &mut Vec<Action>) {
         let places = WANTED_HOSTS_MAX - self.wanted.get(pool).map_or(0, BTreeSet::len);
         if places == 0 {
@@ -102,7 +104,7 @@ impl OtherHosts {
             .serving(pool)
             .filter(|(host, news, _)| news.knows_want && !self.is_wanted(host, pool));
         let new: Vec<&String> = new.map(|(host, ..)| host).collect();
-        // The time is as good as a random number: each broker asks other hosts, and in each interval others again.
+        // The time serves as a random number, so that the choice of hosts differs between brokers and between intervals.
         let Some(first) = (now.as_micros() as usize).checked_rem(new.len()) else {
             return;
         };
@@ -112,7 +114,7 @@ impl OtherHosts {
         self.wanted.entry(pool.to_owned()).or_default().extend(chosen);
     }
 
-    /// A host has so many more `idle` slots than clients wait here. Tells it so, and remembers the slots for the next clients.
+    /// Tells a host that no more clients are waiting here, and remembers its `idle` surplus slots for the next clients.
     pub(super) fn stop_wanting(&mut self, host: &str, pool: &str, idle: u32, out: &mut Vec<Action>) {
         out.push(want_message(host, pool, None));
         if let Some(hosts) = self.wanted.get_mut(pool) {
@@ -129,7 +131,7 @@ impl OtherHosts {
         out.extend(hosts.map(|(host, ..)| want_message(host, pool, None)));
     }
 
-    /// An interval has passed, so each WANT is due again.
+    /// Makes every WANT due again. Call this once per interval.
     pub(super) fn forget_wants(&mut self) {
         self.wanted.clear();
     }

@@ -1,5 +1,5 @@
-//! Which listener may keep a backlog for a pool (rule O7). The broker does not know these pages, so it recalls them before it gives a slot
-//! to anybody else.
+//! Tracks which listener may keep a backlog for each pool (rule O7). The broker does not know the callers in a backlog, so it recalls them
+//! before it gives a slot to anyone else.
 
 use std::collections::BTreeMap;
 
@@ -23,14 +23,14 @@ struct Permit {
 pub(super) struct Permits(BTreeMap<String, Permit>);
 
 impl Permits {
-    /// Gives a permit to a listener, or renews it. Returns false if the pages of an earlier one are still on their way.
+    /// Grants or renews a listener's permit. Returns false if the callers recalled under an earlier permit are still on their way.
     pub(super) fn grant(&mut self, now: Moment, pool: &str, listener: (u64, Peer)) -> bool {
         let is_granted = !self.is_recalled(pool);
         if is_granted {
             let permit = Permit {
                 listener,
                 is_recalled: false,
-                // The listener counts from the time when it reads the message.
+                // The listener's countdown only starts when it reads the message.
                 until: now + PERMIT_LIFETIME * 2,
             };
             self.0.insert(pool.to_owned(), permit);
@@ -48,12 +48,12 @@ impl Permits {
         }
     }
 
-    /// Whether backlogged pages of this pool are on their way to the broker. They may have waited longest, so no slot is leased meanwhile.
+    /// Whether this pool's backlogged callers are on their way to the broker. They may have waited longest, so no slot is leased meanwhile.
     pub(super) fn is_recalled(&self, pool: &str) -> bool {
         self.0.get(pool).is_some_and(|permit| permit.is_recalled)
     }
 
-    /// A listener has answered RECALL.
+    /// Handles a listener's answer to RECALL.
     pub(super) fn on_answer(&mut self, pool: &str, from: Peer) {
         let permit = self.0.get(pool);
         if permit.is_some_and(|permit| permit.is_recalled && permit.listener.1 == from) {
@@ -61,7 +61,7 @@ impl Permits {
         }
     }
 
-    /// Forgets the permits whose time is over. Returns their pools.
+    /// Removes expired permits, and returns their pools.
     pub(super) fn expire(&mut self, now: Moment) -> Vec<String> {
         let over = self.0.extract_if(.., |_, permit| permit.until <= now);
         over.map(|(pool, _)| pool).collect()

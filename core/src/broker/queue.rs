@@ -1,7 +1,7 @@
 //! The queue: OPENs that wait for a slot.
 //!
-//! The clients of each host and of each guest form a line, and the lines of a pool take turns. So a thousand requests of
-//! one host do not hold up a page of another one. In each line, the client is first that has waited longest.
+//! The clients of each host and each guest form a line, and a pool's lines take turns, so a thousand requests from one host do not hold up
+//! a caller on another. Within a line, the client that has waited longest goes first.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,13 +15,13 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Moment, Peer};
 
-/// Clients behind more lines than this learn an estimate of their place. All of them ask for it each interval, so the
-/// exact number would take too long.
+/// Clients behind more lines than this are told an estimate of their position. They all ask every interval, so computing the exact number
+/// would take too long.
 const LINES_COUNTED_MAX: usize = 100;
 
 #[cfg(test)]
 thread_local! {
-    /// How many lines this thread has counted. A test limits this number.
+    /// How many lines this thread has counted. A test checks that this stays low.
     static LINES_COUNTED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
@@ -32,14 +32,13 @@ pub(super) struct PendingOpen {
     pub(super) open: Open,
     /// Whether the OPEN had a request, and was forwarded to a slot, which may run it.
     pub(super) may_run: bool,
-    /// Whether the client has withdrawn it while a slot had it. If that slot does not take it, no other one gets it.
+    /// Set if the client withdrew the OPEN while it was with a slot. If that slot declines it, no other slot is tried.
     pub(super) is_withdrawn: bool,
     received_at: Moment,
     ticket: Ticket,
 }
 
-/// The order in a line: when the client began to wait, also at earlier brokers, and a number that distinguishes clients
-/// that began at the same time.
+/// The sort key within a line: when the client started waiting, including at earlier brokers, and a number to break ties.
 type Ticket = (Moment, i64);
 
 impl PendingOpen {
@@ -78,7 +77,7 @@ impl PendingOpen {
         (self.client, Open { waited_ms, ..self.open })
     }
 
-    /// How long the client has waited, also at other brokers.
+    /// How long the client has waited, including at other brokers.
     pub(super) fn waited(&self, now: Moment) -> Duration {
         Duration::from_millis(self.open.waited_ms.into()) + now.since(self.received_at)
     }
@@ -113,7 +112,7 @@ struct Line {
 }
 
 impl Line {
-    /// Its place among the lines; `None`: the line is empty.
+    /// The line's position among all lines, or `None` if it is empty.
     fn place(&self, origin: &str) -> Option<Place> {
         let (ticket, _) = self.waiting.front()?;
         let round = if is_off(Rule::NoTurns) { 0 } else { self.round };
@@ -139,14 +138,14 @@ type Place = (i64, Ticket, String);
 struct Lines {
     all: BTreeMap<String, Line>,
     order: BTreeSet<Place>,
-    /// How many pages of each listener wait. All other clients count for number 0.
+    /// The number of waiting callers per listener. All other clients are counted under 0.
     listeners: BTreeMap<u64, usize>,
 }
 
 impl Lines {
-    /// Changes a line, and then its place. Adds the line if it is new, and removes it if it is empty.
+    /// Modifies a line and updates its position. Adds the line if it is new, and removes it if it becomes empty.
     fn change<T>(&mut self, origin: &str, change: impl FnOnce(&mut Line) -> T) -> T {
-        // A new line begins in the current round. Otherwise its clients would get all slots until it has caught up.
+        // A new line starts in the current round. Otherwise its clients would take every slot until it caught up.
         let round = self.order.first().map_or(0, |(round, ..)| *round);
         let mut line = self.all.remove(origin).unwrap_or_else(|| Line {
             round,
@@ -168,11 +167,11 @@ impl Lines {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     opens: BTreeMap<HitKey, PendingOpen>,
-    /// Sorted, so that the broker's actions do not depend on chance.
+    /// Sorted, so that the broker's actions are deterministic.
     pools: BTreeMap<String, Lines>,
     next_number: i64,
     owners: Owners,
-    /// Clients that have stopped waiting, and when, until a worker of their pool logs them.
+    /// Clients that gave up waiting, and when. They are kept until a worker of their pool logs them.
     gone: VecDeque<(Moment, Waiting)>,
 }
 
@@ -205,14 +204,14 @@ impl Queue {
         lines.map_or(0, |lines| lines.listeners.values().sum::<usize>() as u32)
     }
 
-    /// Whether all clients that wait for this pool are pages of this listener.
+    /// Whether all clients waiting for this pool are callers of this listener.
     pub(super) fn has_only(&self, pool: &str, listener: u64) -> bool {
         let lines = self.pools.get(pool);
         lines.is_some_and(|lines| lines.listeners.keys().eq([&listener]))
     }
 
-    /// Adds an OPEN behind the clients of its line that have waited longer. `had_turn`: it has got a slot that did not take it, so its
-    /// line gets this turn back.
+    /// Adds an OPEN behind the clients in its line that have waited longer. Set `had_turn` if the OPEN was sent to a slot that did not
+    /// accept it, so that its line gets the turn back.
     pub(super) fn enqueue(&mut self, mut pending: PendingOpen, had_turn: bool) {
         let lines = self.pools.entry(pending.open.pool.clone()).or_default();
         if pending.ticket.1 == 0 {
@@ -246,14 +245,14 @@ impl Queue {
         }
     }
 
-    /// The client has found no idle slot, so its time counts as a wait.
+    /// Records that the client found no idle slot, so that its time counts as a wait.
     pub(super) fn mark_as_queued(&mut self, key: HitKey) {
         self.opens
             .entry(key)
             .and_modify(|pending| pending.open.was_queued = true);
     }
 
-    /// Removes the client of a pool whose turn it is.
+    /// Removes and returns the pool's next client.
     pub(super) fn dequeue(&mut self, pool: &str) -> Option<PendingOpen> {
         let lines = self.pools.get_mut(pool)?;
         let (.., origin) = lines.order.first()?.clone();
@@ -310,7 +309,7 @@ impl Queue {
         taken
     }
 
-    /// How long the client of a pool has waited whose turn it is.
+    /// How long the pool's next client has waited.
     pub(super) fn next_has_waited(&self, now: Moment, pool: &str) -> Option<Duration> {
         let (_, (since, _), _) = self.pools.get(pool)?.order.first()?;
         Some(now.since(*since))
@@ -321,7 +320,7 @@ impl Queue {
         self.first_with(pool, |pending| pending.open.moves)
     }
 
-    /// The next client of a pool whose OPEN fits.
+    /// The pool's next client whose OPEN satisfies `fits`.
     pub(super) fn first_with(&self, pool: &str, fits: impl Fn(&PendingOpen) -> bool) -> Option<&PendingOpen> {
         let lines = self.pools.get(pool)?;
         let in_turn = lines.order.iter().filter_map(|(.., origin)| lines.all.get(origin));
@@ -331,20 +330,20 @@ impl Queue {
             .find(|pending| fits(pending))
     }
 
-    /// Removes this client. It has had the turn of its line.
+    /// Removes the next client that would use another host, which uses up its line's turn.
     pub(super) fn dequeue_mover(&mut self, pool: &str) -> Option<PendingOpen> {
         self.dequeue_key(pool, self.first_mover(pool)?.open.hit)
     }
 
-    /// The same for any client.
+    /// Removes this client, which uses up its line's turn.
     pub(super) fn dequeue_key(&mut self, pool: &str, key: HitKey) -> Option<PendingOpen> {
         let origin = self.get(key)?.origin().to_owned();
         self.pools.get_mut(pool)?.change(&origin, |line| line.round += 1);
         self.remove(key)
     }
 
-    /// Number of clients that get a slot before this one. Behind more than [`LINES_COUNTED_MAX`] lines, this is an
-    /// estimate, and rather too high.
+    /// The number of clients that will get a slot before this one. Behind more than [`LINES_COUNTED_MAX`] lines, this is an estimate that
+    /// tends to be too high.
     pub(super) fn ahead(&self, pending: &PendingOpen) -> u32 {
         let Some(lines) = self.pools.get(&pending.open.pool) else {
             return 0;
@@ -373,7 +372,7 @@ impl Queue {
 
     /// The clients that have waited longest, at most `max`.
     pub(super) fn longest(&self, now: Moment, max: usize) -> Vec<Waiting> {
-        // In each line, the client is first that has waited longest.
+        // Within each line, the client that has waited longest comes first.
         let lines = self.pools.values().flat_map(|lines| lines.all.values());
         let mut first: Vec<&(Ticket, HitKey)> = lines.flat_map(|line| line.waiting.iter().take(max)).collect();
         first.sort_unstable();
@@ -409,7 +408,7 @@ impl Queue {
         std::mem::take(&mut self.opens).into_values().collect()
     }
 
-    /// Counts the silence of all clients from now on (rule A3).
+    /// Measures every client's silence from now (rule A3).
     pub(super) fn restart_clocks(&mut self, now: Moment) {
         self.opens.values_mut().for_each(|pending| pending.received_at = now);
     }
@@ -467,7 +466,7 @@ mod tests {
         let mut queue = Queue::default();
         (1..=100).for_each(|hit| queue.enqueue(open(hit, "batch", 0), false));
         (1..=50).for_each(|hit| assert_eq!(queue.dequeue("").map(|next| number(&next)), Some(hit)));
-        // Pages arrive one after another, each when the one before has got its slot.
+        // Callers arrive one at a time, each after the previous one got its slot.
         for caller in 101..110 {
             queue.enqueue(open(caller, "web", 0), false);
             let next = [(); 2].map(|()| queue.dequeue("").map(|next| number(&next)));

@@ -14,13 +14,13 @@ use crate::state::{LeaseRecord, WorkerState};
 /// The content of the state files when a new broker starts.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierState<'a> {
-    /// The latest leases of earlier brokers, in their order.
+    /// The latest leases of earlier brokers, in order.
     pub leases: &'a [LeaseRecord],
-    /// The time from which on `leases` is complete.
+    /// `leases` is complete from this moment on.
     pub known_since: Moment,
     /// The content of the workers' state files.
     pub workers: &'a [WorkerState],
-    /// Whether every living worker has a readable state file.
+    /// Whether every live worker has a readable state file.
     pub complete: bool,
 }
 
@@ -32,10 +32,10 @@ pub(super) struct Recovery {
     by_slot: BTreeSet<(SlotKey, HitKey)>,
     /// OPENs for these Hits. The broker answers them when it knows what happened to the Hit.
     postponed: BTreeMap<HitKey, PendingOpen>,
-    /// Whether every living worker has a readable state file.
+    /// Whether every live worker has a readable state file.
     is_complete: bool,
     started_at: Moment,
-    /// Until then, workers may register that have no state file.
+    /// Workers without a state file may still register until this moment.
     starting_until: Moment,
 }
 
@@ -57,7 +57,7 @@ impl Recovery {
         }
     }
 
-    /// If this broker's loop stopped while workers could register, gives them the whole time again (rule A3).
+    /// Restarts the registration period if this broker's loop stalled during it (rule A3).
     pub(super) fn restart_clock(&mut self, ticked_at: Moment, now: Moment, silence_max: Duration) {
         if self.is_starting(ticked_at) {
             self.starting_until = now + silence_max;
@@ -69,7 +69,7 @@ impl Recovery {
         self.is_complete = earlier.complete;
         let leases = earlier.leases.iter();
         let leases = leases.filter(|lease| lease.at + lease.ttl.max(TTL) * 2 > now);
-        // The last lease of each slot and of each Hit counts.
+        // Only the last lease of each slot and of each Hit matters.
         let slots = leases.clone().filter_map(|lease| Some((lease.slot?, lease.key)));
         let last_of_slot: BTreeMap<SlotKey, HitKey> = slots.collect();
         let last_of_hit: BTreeMap<HitKey, &LeaseRecord> = leases.map(|lease| (lease.key, lease)).collect();
@@ -102,12 +102,12 @@ impl Recovery {
         self.by_slot.insert((slot, hit));
     }
 
-    /// Whether this broker has started so recently that workers without a state file may still register.
+    /// Whether this broker started so recently that workers without a state file may still register.
     pub(super) fn is_starting(&self, now: Moment) -> bool {
         now < self.starting_until
     }
 
-    /// Whether there may be workers that have neither registered nor a state file.
+    /// Whether there may be unregistered workers that have no state file.
     pub(super) fn may_miss_workers(&self, now: Moment) -> bool {
         !self.is_complete && self.is_starting(now)
     }
@@ -117,7 +117,7 @@ impl Recovery {
         self.unconfirmed.contains_key(&hit) || self.may_miss_workers(now)
     }
 
-    /// The same for a Hit with this public id.
+    /// Like [`may_be_served`](Self::may_be_served), but takes the Hit's public id.
     pub(super) fn may_be_named(&self, now: Moment, id: HitId) -> bool {
         self.unconfirmed.range(id.keys()).next().is_some() || self.may_miss_workers(now)
     }
@@ -128,7 +128,7 @@ impl Recovery {
         serving.map(|unconfirmed| SlotId::new(unconfirmed.slot.0.worker, unconfirmed.slot.1))
     }
 
-    /// Whether all slots with a Hit have registered, or had the time to.
+    /// Whether all slots with a Hit have registered, or have had time to.
     pub(super) fn knows_all_hits(&self, now: Moment) -> bool {
         let serves = || self.unconfirmed.values().any(|unconfirmed| unconfirmed.was_served);
         !self.is_starting(now) || (self.is_complete && !serves())
@@ -154,7 +154,7 @@ impl Recovery {
         self.postponed.remove(&hit)
     }
 
-    /// Forgets OPENs whose Hits wait for no slot any more. Their clients repeat them.
+    /// Drops the OPENs whose Hits are no longer waiting for a slot to register. Their clients will repeat them.
     pub(super) fn expire(&mut self, now: Moment) {
         let (unconfirmed, may_miss_workers) = (&self.unconfirmed, self.may_miss_workers(now));
         self.postponed
@@ -166,7 +166,7 @@ impl Recovery {
         self.by_slot.iter().map(|(slot, _)| *slot)
     }
 
-    /// Removes and returns the Hits of these slots, because it is known now what happened to them. The flag is
+    /// Removes and returns the Hits of these slots, once it is known what happened to them. The flag is
     /// [`was_served`](Unconfirmed::was_served).
     pub(super) fn resolve(&mut self, slots: RangeInclusive<SlotKey>) -> Vec<(HitKey, bool)> {
         let hits = hits_of_slots(&self.by_slot, slots).into_iter();

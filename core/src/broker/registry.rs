@@ -1,5 +1,5 @@
-//! The registered workers and their slots. A new Hit goes to the least busy worker of its pool. All that an OPEN needs
-//! takes logarithmic time, because one broker serves thousands of slots.
+//! The registered workers and their slots. A new Hit goes to the least busy worker of its pool. Every operation that an OPEN needs takes
+//! logarithmic time, because one broker serves thousands of slots.
 
 mod demand;
 mod failing;
@@ -18,7 +18,7 @@ use crate::protocol::{HitKey, Incarnation, Member, Moment, Peer, SlotId};
 
 #[cfg(test)]
 thread_local! {
-    /// How often this thread has changed a worker. A test limits this number.
+    /// How often this thread has modified a worker. A test checks that this stays low.
     static CHANGES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
@@ -30,8 +30,8 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
     (worker, 0)..=(worker, u32::MAX)
 }
 
-/// The order in which workers get Hits: whether the worker lacks its program, its share of busy slots in 1/65,536, and when it last got
-/// a Hit. So workers that are equally busy take turns. Workers whose servers could sleep come after the others, in a fixed order.
+/// The sort key that decides which worker gets the next Hit: whether it lacks its program, its share of busy slots in 1/65,536, and when it
+/// last received a Hit, so that equally busy workers take turns. Workers whose servers could sleep come last, in a fixed order.
 type Load = (bool, u32, Moment);
 
 /// A pool on this host.
@@ -48,7 +48,7 @@ struct Pool {
     slots: u32,
     /// Number of slots that serve a Hit.
     busy: u32,
-    /// The workers with idle slots, the least busy one first. Silent workers are missing until their next sign of life.
+    /// The workers with idle slots, least busy first. Silent workers are left out until their next sign of life.
     idle: BTreeSet<(Load, Member)>,
     /// The workers whose server has failed, or whose program cannot start.
     failed: BTreeSet<Member>,
@@ -64,25 +64,25 @@ pub(super) struct Worker {
     pub(super) is_draining: bool,
     /// Whether it votes about hung brokers, and starts the next one.
     pub(super) votes: bool,
-    /// Whether its server works, and a problem with the server as text.
+    /// The state of its server, and a description of any problem.
     server: (ServerState, String),
-    /// What its slots have done, as its last heartbeat said.
+    /// What its slots have done, according to its last heartbeat.
     work: Option<Work>,
     processes: Processes,
-    /// Its layout; `None`: the worker has an older release, or its control thread has not registered yet.
+    /// `None` if the worker runs an older release or its control thread has not registered yet.
     pub(super) layout: Option<Box<LayoutState>>,
     /// Whether its slots know that the host is drained, and have no Hit.
     is_quiet: bool,
     pid: u32,
-    /// When the loop of each thread turned last, and whether its handler hangs. The control thread is first. Empty if
-    /// the worker's state file cannot be read.
+    /// When each thread's loop last turned, and whether its handler is hung. The control thread comes first. Empty if the worker's state
+    /// file cannot be read.
     loops: Vec<(Moment, bool)>,
-    /// A loop counts as stopped only since this time, because this broker's own loop may have stopped before (rule A3).
+    /// Stalls are only measured from this moment, because this broker's own loop may have been stalled before it (rule A3).
     watched_since: Moment,
     threads: BTreeMap<u32, Thread>,
     /// Number of slots that serve a Hit.
     busy: u32,
-    /// The idle slots, in the order in which they became idle. Slots that serve a Hit again are skipped.
+    /// The idle slots, in the order in which they became idle. Entries for slots that are busy again are skipped.
     idle: VecDeque<u32>,
     leased_at: Moment,
     /// The worker's entry in [`Pool::idle`].
@@ -101,7 +101,7 @@ struct Thread {
     is_in_idle_list: bool,
 }
 
-/// The registered workers. If their files were deleted, two living workers can have the same number.
+/// The registered workers. Two live workers can have the same number if their files were deleted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Registry {
     workers: BTreeMap<Member, Worker>,
@@ -117,12 +117,12 @@ pub(super) struct Registry {
 }
 
 impl Pool {
-    /// Whether its workers stay, but fail each request.
+    /// Whether its workers remain registered but fail every request.
     const fn lacks_program(&self) -> bool {
         self.able == 0 && self.without_program > 0
     }
 
-    /// The facts that other hosts must learn at once.
+    /// The facts that other hosts must learn immediately.
     const fn outline(&self) -> [bool; 3] {
         [self.staying > 0, self.lacks_program(), self.is_failing()]
     }
@@ -146,8 +146,7 @@ impl Worker {
         self.threads.len() as u32 - u32::from(self.threads.contains_key(&0))
     }
 
-    /// How long the loop of this thread or of the control thread has stopped, whichever is longer. Zero if that is
-    /// unknown.
+    /// How long this thread's loop or the control thread's loop has been stalled, whichever is longer. Zero if unknown.
     pub(super) fn loop_stopped_for(&self, now: Moment, number: u32) -> Duration {
         let turned_at = |number: u32| self.loops.get(number as usize).map_or(now, |(at, _)| *at);
         now.since(turned_at(0).min(turned_at(number)).max(self.watched_since))
@@ -163,12 +162,12 @@ impl Worker {
         self.server.0 == ServerState::NoProgram && !is_off(Rule::Q4)
     }
 
-    /// Whether it stays, and serves Hits now or after the start of its server.
+    /// Whether it [stays](Self::stays) and can serve Hits, either now or once its server has started.
     fn is_able(&self) -> bool {
         self.stays() && !self.lacks_program() && self.server.0 != ServerState::Failed
     }
 
-    /// Its share of [`Pool::staying`], [`Pool::able`], [`Pool::without_program`] and [`Pool::failing`].
+    /// Its contribution to [`Pool::staying`], [`Pool::able`], [`Pool::without_program`] and [`Pool::failing`].
     fn shares(&self) -> [u32; 4] {
         let (stays, is_able) = (self.stays(), self.is_able());
         [
@@ -190,9 +189,8 @@ impl Worker {
         (self.server.0 == ServerState::Failed || self.lacks_program()) && self.busy == 0
     }
 
-    /// Whether its last Hit on a drained host has ended. A worker of an older release does not report this. But it has started after the
-    /// drain, so it has got no page, and makes no offer.
-    /// Needed by: a drained host on which an older release is installed again.
+    /// Whether its last Hit on a drained host has ended. A worker from an older release does not report this, but it started after the
+    /// drain, so it has served no caller and makes no offers. Needed by: a drained host on which an older release is installed again.
     pub(super) fn is_quiet(&self) -> bool {
         self.busy == 0 && self.control().is_some() && (self.is_quiet || self.layout.is_none())
     }
@@ -202,8 +200,8 @@ impl Worker {
         slot.hit.is_none() && !slot.is_draining && !self.is_draining
     }
 
-    /// Whether the slot would start a Hit at once: the worker's server works, the worker sends heartbeats,
-    /// and the loops of the slot and of the control thread turn.
+    /// Whether the slot would start a Hit immediately: the worker's server works, the worker is sending heartbeats, and neither the slot's
+    /// loop nor the control thread's is stalled.
     pub(super) fn is_responsive(&self, now: Moment, number: u32, silence_max: Duration) -> bool {
         self.takes_leases()
             && now.since(self.last_message_at) < silence_max
@@ -215,8 +213,8 @@ impl Worker {
         now.since(self.last_message_at) >= silence_max
     }
 
-    /// Whether a slot with a Hit hangs (rule A2): a loop has stopped for the patience, or the handler hangs. During a
-    /// long computation, the slot's loop still turns, because the handler is another process.
+    /// Whether a slot with a Hit is hung (rule A2): a loop has been stalled for the patience, or the handler is hung. The slot's loop keeps
+    /// turning during a long computation, because the handler is a separate process.
     fn is_hung(&self, now: Moment, number: u32, patience: Duration) -> bool {
         if is_off(Rule::A2) {
             return now.since(self.last_message_at) >= patience;
@@ -242,8 +240,8 @@ impl Worker {
         (self.lacks_program(), share as u32, self.leased_at)
     }
 
-    /// Takes the slot that has been idle longest; `None`: none would start a Hit at once. Slots whose loop has stopped
-    /// go to the end of the list.
+    /// Takes the slot that has been idle longest, or returns `None` if no slot would start a Hit immediately. Slots with a stalled loop
+    /// move to the end of the list.
     fn take_idle(&mut self, now: Moment, silence_max: Duration) -> Option<u32> {
         let is_silent = self.is_silent(now, silence_max);
         for _ in 0..if is_silent { 0 } else { self.idle.len() } {
@@ -281,7 +279,7 @@ impl Worker {
 }
 
 impl Registry {
-    /// Returns another number than before if the result of [`pools`](Self::pools) may have changed.
+    /// A counter that increases whenever the result of [`pools`](Self::pools) may have changed.
     pub(super) const fn changes(&self) -> u64 {
         self.changes
     }
@@ -291,7 +289,7 @@ impl Registry {
         self.pools.get(pool).is_some_and(|pool| pool.staying > 0)
     }
 
-    /// Whether this pool has a worker that stays, and can serve.
+    /// Whether this pool has a worker that can serve and is not about to exit.
     pub(super) fn is_able(&self, pool: &str) -> bool {
         self.pools.get(pool).is_some_and(|pool| pool.able > 0)
     }
@@ -301,7 +299,7 @@ impl Registry {
         self.pools.get(pool).is_some_and(Pool::lacks_program)
     }
 
-    /// A slot of this worker has found that its program cannot start. The next heartbeat has the reason.
+    /// Records that one of this worker's slots cannot start its program. The next heartbeat will carry the reason.
     pub(super) fn set_without_program(&mut self, id: Member) {
         self.changes += 1;
         self.change(id, |worker| worker.server.0 = ServerState::NoProgram);
@@ -313,12 +311,13 @@ impl Registry {
         pools.cloned().collect()
     }
 
-    /// The workers of these pools.
+    /// The workers of the pools that other hosts may use.
     pub(super) fn public_workers(&self) -> impl Iterator<Item = (Member, &Worker)> {
         self.workers().filter(|(id, _)| !self.private.contains_key(id))
     }
 
-    /// A pool that has begun or ended, or has lost or regained its program or its last healthy worker. Each is returned once.
+    /// Takes a pool that has appeared or disappeared, or has lost or regained its program or its last healthy worker. Each is returned
+    /// once.
     pub(super) fn take_turned(&mut self) -> Option<String> {
         self.turned.pop_first()
     }
@@ -425,7 +424,7 @@ impl Registry {
         Some(result)
     }
 
-    /// Counts the silence of all workers from now on (rule A3).
+    /// Measures every worker's silence from now (rule A3).
     pub(super) fn restart_clocks(&mut self, now: Moment) {
         for id in self.workers.keys().copied().collect::<Vec<_>>() {
             self.change(id, |worker| {
@@ -434,8 +433,8 @@ impl Registry {
         }
     }
 
-    /// Stores when the loops of a worker turned last, and whether their handlers hang. The control thread is first,
-    /// then its slots follow.
+    /// Records when each of a worker's loops last turned, and whether its handler is hung. The control thread comes first, followed by the
+    /// slots.
     pub(super) fn set_loops(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
         self.change(id, |worker| worker.loops = loops);
     }
@@ -485,7 +484,7 @@ impl Registry {
         is_new
     }
 
-    /// Gives the worker no new Hits. Returns its connections.
+    /// Stops giving the worker new Hits. Returns its connections.
     pub(super) fn drain(&mut self, id: Member) -> BTreeSet<Peer> {
         self.changes += 1;
         let peers = self.change(id, |worker| {
@@ -528,7 +527,7 @@ impl Registry {
         }
     }
 
-    /// Sets the Hit of a slot, and changes the slot.
+    /// Sets a slot's Hit, then applies `change` to the slot.
     fn set_hit_and<T>(
         &mut self,
         (id, number): SlotKey,
@@ -552,7 +551,7 @@ impl Registry {
         self.set_hit(slot, Some(hit));
     }
 
-    /// Gives the slot no new Hits.
+    /// Stops giving the slot new Hits.
     pub(super) fn set_draining(&mut self, slot: SlotKey) {
         self.set_hit_and(slot, None, |slot, _| slot.is_draining = true);
     }
@@ -567,8 +566,8 @@ impl Registry {
         Some(self.worker(key.0)?.pool.clone())
     }
 
-    /// Takes an idle slot of the least busy worker of a pool. Workers that would not start a Hit at once are skipped.
-    /// A worker without its program is chosen only if the pool [has no other](Self::lacks_program).
+    /// Takes an idle slot from the pool's least busy worker, skipping workers that would not start a Hit immediately. A worker without its
+    /// program is chosen only if the pool [has no other](Self::lacks_program).
     pub(super) fn take_idle(
         &mut self,
         now: Moment,
@@ -623,7 +622,7 @@ impl Registry {
         self.pools.get(pool).map_or((0, 0), |pool| (pool.slots, pool.busy))
     }
 
-    /// The problem of a worker in this pool whose server has failed; empty if there is none.
+    /// The problem reported by a worker in this pool whose server has failed, or an empty string if there is none.
     pub(super) fn trouble_of(&self, pool: &str) -> String {
         let failed = self.pools.get(pool).and_then(|pool| pool.failed.first());
         let worker = failed.and_then(|id| self.workers.get(id));
@@ -675,7 +674,7 @@ impl Registry {
         self.workers.iter().take(max).map(describe).collect()
     }
 
-    /// Workers with a Hit whose slot hangs.
+    /// The workers that have a Hit in a hung slot.
     pub(super) fn hung_workers(&self, now: Moment, patience: Duration) -> Vec<Member> {
         let hung = self
             .workers()

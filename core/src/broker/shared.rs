@@ -17,10 +17,10 @@ use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, DirId, HitKey, Member, Moment, Peer, SlotId, Term};
 use crate::state::LeaseRecord;
 
-/// Makes the choice of a broker independent of the choices that a client makes with the same key.
+/// Keeps the broker's random choice independent of the choices that a client derives from the same key.
 const SPREAD_TURN: usize = 1000;
 
-/// The properties of a broker. Only the name of the host can change.
+/// A broker's settings. Only the host name can change.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name of the host.
@@ -31,13 +31,13 @@ pub struct Config {
     pub term: Term,
     /// Id of the runtime directory.
     pub dir: DirId,
-    /// Period of heartbeats.
+    /// The heartbeat interval.
     pub interval: Duration,
     /// How many heartbeats a process may miss.
     pub liveness: u32,
     /// How long an answer may be overdue before a process counts as hung.
     pub patience: Duration,
-    /// Whether a worker has started this broker. It then exits when it is unused.
+    /// Set if a worker started this broker, which then exits when it is unused.
     pub started_by_worker: bool,
 }
 
@@ -57,17 +57,17 @@ pub enum Action {
     SendToHost(String, Message),
     /// Stop trying to connect to this host, until the next GREET for it.
     HangUp(String),
-    /// Log this event of another host.
+    /// Log this event concerning another host.
     Log(String, Notice),
-    /// Watch the process with this number and start time. When it ends, the worker has died.
+    /// Watch the process with this pid and start time. When it exits, the worker has died.
     Watch(Member, (u32, u64)),
     /// Stop watching the worker's process.
     Unwatch(Member),
     /// Write this lease into the state file, before the next actions (rule L16).
     Record(LeaseRecord),
-    /// Store this drain for the next broker, or its end. Then call [`Machine::on_drain_stored`](super::Machine::on_drain_stored).
+    /// Store or clear the drain for the next broker, then call [`Machine::on_drain_stored`](super::Machine::on_drain_stored).
     StoreDrain(Peer, Manage),
-    /// Read the layout again, and call [`Machine::set_layout_state`](super::Machine::set_layout_state). The order may be a repetition.
+    /// Reread the layout, then call [`Machine::set_layout_state`](super::Machine::set_layout_state). The order may be a repeat.
     Reload(Manage),
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Shared {
     pub(super) other_hosts: OtherHosts,
     pub(super) totals: Totals,
     pub(super) backlogs: Backlogs,
-    /// `None`: the host is not drained.
+    /// Set while the host is drained.
     pub(super) drain: Option<Drain>,
     pub(super) actions: Vec<Action>,
 }
@@ -126,7 +126,7 @@ impl Shared {
         }
     }
 
-    /// Tells a slot to end a Hit. The client learns the reason; empty: it is gone.
+    /// Tells a slot to end a Hit. `why` is passed on to the client, and is empty if the client is gone.
     pub(super) fn abandon(&mut self, slot: SlotKey, hit: HitKey, attach: Attach, why: String) {
         if let Some(peer) = self.registry.peer_of(slot) {
             let close = Close {
@@ -140,16 +140,15 @@ impl Shared {
         }
     }
 
-    /// Whether a client that may use any host should ask another one than this. The choice is random, in proportion to the
-    /// idle slots.
+    /// Whether a client that may use any host should be sent to another one. The choice is random, weighted by idle slots.
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
         let (slots, busy) = self.count_for(open);
         let (here, others) = (u64::from(slots - busy), self.other_hosts.idle(&open.pool));
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
     }
 
-    /// Whether this host leaves a pool to other hosts: no worker stays here (rule Q3), none can start its program (rule Q4), or the host is
-    /// drained (rule Q5).
+    /// Whether this host leaves a pool to other hosts because no worker will remain here (rule Q3), none can start its program (rule Q4),
+    /// or the host is drained (rule Q5).
     pub(super) fn leaves_to_others(&self, pool: &str) -> bool {
         if !self.registry.stays(pool) || self.is_drained(pool) {
             return self.other_hosts.serve(pool);
@@ -163,7 +162,7 @@ impl Shared {
         self.drain.is_some() && !self.registry.is_private(pool) && !is_off(Rule::Q5)
     }
 
-    /// Whether this broker is so new that NEWS of other hosts, and heartbeats of listeners, may still be missing.
+    /// Whether this broker started so recently that NEWS from other hosts and heartbeats from listeners may not have arrived yet.
     pub(super) fn is_new(&self) -> bool {
         self.now.since(self.started_at) < self.config.interval
     }
@@ -185,7 +184,7 @@ impl Shared {
         }
     }
 
-    /// Why there are no slots for this client, for people; empty: the pool has no workers.
+    /// A human-readable reason why there are no slots for this client. Empty if the pool has no workers.
     pub(super) fn trouble_for(&self, open: &Open) -> String {
         match &self.drain {
             Some(Drain { by, .. }) if self.is_drained(&open.pool) && !open.is_pinned => {
@@ -196,7 +195,7 @@ impl Shared {
         }
     }
 
-    /// Whether this worker would start a Hit at once, if it has an idle slot.
+    /// Whether this worker would start a Hit immediately, given an idle slot.
     pub(super) fn is_responsive(&self, worker: Member) -> bool {
         let worker = self.registry.worker(worker);
         worker.is_some_and(|worker| worker.is_responsive(self.now, 0, self.config.silence_max()))
@@ -207,12 +206,12 @@ impl Shared {
             .take_idle(self.now, pool, among, self.config.silence_max())
     }
 
-    /// `None`: no server of this pool ever sleeps.
+    /// Returns `None` if this pool's servers never sleep.
     pub(super) fn reserve(&self, pool: &str) -> Option<Reserve> {
         self.registry.reserve(self.now, pool, self.config.silence_max())
     }
 
-    /// REGISTERED for a worker or slot that knows this broker. `is_private`: its pool serves only this host.
+    /// Builds REGISTERED for a worker or slot that knows this broker. Set `is_private` if its pool serves only this host.
     pub(super) fn registered(&self, is_private: bool) -> Registered {
         Registered {
             term: self.config.term,
@@ -243,7 +242,7 @@ impl Shared {
     /// Forwards the request of a broadcast to its workers. Missing workers are skipped: CHECK tells the issuer what
     /// happened to them.
     pub(super) fn forward_ask(&mut self, from: Peer, ask: &Ask) {
-        // Rule B6: the message may wait for a stopped worker, so the time must count from here.
+        // Rule B6: the message may be delayed by a stopped worker, so the countdown must start here.
         let start_before = ask
             .start_within_ms
             .map(|ms| self.now.as_micros() + u64::from(ms) * 1000);
@@ -263,7 +262,7 @@ impl Shared {
         }
     }
 
-    /// Forwards the answer of a worker or slot to the process that has asked.
+    /// Forwards a worker's or slot's answer to the process that asked.
     pub(super) fn forward_reply(&mut self, from: Peer, mut message: Message) {
         let Some((worker, number)) = self.registry.key_of(from) else {
             return;

@@ -12,18 +12,18 @@ use super::registry::{Among, SlotKey};
 use crate::protocol::message::Open;
 use crate::protocol::mutation::{Rule, is_off};
 
-/// How often in an interval the broker looks for holds that have ended.
+/// How many times per interval the broker checks for expired holds.
 pub(super) const HOLD_CHECKS_PER_INTERVAL: u32 = 16;
 
-/// Which clients must leave the slots of failing workers alone.
+/// Which clients may not use the slots of failing workers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Hold {
     Nobody,
     /// Clients that can move to another host, until they have waited this long.
     Movers(Duration),
-    /// All but `--on`, until they have waited this long, because a healthy server of this host is starting.
+    /// All clients without `--on`, until they have waited this long, because a healthy server on this host is starting.
     ForStart(Duration),
-    /// All but `--on`, because a healthy server of this host can wake.
+    /// All clients without `--on`, because a healthy server on this host can wake.
     Everybody,
 }
 
@@ -63,7 +63,7 @@ impl Shared {
         }
     }
 
-    /// Takes an idle slot that any client may get: the one chance of a failing worker in its grace period, or else a healthy slot.
+    /// Takes an idle slot that any client may have: a failing worker's one Hit per grace period, or else a healthy slot.
     pub(super) fn take_unrestricted(&mut self, pool: &str) -> Option<SlotKey> {
         if !self.registry.has_failing(pool) {
             return self.take_idle(pool, Among::All);

@@ -27,7 +27,7 @@ pub(super) fn config(host: &str, term: u64) -> Config {
     }
 }
 
-/// What the broker does when it gets this message, from a process of this host or, without a key, of another one.
+/// Delivers a message from a local process or, without a key, from a remote one, and returns the broker's actions.
 pub(super) fn receive(machine: &mut Machine, now: Moment, from: Peer, message: Message) -> Vec<Action> {
     let mut out = Vec::new();
     if from.side() == Side::Local {

@@ -1,4 +1,4 @@
-//! Counts for each pool what no worker can count: clients without a slot, waits in the queue, and Hits of workers that have ended.
+//! Per-pool counters for what no worker can count: clients turned away, waits in the queue, and Hits lost with their workers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use crate::protocol::message::PoolTotals;
 #[derive(Clone, Default)]
 pub(super) struct Totals(BTreeMap<String, PoolTotals>);
 
-/// The search through all states of a host tells them apart by this text. No decision reads the totals, so this text leaves them out.
+/// The exhaustive search of a host's states uses this output to tell them apart. No decision depends on the totals, so they are omitted.
 impl fmt::Debug for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Totals").finish_non_exhaustive()
@@ -18,17 +18,17 @@ impl fmt::Debug for Totals {
 }
 
 impl Totals {
-    /// A client has got no slot. `is_served`: the pool has slots on this host.
+    /// Counts a client that did not get a slot. Set `is_served` if the pool has slots on this host.
     pub(super) fn add_turned_away(&mut self, pool: &str, is_served: bool) {
         self.of(pool, is_served).turned_away += 1;
     }
 
-    /// A client gets a slot after this time in the queue.
+    /// Records how long a client was queued before it got a slot.
     pub(super) fn add_wait(&mut self, pool: &str, waited: Duration) {
         self.of(pool, true).add_wait(waited);
     }
 
-    /// Pages have got their slots after these waits in a listener.
+    /// Adds the waits of callers that were queued in a listener before they got a slot.
     pub(super) fn add_waits(&mut self, more: &PoolTotals) {
         let totals = self.of(&more.pool, true);
         totals.micros = totals.micros.saturating_add(more.micros);
@@ -38,12 +38,12 @@ impl Totals {
         }
     }
 
-    /// A Hit has ended with its worker.
+    /// Counts a Hit that was lost with its worker.
     pub(super) fn add_lost(&mut self, pool: &str) {
         self.of(pool, true).lost += 1;
     }
 
-    /// The last worker of a pool has died, or a worker has registered.
+    /// Marks a pool as dead when its last worker dies, and clears the mark when a worker registers.
     pub(super) fn set_dead(&mut self, pool: &str, is_dead: bool) {
         if is_dead || self.0.contains_key(pool) {
             let totals = self.of(pool, true);
@@ -64,8 +64,8 @@ impl Totals {
         self.0.values()
     }
 
-    /// The totals of a pool, or those of all pools beyond the limit. Clients can invent names, so pools without slots get only half of
-    /// the places.
+    /// A pool's totals, or the combined entry for all pools beyond the limit. Clients can invent names, so pools without slots may use only
+    /// half of the entries.
     fn of(&mut self, pool: &str, is_served: bool) -> &mut PoolTotals {
         let places = if is_served {
             POOLS_COUNTED_MAX - 1

@@ -1,4 +1,5 @@
-//! The brokers whose clients wait for a pool of this host. Each idle slot is promised to one of them at once, with ROOM (rule Q1).
+//! The brokers whose clients are waiting for a pool on this host. Each idle slot is immediately promised to one of them, with ROOM
+//! (rule Q1).
 //!
 //! A promise reserves nothing. It only keeps the broker from naming the slot twice while a client is on its way.
 //!
@@ -16,7 +17,8 @@ use crate::protocol::message::Message;
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Peer};
 
-/// Most slots of sleeping servers that are promised at a time. A worker names this number itself, and each promise takes memory.
+/// The maximum number of sleeping servers' slots that are promised at a time. Workers report their own counts, and each promise takes
+/// memory.
 const PROMISED_SLEEPERS_MAX: usize = 1024;
 
 /// The connection of a broker, and when the entry expires.
@@ -28,9 +30,9 @@ struct Wanted {
     brokers: VecDeque<Entry>,
     /// One for each promised slot, the oldest first.
     promises: VecDeque<Entry>,
-    /// The brokers whose clients have lagged at their last WANT. The first one gets the next invitation.
+    /// The brokers whose clients were lagging at their last WANT. The first one receives the next invitation.
     lagging: VecDeque<Peer>,
-    /// The brokers that wake their own servers, so they get no promise of sleeping ones.
+    /// The brokers that are waking their own servers, and so are not promised sleeping ones.
     waking: BTreeSet<Peer>,
     /// The last broker whose clients have waited long enough for the slots of failing workers (rule Q6).
     overdue: Option<Peer>,
@@ -45,7 +47,7 @@ impl Wants {
         self.0.get(pool).is_some_and(|wanted| !wanted.brokers.is_empty())
     }
 
-    /// Handles WANT for a pool that this host has. `lags`: whether the sender's clients lag.
+    /// Handles WANT for a pool on this host. Set `lags` if the sender's clients are lagging.
     pub(super) fn set(&mut self, shared: &Shared, from: Peer, want: &Want, lags: bool) {
         let Wanted {
             brokers,
@@ -85,15 +87,15 @@ impl Wants {
         waking.retain(|one| is_known(one) && (*one != from || want.wakes_enough));
     }
 
-    /// A client asks for this pool. It is the client of a promise, or takes the slot of one.
+    /// Uses up a promise when a client asks for this pool, because the client is either the expected one or takes a promised slot.
     pub(super) fn on_client(&mut self, pool: &str) {
         if let Some(wanted) = self.0.get_mut(pool) {
             wanted.promises.pop_front();
         }
     }
 
-    /// Divides the idle slots of a pool that are not promised yet among the brokers that want them. The slots of sleeping
-    /// servers go to the first broker that cannot wake enough of its own, and those of failing workers to the overdue one.
+    /// Divides a pool's unpromised idle slots among the brokers that want them. The slots of sleeping servers go to the first broker that
+    /// cannot wake enough of its own, and those of failing workers to the overdue broker.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
         let Some(Wanted {
             brokers,
@@ -167,7 +169,7 @@ impl Wants {
         }
     }
 
-    /// Forgets the promises whose clients have not come. Returns their pools.
+    /// Drops the promises whose clients never arrived, and returns their pools.
     pub(super) fn expire_promises(&mut self, now: Moment) -> Vec<String> {
         let mut pools = Vec::new();
         for (pool, Wanted { promises, .. }) in &mut self.0 {

@@ -13,18 +13,16 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Timing, WorkerId};
 
-/// Bits of a vote for the time when the broker's loop last turned, in microseconds. They start again from 0 after 50
-/// days.
+/// The number of bits in a vote that store when the broker's loop last turned, in microseconds. The value wraps after 50 days.
 const TURNED_BITS: u32 = 42;
 
-/// Most names in each list of a [`Tally`].
+/// The maximum number of names in each list of a [`Tally`].
 pub const NAMES_MAX: usize = 16;
 
-/// A process that is the broker, and when its loop last turned. A vote names both, so it no longer counts if the loop
-/// turns again.
+/// The broker's process, and when its loop last turned. A vote names both, so it becomes void if the loop turns again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastTurn {
-    /// Number of the process.
+    /// The process id.
     pub pid: u32,
     /// When its loop last turned.
     pub turned_at: Moment,
@@ -37,8 +35,8 @@ impl LastTurn {
         (self.pid as u64) << TURNED_BITS | turned_at
     }
 
-    /// Whether a vote names the same turn. In another container, the same process has another number, or none. So the time
-    /// decides, if the loop has turned at all.
+    /// Whether a vote names the same turn. In another container, the same process has a different pid or none, so the time decides,
+    /// provided that the loop has turned at all.
     const fn is_named_by(self, vote: u64) -> bool {
         const TURNED: u64 = (1 << TURNED_BITS) - 1;
         let word = self.to_word();
@@ -51,36 +49,36 @@ impl LastTurn {
     }
 }
 
-/// A living worker that may vote; this worker is one of them.
+/// A live worker that may vote, possibly this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
     /// The worker.
     pub id: WorkerId,
-    /// The vote from its state file; 0: none.
+    /// The vote from its state file, or 0 for none.
     pub vote: u64,
-    /// When the worker's own loop last turned. `None`: its file cannot be read, so it counts as a vote for the broker.
+    /// When the worker's own loop last turned. `None` if its file cannot be read, which counts as a vote for the broker.
     pub turned_at: Option<Moment>,
 }
 
-/// The result of a count. Its fields are keys of the incident's JSON object, so their names must not change.
+/// The result of counting the votes. The fields are keys in the incident's JSON object, so their names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     /// Votes against the broker.
     pub votes: u32,
-    /// Workers that count.
+    /// The number of eligible voters.
     pub of: u32,
     /// Votes that are needed to kill the broker: more than half of `of`.
     pub needed: u32,
-    /// Workers that count, have not voted, and do not seem to run.
+    /// Eligible voters that have not voted and do not appear to be running.
     pub silent: Vec<String>,
-    /// Workers that do not count, because their own loop has stopped for too long (rule L13).
+    /// Workers that are not counted because their own loop has been stalled for too long (rule L13).
     pub excused: Vec<String>,
 }
 
 /// How long the broker has shown no sign of life. The fields are keys of the incident's JSON object, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// How long its loop has stopped.
+    /// How long its loop has been stalled.
     #[serde(rename = "beat_still_ms")]
     pub loop_stopped_ms: u64,
     /// How long a PING has been unanswered.
@@ -88,7 +86,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// How long the broker's loop has stopped.
+    /// How long the broker's loop has been stalled.
     pub const fn loop_stopped(&self) -> Duration {
         Duration::from_millis(self.loop_stopped_ms)
     }
@@ -103,17 +101,17 @@ pub enum Action {
     Vote(LastTurn, Evidence),
     /// Withdraw the vote against this process. The text gives the reason, and continues "the broker (pid N) …".
     Withdraw(u32, &'static str),
-    /// A majority agrees: kill the broker, unless it is another process by now or its loop has turned.
+    /// A majority agrees: kill the broker, unless it has since been replaced or its loop has turned.
     Kill(LastTurn, Tally, Evidence),
     /// Too few workers agree. This is repeated only if the count changes.
     NoMajority(LastTurn, Tally, Evidence),
 }
 
-/// The current broker, as far as this worker knows it.
+/// What this worker knows about the current broker.
 #[derive(Debug)]
 struct WatchedBroker {
     last_turn: LastTurn,
-    /// Since when the broker has shown no sign of life, as far as this worker can tell.
+    /// When the broker last showed a sign of life, as far as this worker can tell.
     silent_since: Moment,
     /// When the first unanswered PING was sent.
     ping_sent_at: Option<Moment>,
@@ -126,7 +124,7 @@ struct WatchedBroker {
 #[derive(Debug)]
 struct Vote {
     cast_at: Moment,
-    /// When to try the next kill. It pauses an interval after a kill that has failed.
+    /// When to attempt the next kill. A failed kill is retried after an interval.
     kill_at: Moment,
     /// The last count that was reported as [`Action::NoMajority`].
     reported: Option<Tally>,
@@ -138,13 +136,13 @@ pub struct Detector {
     me: WorkerId,
     timing: Timing,
     broker: Option<WatchedBroker>,
-    /// Since when this worker's own loop has turned without a long pause.
+    /// The start of the current period in which this worker's own loop has run without a long pause.
     awake_since: Moment,
     tick_at: Moment,
 }
 
 impl Detector {
-    /// The detector of a worker that starts now.
+    /// Creates the detector for a worker that starts now.
     pub fn new(now: Moment, me: WorkerId, timing: Timing) -> Self {
         Self {
             me,
@@ -155,10 +153,10 @@ impl Detector {
         }
     }
 
-    /// Time has passed. `last_turn`: the current broker, and when its loop last turned (0 until it serves).
+    /// Handles the timers that are due. `last_turn` identifies the current broker and when its loop last turned (0 until it serves).
     pub fn on_tick(&mut self, now: Moment, last_turn: Option<LastTurn>, out: &mut Vec<Action>) {
         if now.since(self.tick_at) > self.timing.interval && !is_off(Rule::A3) {
-            // Rule A3: this worker was stopped itself, so it knows nothing about the broker's silence.
+            // Rule A3: this worker was itself stopped, so it knows nothing about the broker's silence.
             self.awake_since = now;
             self.withdraw("is no longer suspected, because this worker was stopped itself", out);
             self.broker = None;
@@ -200,7 +198,7 @@ impl Detector {
         }
     }
 
-    /// The broker has sent something to this worker, such as the answer to a PING.
+    /// Handles any message from the broker, such as the answer to a PING.
     pub fn on_answer(&mut self, now: Moment, out: &mut Vec<Action>) {
         let ping_at = now + self.ping_after();
         if let Some(broker) = &mut self.broker {
@@ -214,7 +212,7 @@ impl Detector {
         self.broker.as_ref().is_some_and(|broker| broker.vote.is_some())
     }
 
-    /// Counts the votes. `voters`: all living workers that may vote, this one included, read just now.
+    /// Counts the votes. `voters` must be a fresh list of all live workers that may vote, including this one.
     pub fn on_voters(&mut self, now: Moment, voters: &[Voter], out: &mut Vec<Action>) {
         let Some(last_turn) = self.broker.as_ref().map(|broker| broker.last_turn) else {
             return;
@@ -279,8 +277,8 @@ impl Detector {
         self.timing.interval * self.timing.liveness.max(1)
     }
 
-    /// How long the broker's loop must have stopped before this worker sends a PING, and how long the answer may take.
-    /// Both together fit into a short silence limit, so the PING never delays a vote.
+    /// How long the broker's loop must be stalled before this worker sends a PING, and how long the answer may take. The two together fit
+    /// within even a short silence limit, so the PING never delays a vote.
     fn ping_after(&self) -> Duration {
         self.timing.interval.min(self.silence_limit() / 2)
     }
@@ -302,7 +300,7 @@ impl Detector {
 }
 
 impl WatchedBroker {
-    /// When to vote; `None`: no PING waits for an answer.
+    /// When to vote, or `None` if no PING is outstanding.
     fn vote_at(&self, silence_limit: Duration, ping_after: Duration) -> Option<Moment> {
         let unanswered = self.ping_sent_at? + ping_after;
         Some(unanswered.max(self.silent_since + silence_limit))

@@ -8,11 +8,11 @@ use crate::protocol::limits::{BROKER_CHECK_PAUSE, START_FAILED_PAUSE_MAX, START_
 /// State of the host's broker, from the lock file and the broker's state file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerPhase {
-    /// No process has the broker's role.
+    /// No process holds the broker role.
     Absent,
-    /// A process has the role, and does not serve yet.
+    /// A process holds the role, but is not serving yet.
     Starting,
-    /// The broker serves.
+    /// The broker is serving.
     Serving,
 }
 
@@ -23,7 +23,7 @@ pub enum Action {
     /// still no broker, ask [`Starter::pause`] whether to wait. If not, start a broker and call
     /// [`Starter::on_started`].
     Start(u64),
-    /// Kill the broker that this worker has started, because it has not taken its role in time.
+    /// Kill the broker that this worker started, because it did not take its role in time.
     Kill,
     /// Release the starter's byte.
     Release,
@@ -36,31 +36,32 @@ enum Activity {
     Watching,
     /// It has started a broker, which must take its role by `overdue_at`.
     Starting { overdue_at: Moment },
-    /// The last brokers have ended soon. It keeps the starter's byte until then, so no other worker starts a broker.
+    /// The last brokers exited soon after starting. The worker holds the starter's byte until this moment, so that no other worker starts a
+    /// broker.
     Pausing { until: Moment },
 }
 
-/// Decides for one worker.
+/// Decides when one worker starts a broker.
 #[derive(Debug)]
 pub struct Starter {
     interval: Duration,
     activity: Activity,
-    /// Since when there is no broker.
+    /// When this worker first found the broker missing.
     absent_since: Option<Moment>,
     /// When to check for a broker next.
     check_at: Moment,
-    /// Pause before the check after that.
+    /// The delay between the next check and the one after it.
     check_pause: Duration,
-    /// Since when this worker knows the current broker.
+    /// When this worker first saw the current broker.
     broker_since: Option<Moment>,
-    /// Earliest start of the next broker.
+    /// The earliest time to start the next broker.
     start_at: Moment,
-    /// Pause after the end of the current broker. It grows as long as brokers end soon.
+    /// The pause after the current broker exits. It grows for as long as brokers keep exiting early.
     pause: Duration,
 }
 
 impl Starter {
-    /// The starter of a worker that has just entered its host.
+    /// Creates the starter for a worker that has just joined its host.
     pub const fn new(now: Moment, interval: Duration) -> Self {
         Self {
             interval,
@@ -74,18 +75,17 @@ impl Starter {
         }
     }
 
-    /// Checks for a broker at this time, because a process has ended, or may have ended by then.
+    /// Schedules a check for a broker at this time, because a process has exited or may have exited by then.
     pub fn check_at(&mut self, at: Moment) {
         (self.check_at, self.check_pause) = (at, BROKER_CHECK_PAUSE);
     }
 
-    /// The worker has checked for a broker.
+    /// Handles the result of a check for a broker.
     pub fn on_check(&mut self, now: Moment, broker: BrokerPhase) -> Option<Action> {
         self.postpone_check(now);
         if broker != BrokerPhase::Absent {
             if broker == BrokerPhase::Serving {
-                // The end of its process wakes this worker. This check is for a broker that has lost its role, but
-                // still runs.
+                // This worker is woken if the broker exits. The check is only for a broker that lost its role but is still running.
                 self.check_at(now + self.interval);
             }
             self.absent_since = None;
@@ -113,7 +113,7 @@ impl Starter {
         }
     }
 
-    /// The broker has ended.
+    /// Handles the broker's exit.
     pub fn on_broker_end(&mut self, now: Moment) {
         let Some(since) = self.broker_since.take() else { return };
         if now.since(since) >= START_PAUSE_MAX {
@@ -122,8 +122,8 @@ impl Starter {
         self.start_at = now + self.next_pause(START_PAUSE_MAX);
     }
 
-    /// This worker has got a starter's byte, and there is no broker. Returns how long it must keep the byte before it
-    /// starts a broker; `None`: it must start one now.
+    /// Call this after acquiring a starter's byte when there is no broker. Returns how long to hold the byte before starting a broker, or
+    /// `None` to start one now.
     pub fn pause(&mut self, now: Moment) -> Option<Duration> {
         let until = self.start_at;
         if until <= now {
@@ -134,7 +134,7 @@ impl Starter {
         Some(until.since(now))
     }
 
-    /// The worker has tried to start a broker.
+    /// Records an attempt to start a broker.
     pub fn on_started(&mut self, now: Moment, has_process: bool) {
         let overdue_at = now + START_WITHIN;
         self.activity = Activity::Starting { overdue_at };
@@ -143,8 +143,7 @@ impl Starter {
         }
     }
 
-    /// The broker that this worker has started did not take its role, or has no process. The worker waits before the
-    /// next start.
+    /// Handles a broker that this worker could not spawn, or that did not take its role. The worker waits before trying again.
     pub fn on_start_failed(&mut self, now: Moment) {
         if let Activity::Starting { .. } = self.activity {
             self.start_at = now + self.next_pause(START_FAILED_PAUSE_MAX).max(START_PAUSE);
@@ -153,8 +152,8 @@ impl Starter {
         }
     }
 
-    /// Returns the pause before the next start, which is at most `max`, and doubles the one after it. The first is zero, so a single
-    /// death costs no time.
+    /// Returns the pause before the next start, at most `max`, and doubles the following one. The first pause is zero, so a single death
+    /// causes no delay.
     fn next_pause(&mut self, max: Duration) -> Duration {
         let pause = self.pause.min(max);
         self.pause = (pause * 2).clamp(START_PAUSE, max);
@@ -166,8 +165,8 @@ impl Starter {
         self.check_at
     }
 
-    /// Sets the time of the next check. While there is no broker, checks are frequent at first, because a new one
-    /// usually comes within milliseconds.
+    /// Schedules the next check. While there is no broker, checks are frequent at first, because a new one usually appears within
+    /// milliseconds.
     fn postpone_check(&mut self, now: Moment) {
         self.check_at = now + self.check_pause;
         self.check_pause = (self.check_pause * 2).min(self.interval / 4).max(BROKER_CHECK_PAUSE);

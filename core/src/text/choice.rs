@@ -2,7 +2,7 @@
 
 use super::quoted;
 
-/// Most typing errors in a word for which zhit suggests another one.
+/// The maximum number of typos in a word for which zhit suggests a correction.
 const TYPOS_MAX: usize = 3;
 
 /// The known word that is most similar, if it is similar enough for a suggestion.

@@ -1,8 +1,8 @@
 //! Escapes control characters in texts from handlers and other hosts, so that they cannot change the terminal. Files
 //! and pipes get the bytes unchanged.
 //!
-//! Escaped are control characters other than newline and tab (`\x1b`, `\r`), characters that reorder text (`\u{202e}`),
-//! and bytes that are not UTF-8 (`\xff`).
+//! This covers control characters other than newline and tab (`\x1b`, `\r`), characters that reorder text (`\u{202e}`), and bytes that are
+//! not UTF-8 (`\xff`).
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -16,7 +16,7 @@ pub struct Escaper {
 }
 
 impl Escaper {
-    /// An escaper for a terminal. For other streams it returns all bytes unchanged.
+    /// Creates an escaper. Unless `is_terminal` is set, it returns all bytes unchanged.
     pub const fn new(is_terminal: bool) -> Self {
         let rest = Vec::new();
         Self { is_terminal, rest }

@@ -1,4 +1,4 @@
-//! Formats durations and counts for people.
+//! Human-readable durations and counts.
 
 use std::time::Duration;
 

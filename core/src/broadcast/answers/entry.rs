@@ -9,11 +9,11 @@ use crate::protocol::limits::ANSWER_KEPT_FOR;
 use crate::protocol::message::{Answer, Ask, Part, Standing};
 use crate::protocol::{Moment, Status};
 
-/// The answer to a reader that returns after the end of the command, and too late.
+/// The answer to a reader that comes back too long after the command finished.
 const OUTPUT_DROPPED: &str =
     "it has run, but the reader was gone for too long; its result and remaining output were dropped";
 
-/// The answer if a long stream has ended, and its rest cannot be sent.
+/// The answer if a command finished, but the rest of its long stream cannot be sent.
 const CANNOT_STREAM: &str =
     "it has run, but its remaining output was dropped, because the new broker is too old to stream";
 
@@ -22,10 +22,9 @@ pub(super) enum State {
     /// Waits for earlier broadcasts.
     Waiting(Ask),
     Running,
-    /// Has ended. The answer is stored until the issuer confirms it, or [`ANSWER_KEPT_FOR`] is over.
+    /// Finished. The answer is stored until the issuer confirms it or [`ANSWER_KEPT_FOR`] elapses.
     Answered,
-    /// Has ended, and the answer is dropped. The entry stays, because an issuer that was stopped may ask again at any
-    /// time.
+    /// Finished, and the answer was dropped. The entry is kept because an issuer that was stopped may ask again at any time.
     AnswerDropped,
 }
 
@@ -34,9 +33,9 @@ pub(super) struct Entry {
     pub(super) state: State,
     /// The answer, or the part of it that is known before the broadcast has run.
     pub(super) answer: Answer,
-    /// When to report that the broadcast is still at work; after the answer, when to drop that.
+    /// When to send the next progress report or, once there is an answer, when to drop the answer.
     pub(super) due_at: Moment,
-    /// `None`: it was cancelled before its request arrived.
+    /// `None` if the broadcast was cancelled before its request arrived.
     pub(super) received_at: Option<Moment>,
     pub(super) has_started: bool,
     pub(super) stream: Option<Box<Sender>>,
@@ -68,7 +67,7 @@ impl Entry {
         self.stream.as_deref().is_none_or(Sender::is_delivered)
     }
 
-    /// Adds the way back to the issuer.
+    /// Adds the return path to the issuer.
     fn address(&self, answer: Answer) -> Answer {
         Answer {
             id: self.answer.id,
@@ -112,7 +111,7 @@ impl Entry {
         out.extend(answer.map(|answer| Action::Send(self.address(answer))));
     }
 
-    /// Stores the answer, and sends it unless output must go first.
+    /// Stores the answer, and sends it unless streamed output must be delivered first.
     pub(super) fn end(&mut self, now: Moment, answer: Answer, out: &mut Vec<Action>) {
         (self.state, self.answer) = (State::Answered, self.address(answer));
         if let Some(stream) = &mut self.stream {
@@ -124,7 +123,7 @@ impl Entry {
             self.send_part(part, out);
         }
         if !self.is_delivered() {
-            // The issuer may be gone, and the broker must not list the broadcast any longer.
+            // The broker must stop listing the broadcast, even if the issuer is gone.
             let standing = Some(Standing {
                 has_ended: true,
                 ..Standing::default()
@@ -157,7 +156,7 @@ impl Entry {
     }
 }
 
-/// Makes the answer report dropped output, and fail even if the command has succeeded (rule B9).
+/// Adds a note about dropped output, and turns the answer into a failure even if the command succeeded (rule B9).
 fn add_loss(answer: &mut Answer, loss: String) {
     if answer.status == Some(Status::Ok) {
         answer.status = Some(Status::Refused);

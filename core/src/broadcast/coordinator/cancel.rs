@@ -25,7 +25,7 @@ impl Coordinator {
         }
     }
 
-    /// Tells these workers to cancel, unless they have a result.
+    /// Tells these workers to cancel, unless they already have a result.
     pub(super) fn cancel_on(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
         let open = places
             .iter()

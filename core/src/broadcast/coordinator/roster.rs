@@ -1,5 +1,5 @@
-//! The coordinator's list of workers: fixes it once (rule B1), asks the workers in turns, asks silent ones again, and
-//! gives up hosts that cannot be reached (rule B3).
+//! The coordinator's list of workers: fixes it once (rule B1), asks the workers in batches, retries silent ones, and gives up on
+//! unreachable hosts (rule B3).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,18 +16,18 @@ use crate::protocol::time::milliseconds;
 use crate::protocol::{Message, Moment};
 use crate::text::human::span;
 
-/// A host, as far as the coordinator knows it.
+/// What the coordinator knows about a host.
 #[derive(Clone, Debug)]
 pub(super) struct Host {
-    /// The workers of this host, or why it cannot be reached (rule B3); `None`: it has not answered yet.
+    /// The host's workers, or why it is unreachable (rule B3). `None` until it answers.
     list: Option<Result<Vec<ListedWorker>, String>>,
     /// When its broker last sent something.
     pub(super) last_message_at: Moment,
-    /// When its broker sent something again after a long silence. The next messages may be old.
+    /// When its broker was last heard from after a long silence. The messages that follow may be stale.
     pub(super) resumed_at: Moment,
-    /// Indexes of its workers in the coordinator's list; empty if the host is given up.
+    /// Indexes of its workers in the coordinator's list. Empty once the coordinator has given up on the host.
     places: Range<usize>,
-    /// Whether it has answered that it has no worker of the pool.
+    /// Set if it reported having no workers in the pool.
     is_empty: bool,
 }
 
@@ -42,7 +42,7 @@ impl Host {
         }
     }
 
-    /// The broker has sent something.
+    /// Records a message from the host's broker.
     pub(super) fn on_message(&mut self, now: Moment, silence_max: Duration) {
         if now.since(self.last_message_at) > silence_max {
             self.resumed_at = now;
@@ -56,7 +56,7 @@ impl Host {
 }
 
 impl Coordinator {
-    /// The hosts whose brokers have answered that they have no worker of the pool.
+    /// The hosts whose brokers reported having no workers in the pool.
     pub fn empty_hosts(&self) -> impl Iterator<Item = &String> {
         let hosts = self.config.hosts.iter().zip(&self.hosts);
         hosts.filter_map(|(name, host)| host.is_empty.then_some(name))
@@ -78,7 +78,7 @@ impl Coordinator {
         self.is_pool_private
     }
 
-    /// A broker reports that it could not reach this host within the patience, with the reason (rule B3).
+    /// Handles a broker's report that it could not reach this host within the patience (rule B3). `evidence` is the reason.
     pub fn on_host_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
         self.check_own_pause(now);
         self.has_answer = true;
@@ -108,7 +108,7 @@ impl Coordinator {
             self.unlisted += (roster.total as usize).saturating_sub(listed);
         }
         if self.config.targets.pool.is_some() && members.iter().any(|listed| listed.is_private) {
-            // No other host has this pool, so one that does not answer must not delay the broadcast, or fail it.
+            // No other host has this pool, so a silent host must not delay or fail the broadcast.
             for other in &mut self.hosts {
                 (other.list, other.is_empty) = (Some(Ok(Vec::new())), false);
             }
@@ -124,7 +124,7 @@ impl Coordinator {
         self.pin_if_complete(now, out);
     }
 
-    /// Fixes the list of workers, once every host has listed its workers or cannot be reached (rule B1).
+    /// Fixes the list of workers once every host has either listed its workers or proved unreachable (rule B1).
     pub(super) fn pin_if_complete(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.hosts.iter().any(Host::is_pending) {
             return;
@@ -134,13 +134,13 @@ impl Coordinator {
         self.places.clear();
         let mut unreachable = Vec::new();
         for (index, (host, name)) in self.hosts.iter_mut().zip(&self.config.hosts).enumerate() {
-            // A host that has answered was not asked again while others were pending, so its silence counts from now.
+            // Hosts that answered were not polled while others were pending, so measure their silence from now.
             host.last_message_at = now;
             let members = match &host.list {
                 Some(Ok(members)) => members.clone(),
                 Some(Err(evidence)) => {
                     unreachable.push((index, evidence.clone()));
-                    // This entry stands for all workers of the host.
+                    // This entry represents all of the host's workers.
                     vec![ListedWorker::default()]
                 }
                 None => Vec::new(),
@@ -169,14 +169,13 @@ impl Coordinator {
         self.close_if_settled();
     }
 
-    /// How often to ask hosts whose workers wait for their turn. It is several times within the patience, so the host
-    /// does not seem lost.
+    /// How often to poll hosts whose workers are waiting for their turn: several times within the patience, so that the hosts do not appear
+    /// lost.
     pub(super) fn roll_every(&self) -> Duration {
         self.config.interval.min(self.config.patience / 3)
     }
 
-    /// Asks the hosts for their workers. Once the list is fixed, this shows that a host works, and which workers joined
-    /// too late.
+    /// Asks the hosts for their workers. Once the list is fixed, the answers show that a host is alive and which workers joined too late.
     pub(super) fn roll(&self, out: &mut Vec<Action>) {
         for (index, host) in self.hosts.iter().enumerate() {
             if self.phase != Phase::Rolling || host.is_pending() {
@@ -186,7 +185,7 @@ impl Coordinator {
         }
     }
 
-    /// Gives up hosts that have not answered within the patience (rule B3).
+    /// Gives up on hosts that have not answered within the patience (rule B3).
     pub(super) fn give_up_silent_hosts(&mut self, now: Moment, out: &mut Vec<Action>) {
         for index in 0..self.hosts.len() {
             let host = &self.hosts[index];
@@ -203,7 +202,7 @@ impl Coordinator {
         }
     }
 
-    /// A host cannot be reached, and neither can its outstanding workers. Other workers may take their turn.
+    /// Marks a host and its outstanding workers as unreachable, which may make room in the batch for other workers.
     fn lose_host(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
         match self.phase {
             Phase::Closed => {}
@@ -241,7 +240,7 @@ impl Coordinator {
         while self.under_way < window
             && let Some(member) = self.members.get_mut(self.next)
         {
-            // A worker can already have a result, because its host was lost.
+            // A worker may already have a result if its host was lost.
             if member.verdict.is_none() {
                 (member.first_asked_at, member.last_asked_at) = (Some(now), now);
                 self.under_way += 1;
@@ -260,7 +259,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends the request to these workers, through the brokers of their hosts. Those that stream get a pull instead.
+    /// Sends the request to these workers through their hosts' brokers. Workers that are already streaming receive a pull instead.
     fn ask(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
         if self.is_cancelling {
             self.cancel_on(now, places, out);
@@ -302,7 +301,7 @@ impl Coordinator {
         all
     }
 
-    /// There is a new connection to a broker. Whatever was sent before may be lost, so this sends it again.
+    /// Handles a new connection to a broker by resending earlier messages, which may have been lost.
     pub fn on_route(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.roll_at = now;
         let mut places = Vec::new();
@@ -316,18 +315,18 @@ impl Coordinator {
         self.on_tick(now, out);
     }
 
-    /// Asks the brokers about outstanding workers, and sends the request again to silent ones. If there are very many,
-    /// it takes a part of them each time.
+    /// Asks the brokers about outstanding workers, and resends the request to silent ones. If there are very many, each call covers only
+    /// some of them.
     pub(super) fn check(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.check_at = now + CHECK_EVERY;
-        // Even with a long interval, a worker must get several pulls before it takes the reader for gone.
+        // Even with a long interval, a worker must receive several pulls before it assumes that the reader is gone.
         let interval = self.config.interval.min(STREAM_READER_ABSENCE_MAX / 3);
         let (mut all, mut again) = (Vec::new(), Vec::new());
         let asked = self.next.min(self.members.len());
         let from = self.check_from.min(asked);
         for place in (from..asked).chain(0..from) {
             let member = &mut self.members[place];
-            // A stream can last long, so a worker is checked only when its pull has been open for an interval.
+            // A stream can last a long time, so check a worker only once its pull has been outstanding for an interval.
             let is_flowing = member.stream.is_some() && now.since(member.last_asked_at) < interval;
             if member.verdict.is_some() || (is_flowing && !self.is_cancelling) {
                 continue;
@@ -337,8 +336,8 @@ impl Coordinator {
                 break;
             }
             all.push(place);
-            // Either the request or the worker's answer was lost. The worker keeps its answer, and sends it again.
-            // A pull is always repeated, because its loss does not silence the worker.
+            // Either the request or the worker's answer was lost. The worker keeps its answer and resends it. Pulls are always repeated,
+            // because losing one does not make the worker go silent.
             let may_be_lost = member.stream.is_some() || !member.is_fresh(now, interval);
             if self.is_cancelling || (may_be_lost && now.since(member.last_asked_at) >= interval) {
                 member.last_asked_at = now;

@@ -8,7 +8,7 @@ use crate::protocol::message::{Answer, Ask, Pull};
 use crate::protocol::{Message, Moment};
 
 impl Coordinator {
-    /// Sets whether the reader is behind. Meanwhile each worker sends at most one more part, and keeps the rest.
+    /// Sets whether the reader is behind. While paused, each worker sends at most one more part and buffers the rest.
     pub fn pause_output(&mut self, now: Moment, is_paused: bool, out: &mut Vec<Action>) {
         if is_paused {
             self.paused.get_or_insert_default();
@@ -19,7 +19,7 @@ impl Coordinator {
         }
     }
 
-    /// Reports the unfinished lines of a broadcast that has ended early.
+    /// Reports the unfinished lines of a broadcast that ended early.
     pub fn flush_output(&mut self, out: &mut Vec<Action>) {
         (0..self.members.len()).for_each(|place| self.finish_output(place, out));
     }
@@ -65,7 +65,7 @@ impl Coordinator {
         out.push(Action::Send(member.host_index, Message::Ask(ask)));
     }
 
-    /// The limit that goes with the request.
+    /// The reply size limit to send with the request.
     pub(super) fn reply_max(&self) -> u32 {
         if self.config.mode == Mode::Stream {
             Ask::UNLIMITED
@@ -74,7 +74,7 @@ impl Coordinator {
         }
     }
 
-    /// The pull that goes with the request.
+    /// The pull to send with the request.
     pub(super) fn first_pull(&self) -> Option<Pull> {
         (self.config.mode == Mode::Stream).then(|| Pull {
             room: share(self.under_way),

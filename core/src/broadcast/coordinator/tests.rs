@@ -15,7 +15,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// A coordinator that has got no message yet.
+    /// A coordinator that has not received any messages yet.
     fn new(config: Config) -> Self {
         Self {
             coordinator: Coordinator::new(at(0), config),
@@ -41,7 +41,7 @@ impl Bench {
         assert!(self.coordinator.books().is_balanced(), "{:?}", self.coordinator.books());
     }
 
-    /// Lets time pass in steps of 100 ms. In each step, the broker sends this message.
+    /// Advances the clock in steps of 100 ms. In each step, the broker sends this message.
     fn pass(&mut self, from: u64, to: u64, message: &Message) {
         for millis in (from..to).step_by(100) {
             self.receive(millis, message.clone());
@@ -163,7 +163,7 @@ fn a_stopped_worker_or_handler_hangs_after_the_patience() {
     bench.receive(10, receipt(1));
     bench.receive(10, receipt(2));
     bench.receive(10, receipt(3));
-    // The handler of w2 was stopped. The handler of w3 computes.
+    // w2's handler was stopped, while w3's handler is busy computing.
     for millis in (100..5900).step_by(100) {
         bench.receive(millis, running(2, WorkState::Stopped));
         bench.receive(millis, running(3, WorkState::Running));
@@ -213,7 +213,7 @@ fn only_silent_workers_are_asked_again() {
     bench.receive(10, receipt(1));
     bench.pass(100, 1300, &running(1, WorkState::Running));
     assert_eq!(bench.asked(), [2]);
-    // After a change of the broker, all outstanding workers are asked again.
+    // After a change of broker, all outstanding workers are asked again.
     bench.receive(1400, answer(1, Status::Ok));
     bench.coordinator.on_route(at(1500), &mut bench.out);
     assert_eq!(bench.asked(), [2]);
@@ -324,7 +324,7 @@ fn a_new_broker_does_not_delay_a_verdict() {
     assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_))));
 }
 
-/// With many workers, each check asks about a part of them.
+/// With many workers, each check covers only some of them.
 #[test]
 fn checks_include_all_workers_in_turns() {
     let many = CHECKED_AT_ONCE_MAX as u32 * 2 + 100;
@@ -347,7 +347,7 @@ fn checks_include_all_workers_in_turns() {
     assert_eq!(seen, wanted);
 }
 
-/// Rule A3: after a silence, a broker first sends old messages. The coordinator waits for new ones. Found by a seed of
+/// Rule A3: after a silence, a broker's first messages are stale, so the coordinator waits for new ones. Found by a seed of
 /// tests/machines/broadcasts.
 #[test]
 fn late_messages_do_not_change_a_verdict() {

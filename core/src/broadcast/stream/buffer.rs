@@ -13,7 +13,7 @@ pub(super) struct Buffer {
     pub(super) dropped: u64,
     /// Whether the end of the last write was dropped.
     pub(super) is_in_gap: bool,
-    /// Whether the start of the current line was dropped. Its rest would pass for a whole line, so it is dropped, too.
+    /// Set if the start of the current line was dropped. The rest would look like a complete line, so it is dropped too.
     is_in_dropped_line: bool,
     /// Whether the last stored byte, confirmed or not, leaves a line unfinished.
     has_open_line: bool,
@@ -24,7 +24,7 @@ impl Buffer {
         &self.unread
     }
 
-    /// Stores at most `room` bytes, and drops the others. Returns whether this begins a gap.
+    /// Stores at most `room` bytes and drops the rest. Returns whether this starts a gap.
     pub(super) fn write(&mut self, bytes: &[u8], room: usize) -> bool {
         let was_in_gap = self.is_in_gap;
         let mut rest = bytes;

@@ -5,7 +5,7 @@ use crate::protocol::limits::STREAM_LINE_BYTES_MAX;
 use crate::protocol::message::{Channel, Part, Pull};
 use crate::protocol::mutation::{Rule, is_off};
 
-/// The channels, in the order of all pairs in this module.
+/// The channel order used by every pair in this module.
 const CHANNELS: [Channel; 2] = [Channel::Body, Channel::Stderr];
 
 /// Whole lines of stdout and of stderr. Either may be empty, and only the last line of a channel can lack its newline.
@@ -19,7 +19,7 @@ pub(in crate::broadcast) struct Receiver {
 }
 
 impl Receiver {
-    /// The next pull, without room.
+    /// The next pull, with `room` set to 0.
     pub(in crate::broadcast) fn pull(&self) -> Pull {
         Pull {
             number: self.parts,
@@ -32,7 +32,7 @@ impl Receiver {
         self.received[0]
     }
 
-    /// Returns the lines that this part completes; `None`: the part is repeated or invalid.
+    /// Returns the lines that this part completes, or `None` if the part is a duplicate or invalid.
     pub(in crate::broadcast) fn on_part(&mut self, part: Part, body: &[u8]) -> Option<Lines> {
         let both: [&[u8]; 2] = body.split_at_checked(part.stdout_bytes as usize)?.into();
         let is_too_large = both.iter().any(|bytes| bytes.len() > SHARE_BYTES_MAX);
@@ -46,7 +46,7 @@ impl Receiver {
         }))
     }
 
-    /// Returns all that is left. `reply` is empty unless the worker or its broker cannot stream.
+    /// Returns the remaining output. `reply` is empty unless the worker or its broker cannot stream.
     pub(in crate::broadcast) fn finish(&mut self, reply: &[u8]) -> Lines {
         let rest = reply.get(self.received[0] as usize..).unwrap_or_default();
         self.received[0] += rest.len() as u64;
@@ -55,7 +55,7 @@ impl Receiver {
     }
 }
 
-/// Appends `bytes` to the unfinished line `open`, and takes out the whole lines. A line that is too long is split.
+/// Appends `bytes` to the unfinished line `open`, then removes and returns the complete lines. An overlong line is split.
 fn complete_lines(open: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     let is_newline = |byte: &u8| *byte == b'\n';
     let start = open.len();
@@ -63,7 +63,7 @@ fn complete_lines(open: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     let mut whole = bytes.iter().rposition(is_newline).map_or(0, |at| start + at + 1);
     open.extend_from_slice(bytes);
     if first_length > STREAM_LINE_BYTES_MAX {
-        // Keep a UTF-8 character in one piece. Up to three bytes follow its first one, and each begins with the bits 10.
+        // Do not split a UTF-8 character. It has up to three continuation bytes, each starting with the bits 10.
         let mut places = (0..=3).map(|back| STREAM_LINE_BYTES_MAX - back);
         let split = places
             .find(|at| open[*at] >> 6 != 0b10)

@@ -11,7 +11,7 @@ use crate::protocol::limits::{BROADCAST_BYTES_MAX, STREAM_READER_ABSENCE_MAX, ST
 use crate::protocol::message::{Channel, Part, Pull};
 use crate::protocol::mutation::{Rule, is_off};
 
-/// A cancelled command may store this many times the usual output, so that it can empty its pipe and exit without a reader.
+/// A cancelled command may buffer this many times the usual amount, so that it can drain its pipe and exit without a reader.
 const CANCELLED_FACTOR: usize = 3;
 
 /// When a command blocks, and for how long. The simulator uses smaller values.
@@ -19,12 +19,12 @@ const CANCELLED_FACTOR: usize = 3;
 pub struct Limits {
     /// The command blocks when this much of its stdout is unconfirmed.
     pub unread_stdout_bytes: usize,
-    /// The reader is gone after this time without a pull.
+    /// The reader is considered gone after this long without a pull.
     pub reader_absence: Duration,
 }
 
 impl Limits {
-    /// The limits of a real worker.
+    /// The limits that real workers use.
     pub const DEFAULT: Self = Self {
         unread_stdout_bytes: STREAM_UNREAD_BYTES_MAX,
         reader_absence: STREAM_READER_ABSENCE_MAX,
@@ -39,8 +39,7 @@ pub(in crate::broadcast) struct Sender {
     pulled_at: Moment,
     is_served: bool,
     is_cancelled: bool,
-    /// `None`: the issuer accepts only [`BROADCAST_BYTES_MAX`] of each channel in all.
-    /// Needed by: issuers of 0.9.0.
+    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total. Needed by: issuers of 0.9.0.
     limits: Option<Limits>,
 }
 
@@ -57,7 +56,7 @@ impl Sender {
         }
     }
 
-    /// How many bytes to read from the command now (rule B9); `None`: the limit of a reply applies instead.
+    /// How many bytes to read from the command now (rule B9), or `None` if the reply size limit applies instead.
     pub(in crate::broadcast) fn room(&self, now: Moment) -> Option<usize> {
         let is_gone = now.since(self.pulled_at) >= self.limits?.reader_absence;
         if (is_gone && !is_off(Rule::EndlessBlock)) || is_off(Rule::B9) {
@@ -111,7 +110,7 @@ impl Sender {
         }
     }
 
-    /// Stores whatever the whole reply adds. Servers and the builtin statistics write nothing earlier.
+    /// Stores the part of the final reply that was not streamed yet. Servers and the builtin statistics produce no earlier output.
     pub(in crate::broadcast) fn finish(&mut self, reply: &[u8]) {
         if self.is_within(reply) {
             self.write(Channel::Body, &reply[self.stdout.written as usize..]);
@@ -135,13 +134,13 @@ impl Sender {
         ))
     }
 
-    /// Whether the issuer has all output so far.
+    /// Whether the issuer has confirmed all output so far.
     pub(in crate::broadcast) fn is_delivered(&self) -> bool {
         (self.stdout.unread().is_empty() && self.stderr.unread().is_empty()) || is_off(Rule::EarlyAnswer)
     }
 
-    /// Returns the part to send now. A pull that was served gets an empty one, since the first may only be slow. If that was lost, the
-    /// issuer accepts the empty part, and pulls the same bytes again.
+    /// Returns the part to send now. A pull that was already served receives an empty part, since the original may just be slow. If the
+    /// original was lost, the issuer accepts the empty part and pulls the same bytes again.
     pub(in crate::broadcast) fn on_pull(&mut self, now: Moment, pull: Pull) -> Option<(Part, Bytes)> {
         self.pulled_at = now;
         if pull.number == self.pull.number && self.is_served {
@@ -162,7 +161,7 @@ impl Sender {
         self.next_part()
     }
 
-    /// Returns new output, if a pull waits for it.
+    /// Returns new output if a pull is waiting for it.
     pub(in crate::broadcast) fn next_part(&mut self) -> Option<(Part, Bytes)> {
         if self.is_served {
             return None;
@@ -182,12 +181,12 @@ impl Sender {
     }
 }
 
-/// How many more bytes fit into the limit of a reply.
+/// How many more bytes fit within the reply size limit.
 const fn room_in_reply(buffer: &Buffer) -> usize {
     (BROADCAST_BYTES_MAX as u64).saturating_sub(buffer.written) as usize
 }
 
-/// The start of `bytes` that fits into `room`. It ends with a whole line if possible, because the issuer may never pull the rest.
+/// The prefix of `bytes` that fits in `room`. It ends at a line boundary if possible, because the issuer may never pull the rest.
 fn fitting(bytes: &[u8], room: usize) -> &[u8] {
     if bytes.len() <= room {
         return bytes;

@@ -20,7 +20,7 @@ impl Leasing {
         let (hit, now) = (open.hit, shared.now);
         let is_unanswered = open.age_ms > 0 && open.dir == DirId::default();
         if open.resume && is_unanswered && self.pool_of(&shared.registry, hit).is_some() {
-            // Rule N6: no slot has answered this client. It only guards against a broker that does not know the Hit.
+            // Rule N6: no slot has answered this client. It set `resume` only to guard against a broker that does not know the Hit.
             open.resume = false;
         }
         if !is_off(Rule::O1) {
@@ -73,10 +73,10 @@ impl Leasing {
         (is_forgotten || self.recovery.may_have_missed_open(first_open_at)) && !is_off(Rule::O4)
     }
 
-    /// The broker drops this OPEN without a lease. If it is a repetition, the first one may still be on its way with the request, on
-    /// a connection that the client has given up. That one must get no slot either (rule N4).
+    /// Call this when dropping an OPEN without a lease. If the OPEN is a repeat, the original may still be in flight with the request, on a
+    /// connection that the client has abandoned, and must not be given a slot either (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
-        // Refused clients must not displace the ends of real Hits.
+        // Refused clients must not evict the records of Hits that really ended.
         if open.age_ms == 0 || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
             return;
         }
@@ -139,7 +139,7 @@ impl Leasing {
             shared.abandon(lease.slot(), hit, earlier, String::new());
             return shared.send(from, placement);
         }
-        // If the slot may have served the Hit, the Hit must not start anew.
+        // If the slot may have served the Hit, the Hit must not restart.
         open.resume |= lease.was_served();
         lease.repeat_open(shared.now, PendingOpen::new(shared.now, from, &open));
         self.forward_open(shared, open);
@@ -181,21 +181,20 @@ impl Leasing {
             None => attempt,
         };
         let silence_max = shared.config.silence_max();
-        // Rule O6: if the Hit may belong to an unregistered slot, or its key may have been forgotten, the Hit may run.
-        // Then do not confirm.
+        // Rule O6: do not confirm if the Hit may be running, because it may belong to an unregistered slot or its key may have been
+        // forgotten.
         let forgot_lately = shared.now.since(self.ended_hits.forgotten_until()) < silence_max;
         let may_run = forgot_lately || self.recovery.may_be_served(shared.now, hit);
         let queued = self.queue.get(hit);
         if queued.map_or(may_run, |pending| pending.open.attempt > attempt) {
             return;
         }
-        // Clients of other hosts must not fill this memory with unknown keys. Otherwise the ends of real Hits would be
-        // forgotten.
+        // Clients on other hosts must not fill this table with unknown keys, which would evict the records of Hits that really ended.
         let is_unknown = queued.is_none() && self.ended_hits.get(hit).is_none() && from.side() != Side::Local;
         if is_unknown && self.ended_hits.len() >= ENDED_KEYS_MAX / 2 {
             return;
         }
-        // An OPEN of this attempt may still arrive, and must get no slot.
+        // An OPEN for this attempt may still arrive, and must not be given a slot.
         let pending = self.queue.give_up(shared.now, hit);
         let ttl = pending.map_or(TTL.max(silence_max), |pending| ttl_of(shared, &pending.open));
         self.ended_hits.insert(shared.now, ttl, hit, Outcome::Withdrawn(newest));
@@ -243,7 +242,7 @@ impl Leasing {
                 shared.registry.set_without_program(slot.0);
                 shared.registry.release(slot);
             }
-            // It registers again if it can serve later.
+            // The slot will register again if it can serve later.
             None => shared.registry.set_draining(slot),
         }
         self.lease_again(shared, pending);

@@ -1,4 +1,4 @@
-//! Finds the receiver of each message of an open Hit, and notes what its head says about the lease.
+//! Finds the recipient of each message for an open Hit, and updates the lease from the message's head.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::protocol::message::{self, Closed, ClosedReason, Message};
 use crate::protocol::{Attach, HitKey, Peer};
 
 impl Leasing {
-    /// Handles a slot's message for a client of its Hit. Returns the client's connection; `None`: drop the message.
+    /// Handles a slot's message for a client of its Hit. Returns the client's connection, or `None` to drop the message.
     pub(in crate::broker) fn route_to_client(&mut self, shared: &mut Shared, from: Peer, head: Head) -> Option<Peer> {
         let Some(slot) = shared.registry.key_of(from).filter(|(_, number)| *number > 0) else {
             shared.send(from, Message::Disconnect(message::Disconnect::NotRegistered));
@@ -38,7 +38,7 @@ impl Leasing {
             && let Some(open) = lease.as_ref().and_then(|lease| lease.unanswered())
             && open.was_queued
         {
-            // Only now is the wait over: other slots may have declined the Hit.
+            // The wait only ends now, because other slots may have declined the Hit.
             shared
                 .totals
                 .add_wait(&open.pool, Duration::from_millis(open.waited_ms.into()));
@@ -49,7 +49,7 @@ impl Leasing {
         } else if head.command == Command::Opened
             && matches!(self.ended_hits.get(head.hit), Some(Outcome::Withdrawn(_)))
         {
-            // The slot has declined an OPEN, and has accepted its repetition. No client will come.
+            // The slot declined an OPEN but accepted its repeat. No client will arrive.
             shared.abandon(slot, head.hit, head.attach, String::new());
         }
         // A slot sends CLOSED to the holder first (attach number 0), and then to the attached client. The second one
@@ -59,7 +59,7 @@ impl Leasing {
                 self.end_lease(shared, head.hit, ClosedReason::Done, None);
             } else {
                 if self.ended_hits.get(head.hit).is_none() {
-                    // An earlier broker leased this Hit. If its client repeats OPEN, it must get no slot.
+                    // An earlier broker leased this Hit. If its client repeats OPEN, it must not be given a slot.
                     let end = End::with_unknown_requests(ClosedReason::Done).of(head.attach);
                     self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
                 }
@@ -70,12 +70,12 @@ impl Leasing {
         to
     }
 
-    /// Reads the body of a CLOSED that is routed next.
+    /// Reads the body of a CLOSED that is about to be routed.
     pub(in crate::broker) fn on_closed(&mut self, shared: &Shared, from: Peer, closed: Closed) {
         let Some(slot) = shared.registry.key_of(from) else {
             return;
         };
-        // Only the leased slot knows what has run. Another one may have accepted a late OPEN, and never got a request.
+        // Only the leased slot knows what ran. Another slot may have accepted a late OPEN without ever receiving a request.
         let lease = self.leases.get_mut(closed.hit).filter(|lease| lease.slot() == slot);
         let is_leased = lease.is_some();
         if let Some(lease) = lease {
@@ -86,8 +86,8 @@ impl Leasing {
         }
     }
 
-    /// OPENED has not reached this client, because its connection has ended. If the client has died in the queue, the Hit
-    /// ends at once. If it has a new connection, it learns that nothing ran, and asks again.
+    /// Handles an OPENED that could not be delivered because the client's connection has closed. If the client died in the queue, the Hit
+    /// ends immediately. If it has reconnected, it learns that nothing ran and asks again.
     pub(in crate::broker) fn on_opened_undelivered(&mut self, shared: &mut Shared, client: Peer, hit: HitKey) {
         if let Some(lease) = self.leases.get_mut(hit)
             && let Some(attach) = lease.abandon_if_unused(client)
@@ -96,12 +96,12 @@ impl Leasing {
         }
     }
 
-    /// Handles a client's message for the slot of its Hit. Returns the slot's connection; `None`: drop the message.
+    /// Handles a client's message for its Hit's slot. Returns the slot's connection, or `None` to drop the message.
     pub(in crate::broker) fn route_to_slot(&mut self, shared: &mut Shared, from: Peer, head: Head) -> Option<Peer> {
         let end = match self.leases.get_mut(head.hit) {
             Some(lease) => {
                 if lease.route_to_slot(from, head) {
-                    // Rule N6. Other clients repeat OPEN, and learn it from the answer.
+                    // Rule N6. Other clients repeat OPEN, and learn about a silent worker from the answer.
                     if head.command == Command::Attach || (head.command, head.attach) == (Command::KeepAlive, Attach(0))
                     {
                         let placement = shared.leased_placement(lease.slot(), head.hit, head.attempt);

@@ -1,4 +1,4 @@
-//! Learns what has happened to Hits from slots that register, from state files, and from the end of workers.
+//! Works out what happened to Hits from slot registrations, state files and worker exits.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -26,8 +26,8 @@ const fn reason_for_end(has_left: bool) -> ClosedReason {
 }
 
 impl Leasing {
-    /// Handles REGISTER of a slot, which names the slot's newest Hit. The message may be old. So if it contradicts what
-    /// the broker knows, the broker asks the slot.
+    /// Handles a slot's REGISTER, which names the slot's newest Hit. The message may be stale, so if it contradicts the broker's records,
+    /// the broker asks the slot.
     pub(in crate::broker) fn on_registered(&mut self, shared: &mut Shared, slot: SlotKey, last: Option<&LastHit>) {
         let known = shared.registry.hit_of(slot);
         match (last.filter(|last| last.over.is_none()), known) {
@@ -68,8 +68,8 @@ impl Leasing {
         let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
         let ttl = ttl.max(shared.config.silence_max());
         let mut lease = Lease::reported(shared.now, slot, ttl, last, old);
-        // The client may already wait for the Hit. If it has named another pool, its permission for this pool was not
-        // checked, so it must not get the Hit.
+        // The client may already be waiting for the Hit. If it named another pool, its permission for this pool was never checked, so it
+        // must not get the Hit.
         let pool = shared.registry.worker(slot.0).map(|worker| worker.pool.clone());
         let is_for_pool = |pending: &PendingOpen| pool.as_ref() == Some(&pending.open.pool);
         if let Some(pending) = self.queue.remove(hit).filter(is_for_pool) {
@@ -115,8 +115,8 @@ impl Leasing {
             });
         }
         for (hit, was_served) in self.recovery.resolve(slot..=slot) {
-            // If the slot still serves the Hit, the client resumes it there. A lease that is not the slot's newest Hit
-            // has never arrived, so the Hit may get another slot.
+            // If the slot is still serving the Hit, the client resumes it there. A lease that is not the slot's newest Hit never arrived,
+            // so that Hit may be given another slot.
             if last.is_none_or(|last| last.over.is_some() || last.key != hit) {
                 let end = was_served.then(|| End::with_unknown_requests(ClosedReason::Done));
                 if end.is_none() {
@@ -127,7 +127,7 @@ impl Leasing {
         }
     }
 
-    /// Stores how a Hit has ended; `None`: it has never started. Then handles its postponed OPEN.
+    /// Records how a Hit ended, then handles its postponed OPEN. `end` is `None` if the Hit never started.
     fn resolve_hit(&mut self, shared: &mut Shared, hit: HitKey, end: Option<End>) {
         if let Some(end) = end {
             self.ended_hits.insert_end(shared.now, TTL, hit, end);
@@ -145,8 +145,8 @@ impl Leasing {
         }
     }
 
-    /// Handles the end of a worker, after the last process of its handlers has ended. Tells the clients of its Hits.
-    /// `state` is the worker's state file.
+    /// Handles a worker's end once its last handler process has exited, and notifies the clients of its Hits. `state` is the worker's state
+    /// file.
     pub(in crate::broker) fn on_worker_ended(
         &mut self,
         shared: &mut Shared,
@@ -155,7 +155,7 @@ impl Leasing {
         state: Option<&WorkerState>,
     ) {
         for (number, slot) in (1..).zip(state.iter().flat_map(|state| &state.slots)) {
-            // A running Hit has ended with its worker.
+            // A Hit that was running ended with its worker.
             let last = slot.last.as_ref().map(|last| LastHit {
                 over: last.over.or(Some(reason_for_end(has_left))),
                 ..last.clone()
@@ -173,7 +173,7 @@ impl Leasing {
         self.end_leases(shared, slots_of(member), has_left, state);
     }
 
-    /// Handles the end of a slot whose worker goes on.
+    /// Handles a slot that left while its worker keeps running.
     pub(in crate::broker) fn on_slot_left(&mut self, shared: &mut Shared, slot: SlotKey) {
         if self.leases.has_unanswered(slot..=slot) {
             // An OPEN is on its way to the slot, which will decline it.

@@ -34,7 +34,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// A broker that has worked for longer than the silence limit.
+    /// A broker that has been running for longer than the silence limit.
     fn new() -> Self {
         let mut bench = Self::starting();
         bench.advance(INTERVAL * 4);
@@ -93,7 +93,7 @@ impl Bench {
         );
     }
 
-    /// A worker has died, and has left this state file.
+    /// Reports that a worker died and left this state file.
     fn end_worker(&mut self, dead: &WorkerState) {
         self.machine
             .on_worker_died(self.now, dead.member, Some(dead), &mut self.out);
@@ -508,7 +508,7 @@ fn a_late_register_does_not_end_a_hit() {
 fn the_broker_asks_each_slot_about_its_hit_once_a_ttl() {
     let mut bench = Bench::new();
     bench.register("slot", 1, Some(key(1)));
-    // OPENED and KEEPALIVE of this Hit arrive as late.
+    // OPENED and KEEPALIVE for this Hit arrive just as late.
     bench.route("slot", Command::Opened, 1);
     bench.route("client", Command::KeepAlive, 1);
     bench.sent();
@@ -588,7 +588,7 @@ fn a_silent_worker_gets_no_hit() {
     assert_eq!(bench.state(), "Waiting");
 }
 
-/// Another pool may have workers. Each page fails nevertheless.
+/// Another pool may have workers, but every caller still fails.
 #[test]
 fn ping_names_a_pool_that_clients_wait_for_and_that_has_no_worker() {
     let mut bench = Bench::new();
@@ -625,7 +625,7 @@ fn a_new_broker_that_exits_does_not_answer_about_unknown_hits() {
     assert!(matches!(bench.out[..], [Action::Send(_, Message::Placement(_))]));
 }
 
-/// Rule A3: while the broker was stopped, no slot could register. So it knows as little as at its start.
+/// Rule A3: no slot could register while the broker was stopped, so it knows no more than when it started.
 #[test]
 fn a_new_broker_that_was_stopped_waits_for_slots_again() {
     let mut bench = Bench::starting();
@@ -842,7 +842,7 @@ fn a_hit_with_a_long_ttl_is_remembered_for_two_ttls() {
             ..lease_record(1, 1, 0)
         };
         let mut bench = successor(&[lease], &[worker_state(alive, Some(long.clone()))]);
-        // If the worker lives, its slot reports the Hit, which then ends.
+        // If the worker is alive, its slot reports the Hit, which then ends.
         bench.receive("control", Message::Register(register(0, None)));
         if alive {
             bench.register_with("slot", long.clone());
@@ -982,7 +982,7 @@ fn add_worker(bench: &mut Bench, number: u32) {
     bench.receive(&format!("worker{number}"), register);
 }
 
-/// A slot declines if it has just got a client by its own offer.
+/// A slot declines if its own offer has just been taken by a client.
 #[test]
 fn a_withdrawn_hit_gets_no_other_slot_if_its_slot_declines() {
     let mut bench = in_state("Asked");
@@ -1015,7 +1015,7 @@ fn a_hit_gets_another_slot_if_its_slot_leaves_before_it_has_answered() {
     assert_eq!(bench.sent(), ["OPEN to idle"]);
 }
 
-/// Rule O3: the state file shows that the slot has not got the OPEN, or has not started a request.
+/// Rule O3: the state file shows that the slot never received the OPEN, or never started a request.
 #[test]
 fn a_hit_that_has_not_begun_gets_another_slot_if_its_worker_dies() {
     let mut bench = in_state("Asked");
@@ -1027,7 +1027,7 @@ fn a_hit_that_has_not_begun_gets_another_slot_if_its_worker_dies() {
     bench.end_worker(&dead);
     assert_eq!(bench.sent(), ["OPEN to worker2"]);
 
-    // The client has got OPENED, so it must ask again itself.
+    // The client already received OPENED, so it must ask again itself.
     let mut bench = in_state("Leased");
     add_worker(&mut bench, 2);
     let unstarted = LastHit {
@@ -1059,7 +1059,7 @@ fn started(bench: &mut Bench) -> Vec<u64> {
     closed.collect()
 }
 
-/// Rule O3: the client has another slot by the time when the broker reads the file of the first worker.
+/// Rule O3: the client has another slot by the time the broker reads the first worker's file.
 #[test]
 fn a_late_report_of_the_first_slot_does_not_hide_what_the_next_one_ran() {
     let report = |attach, started, over| LastHit {
@@ -1119,7 +1119,7 @@ fn a_client_that_died_in_the_queue_does_not_keep_its_slot() {
             bench.sent()
         };
         assert_eq!(!lost(&mut bench).is_empty(), is_closed);
-        // OPENED of a Hit that runs answers the broker's question, and its client may be a listener that has exited.
+        // For a running Hit, OPENED only answers the broker's query, and the client may be a listener that has exited.
         bench.route("slot", Command::Opened, 1);
         bench.sent();
         assert_eq!(lost(&mut bench), [] as [&str; 0]);
@@ -1144,7 +1144,7 @@ fn a_new_hit_goes_to_the_least_busy_worker() {
     assert_eq!((idle_first.len(), &workers[3..]), (3, &[1, 1, 1][..]), "{workers:?}");
 }
 
-/// The client gets another slot, or learns at once that there is none here.
+/// The client gets another slot, or learns immediately that there is none here.
 #[test]
 fn a_client_that_does_not_wait_is_not_queued_when_a_slot_declines() {
     for (slots, answer) in [(1, "PLACEMENT (Busy) to client"), (2, "OPEN to idle")] {
@@ -1192,7 +1192,7 @@ fn a_connection_can_register_only_one_slot() {
     assert_eq!(pools, [(1, 1)]);
 }
 
-/// The files were removed that reserve the number.
+/// The files that reserve the number were removed.
 #[test]
 fn two_living_workers_with_the_same_number_are_distinguished() {
     let mut bench = Bench::new();
@@ -1272,7 +1272,7 @@ fn an_open_with_attach_number_0_is_refused() {
     );
 }
 
-/// The layout has changed while no broker ran.
+/// The layout changed while no broker was running.
 #[test]
 fn a_reported_hit_ends_if_its_owner_has_lost_the_permission() {
     for (owner, ends) in [("web", false), ("eve", true), ("", false)] {
@@ -1389,7 +1389,7 @@ fn the_wait_of_a_guest_counts_from_its_first_open() {
     }
 }
 
-/// All hosts that a name server lists can have one key.
+/// All hosts that a name server lists can share one key.
 #[test]
 fn hosts_with_a_shared_key_take_turns() {
     let mut bench = Bench::new();

@@ -1,4 +1,4 @@
-//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a page in a listener's backlog, or a client of another host.
+//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a caller in a listener's backlog, or a client on another host.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Leasing {
         shared.refuse(from, &open, reason);
     }
 
-    /// Whether a client that has waited so long in another queue lags far behind the next one here.
+    /// Whether a client that has waited this long in another queue lags far behind the next client here.
     fn lags(&self, shared: &Shared, pool: &str, waited_ms: u32) -> bool {
         let (next, lead) = (
             self.queue.next_has_waited(shared.now, pool),
@@ -67,13 +67,13 @@ impl Leasing {
         next.is_some_and(|next| Duration::from_millis(waited_ms.into()) > next + lead)
     }
 
-    /// Finds another slot for a Hit that has never begun (rule O3). Its client keeps its place in the queue.
+    /// Finds another slot for a Hit that never started (rule O3). Its client keeps its place in the queue.
     pub(super) fn lease_again(&mut self, shared: &mut Shared, pending: PendingOpen) {
         let (hit, pool, queue) = (pending.open.hit, pending.open.pool.clone(), pending.open.queue);
         Self::revoke(shared, hit);
         self.ended_hits.remove(hit);
         if pending.is_withdrawn {
-            // The client's CLOSE has gone to the first slot, so the next one would wait for the ttl.
+            // The client's CLOSE went to the first slot, so the next slot would wait out the ttl.
             return self.refuse(shared, &pending, RefusalReason::Withdrawn);
         }
         if self.is_stopping {
@@ -90,7 +90,7 @@ impl Leasing {
         }
     }
 
-    /// If this client is in the queue, tells it its place, and asks other hosts for a slot.
+    /// If this client is queued, sends it its position and asks other hosts for a slot.
     pub(super) fn on_queued(&mut self, shared: &mut Shared, hit: HitKey) {
         self.queue.mark_as_queued(hit);
         let on_demand = self.queue.get(hit).map(|pending| &pending.open.pool);
@@ -101,7 +101,7 @@ impl Leasing {
         let Open { pool, listener, .. } = &pending.open;
         let reserve = shared.reserve(pool).unwrap_or_default();
         let (slots, busy) = shared.count_for(&pending.open);
-        // Slots of other hosts and of failing workers make no offers, and pages in a backlog would wake no server.
+        // Slots on other hosts and in failing workers make no offers, and callers in a backlog would not wake a server.
         let is_alone = *listener != 0
             && slots > 0
             && !reserve.has_sleeper
@@ -139,7 +139,7 @@ impl Leasing {
         self.hold_check_at.entry(pool).or_insert(at);
     }
 
-    /// A slot of this pool has become idle. If it gets no lease, it offers itself to this listener; 0: to none.
+    /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless that is 0.
     pub(in crate::broker) fn on_room(&mut self, shared: &mut Shared, pool: &str, listener: u64) {
         if !is_off(Rule::HoldsBesideRoom) {
             self.permits.recall(shared, pool, listener);
@@ -194,8 +194,8 @@ impl Leasing {
         Some((shared.take_idle(pool, Among::All)?, self.queue.dequeue_key(pool, hit)?))
     }
 
-    /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a recall the message waits
-    /// for the leases. Otherwise a new page would pass the whole queue.
+    /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a recall the message is
+    /// held until the leases are sent. Otherwise a new caller would jump the whole queue.
     pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, (slot, hit): (Peer, HitKey)) {
         let pool = shared.registry.worker(worker).map(|worker| &worker.pool);
         match pool.filter(|pool| self.permits.is_recalled(pool)) {
@@ -204,13 +204,13 @@ impl Leasing {
         }
     }
 
-    /// A listener has answered RECALL, so all its pages have asked.
+    /// Handles a listener's answer to RECALL, which means that all its callers have asked for a slot.
     pub(in crate::broker) fn on_recalled(&mut self, shared: &mut Shared, from: Peer, pool: &str) {
         self.permits.on_answer(pool, from);
         self.serve_queue(shared, pool);
     }
 
-    /// Handles WANT of another host's broker.
+    /// Handles WANT from another host's broker.
     pub(in crate::broker) fn on_want(&mut self, shared: &mut Shared, from: Peer, want: &Want) {
         let has_slots = shared.registry.count(&want.pool).0 > 0 && !shared.is_drained(&want.pool);
         if has_slots && !shared.registry.hides(&want.pool, from) {
@@ -223,7 +223,7 @@ impl Leasing {
         }
     }
 
-    /// Handles ROOM of another host's broker.
+    /// Handles ROOM from another host's broker.
     pub(in crate::broker) fn on_room_of(&mut self, shared: &mut Shared, host: &str, room: &Room) {
         let idle = room.slots - self.send_to(shared, host, &room.pool, room.slots);
         if idle > 0 {
@@ -233,7 +233,7 @@ impl Leasing {
         }
     }
 
-    /// Handles the NEWS of another host that serves this pool.
+    /// Handles NEWS from another host that serves this pool.
     pub(in crate::broker) fn on_news(&mut self, shared: &mut Shared, host: &str, news: &PoolNews) {
         let pool = &news.pool;
         self.permits.recall(shared, pool, 0);
@@ -244,7 +244,7 @@ impl Leasing {
         }
     }
 
-    /// If only other hosts can serve this pool, lets the clients in the queue ask there.
+    /// If only other hosts can serve this pool, sends the queued clients there.
     pub(in crate::broker) fn send_away(&mut self, shared: &mut Shared, pool: &str) {
         let has_failed = shared.registry.count(pool).0 == 0 && !shared.registry.lacks_program(pool);
         let is_elsewhere = shared.leaves_to_others(pool) || (has_failed && shared.other_hosts.serve(pool));
@@ -263,7 +263,7 @@ impl Leasing {
         }
     }
 
-    /// Sends the first clients of the queue to another host, one for each of its `idle` slots. Returns their number.
+    /// Sends the first clients in the queue to another host, one for each of its `idle` slots. Returns how many were sent.
     fn send_to(&mut self, shared: &mut Shared, host: &str, pool: &str, idle: u32) -> u32 {
         let mut count = 0;
         while count < idle
@@ -290,13 +290,14 @@ impl Leasing {
         shared.refuse(pending.client, &pending.open, reason);
     }
 
-    /// This client will ask another host. It may have repeated its OPEN in the meantime, and that one must get no slot here (rule O6).
+    /// Withdraws the OPEN of a client that will ask another host. If it has repeated the OPEN meanwhile, the repeat must not be given a
+    /// slot here (rule O6).
     fn withdraw(&mut self, shared: &Shared, pending: &PendingOpen) {
         let (ttl, withdrawn) = (ttl_of(shared, &pending.open), Outcome::Withdrawn(pending.open.attempt));
         self.ended_hits.insert(shared.now, ttl, pending.open.hit, withdrawn);
     }
 
-    /// Does what is due once an interval.
+    /// Runs the tasks that are due every interval.
     pub(super) fn tick_waiting(&mut self, shared: &mut Shared) {
         self.wants.expire(shared.now);
         shared.other_hosts.forget_wants();
@@ -307,7 +308,7 @@ impl Leasing {
         }
     }
 
-    /// Stops waiting for listeners that have not answered RECALL, and for clients that have not come after ROOM. Ends holds, and orders
+    /// Stops waiting for listeners that did not answer RECALL and for clients that did not arrive after ROOM. Also ends holds and orders
     /// the wakes that are due.
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);

@@ -1,6 +1,6 @@
 //! Wakes sleeping servers for the clients in the queue (`--min-processes`).
 //!
-//! A worker gets leases only for its servers that are awake. Other clients stay in the queue, and take the first slot that becomes free. The
+//! A worker receives leases only for servers that are awake. Other clients stay in the queue and take the first slot that becomes free. The
 //! broker orders as many wakes as this queue needs. Only if that is not enough may other hosts offer their sleeping servers, with ROOM.
 
 use std::time::Duration;
@@ -9,8 +9,8 @@ use super::Leasing;
 use crate::broker::Shared;
 use crate::protocol::message::{Message, Registered};
 
-/// If a pool has a running server, the next client must have waited this long before another one wakes. A client that sends one page after
-/// the other often asks before the broker knows the end of its last page.
+/// If a pool has a running server, the next client must wait this long before another server is woken. A client that sends requests back to
+/// back often asks before the broker learns that its last Hit has ended.
 pub(super) const WAKE_AFTER: Duration = Duration::from_millis(20);
 
 impl Leasing {
@@ -27,7 +27,7 @@ impl Leasing {
         }
     }
 
-    /// Orders wakes until each client in the queue has a slot to come.
+    /// Orders wakes until enough slots are on the way for all queued clients.
     pub(in crate::broker) fn wake(&mut self, shared: &mut Shared, pool: &str) {
         let Some(reserve) = shared.reserve(pool) else { return };
         let mut missing = self.waiting_for(shared, pool).saturating_sub(reserve.coming);

@@ -48,7 +48,7 @@ fn register(machine: &mut Machine, now: Moment, number: u32) {
     receive(machine, now, peer("control"), Message::Register(register));
 }
 
-/// The workers that the broker lists; `None`: it does not answer.
+/// The workers that the broker lists, or `None` if it does not answer.
 fn roster(machine: &mut Machine, now: Moment) -> Option<Vec<Member>> {
     let pool = Some("default".to_owned());
     let out = receive(machine, now, peer("issuer"), Message::Roll(Roll { id: ID, pool }));

@@ -1,4 +1,4 @@
-//! Backs off from unreachable hosts, so that their number does not change the rate of attempts to connect.
+//! Backs off from unreachable hosts, so that the rate of connection attempts does not grow with their number.
 //!
 //! A broker keeps trying up to [`DIALLED_HOSTS_MAX`] hosts that are down. If there are more, they take turns. Between its turns a
 //! host is *parked*: it has no socket, and the broker's loop spends no time on it.
@@ -12,13 +12,12 @@ use crate::broker::{Action, Shared};
 use crate::protocol::Moment;
 use crate::protocol::limits::DIALLED_HOSTS_MAX;
 
-/// Shortest turn of a host. It allows for a name lookup and a handshake with a distant host.
+/// The minimum length of a host's turn. It allows for a name lookup and a handshake with a distant host.
 const TURN_MIN: Duration = Duration::from_secs(3);
 
-/// Jitter makes a turn up to this many percent longer.
+/// Jitter lengthens a turn by up to this percentage.
 const JITTER_PERCENT_MAX: u32 = 33;
 
-/// The parked hosts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backoff {
     parked: BTreeMap<String, Link>,
@@ -91,7 +90,7 @@ impl Backoff {
         }
     }
 
-    /// Parks the unreachable hosts whose turns are over. Returns their number.
+    /// Parks the unreachable hosts whose turns are over, and returns how many there were.
     fn park_finished(&mut self, shared: &mut Shared, links: &mut BTreeMap<String, Link>) -> usize {
         let is_finished =
             |link: &Link| link.is_unreachable(shared.now, &shared.config) && link.turn_ends_at <= shared.now;

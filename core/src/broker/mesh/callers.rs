@@ -7,18 +7,17 @@ use crate::protocol::Moment;
 use crate::protocol::ids::{Caller, Peer};
 use crate::protocol::limits::CALLERS_MAX;
 
-/// State of a caller.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallerState {
     pub(super) number: Caller,
     last_message_at: Moment,
-    /// The caller has sent GREET, and gets NEWS until then.
+    /// Set once GREET has arrived. NEWS is sent on this connection until this moment.
     pub(super) news_until: Option<Moment>,
-    /// The caller is a listener, and gets NEWS when a pool begins or ends.
+    /// Set for a listener, which receives NEWS whenever a pool appears or disappears.
     pub(super) watches: bool,
 }
 
-/// All callers. Return paths contain the number of a caller, which stands for its connection.
+/// All processes connected from other hosts. Return paths identify each connection by its number.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Callers {
     all: BTreeMap<Peer, CallerState>,
@@ -27,14 +26,13 @@ pub(super) struct Callers {
 }
 
 impl Callers {
-    /// Stores that a message of this caller has arrived, and adds the caller if it is new.
+    /// Records a message from this peer, and adds the peer if it is new.
     pub(super) fn record_message(&mut self, now: Moment, peer: Peer) -> &mut CallerState {
         if !self.all.contains_key(&peer) {
             if self.all.len() >= CALLERS_MAX {
                 self.forget_oldest();
             }
-            // Count on instead of reusing free numbers at once, because messages under way may contain the numbers of
-            // earlier callers.
+            // Keep counting instead of reusing free numbers immediately, because messages in flight may still contain old numbers.
             let number = loop {
                 self.last_number = self.last_number.wrapping_add(1);
                 let number = Caller(self.last_number);
@@ -59,7 +57,7 @@ impl Callers {
         self.numbers.get(&number).copied()
     }
 
-    /// The connections that get NEWS.
+    /// The connections that receive NEWS.
     pub(super) fn readers(&self, now: Moment) -> impl Iterator<Item = Peer> {
         let readers = self.all.iter();
         let readers = readers.filter(move |(_, caller)| caller.news_until.is_some_and(|until| until > now));
@@ -74,7 +72,7 @@ impl Callers {
             .map(|(peer, _)| *peer)
     }
 
-    /// Forgets callers that have sent nothing since then.
+    /// Forgets the peers that have been silent since this moment.
     pub(super) fn forget_silent(&mut self, since: Moment) {
         let numbers = &mut self.numbers;
         self.all.retain(|_, caller| {

@@ -17,7 +17,7 @@ const RELEASED: Message = Message::Released(Released {
 });
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 
-/// Three brokers, whose messages arrive at once, unless the connection is cut.
+/// Three brokers whose messages arrive instantly, unless the connection is cut.
 pub(super) struct Bench {
     pub(super) now: Moment,
     pub(super) machines: Vec<Machine>,
@@ -233,7 +233,7 @@ fn a_new_broker_is_noticed_and_late_messages_of_the_old_one_are_ignored() {
     bench.advance(INTERVAL * 3);
     let log = bench.logged();
     assert!(log.contains(&"alpha: beta Replaced(Term(11))".to_owned()), "{log:?}");
-    // The old broker was stopped, and goes on now.
+    // The old broker was stopped, and now resumes.
     for message in [
         Message::News(News {
             knows_want: true,
@@ -459,7 +459,7 @@ fn an_idle_broker_sends_no_more_news_in_a_large_cluster_than_in_a_small_one() {
     assert!((49 * 19..=49 * 21).contains(&sent), "{sent}");
 }
 
-/// The clock of this host was fast, and was set back at a reboot. The old term was lost with the runtime directory.
+/// This host's clock was fast and was set back at a reboot. The old term was lost with the runtime directory.
 #[test]
 fn a_host_that_returns_with_a_lower_term_is_reachable_again() {
     let mut bench = Bench::new();

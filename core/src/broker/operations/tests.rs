@@ -35,7 +35,7 @@ impl Broker {
         }
     }
 
-    /// Gives an order, and stores a drain. Returns the answer, and the other actions.
+    /// Issues an order and stores the drain, if any. Returns the answer and the other actions.
     fn order(&mut self, order: OperatorOrder) -> (Managed, Vec<Action>) {
         self.manage(manage(order))
     }

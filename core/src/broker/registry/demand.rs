@@ -9,11 +9,11 @@ use crate::protocol::{Member, Moment, Peer};
 /// The slots of a pool whose servers may sleep.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::broker) struct Reserve {
-    /// Slots that will take a Hit without another wake.
+    /// Slots that will be able to take a Hit without another wake.
     pub(in crate::broker) coming: u32,
     /// Slots that need a wake.
     pub(in crate::broker) wakeable: u32,
-    /// Whether a server sleeps, even if it cannot wake now.
+    /// Whether any server is asleep, even if it cannot wake now.
     pub(in crate::broker) has_sleeper: bool,
     /// Whether a server of the pool runs on this host.
     pub(in crate::broker) has_server: bool,
@@ -35,7 +35,7 @@ impl Worker {
         (self.demand()).is_some_and(|demand| self.busy >= demand.minimum.saturating_mul(demand.share))
     }
 
-    /// How many servers wake, and how many more could. This includes orders that the worker has not confirmed yet.
+    /// How many servers are waking, and how many more could be woken, allowing for orders that the worker has not confirmed yet.
     fn wakes_of(&self, demand: &Demand) -> (u32, u32) {
         let ordered = self.wakes.saturating_sub(demand.wakes).min(demand.wakeable);
         (demand.waking.saturating_add(ordered), demand.wakeable - ordered)
@@ -43,7 +43,7 @@ impl Worker {
 }
 
 impl Registry {
-    /// The workers of this pool that may have sleeping servers, and would follow an order.
+    /// The workers in this pool that may have sleeping servers and would respond to an order.
     fn all_on_demand(
         &self,
         now: Moment,
@@ -58,7 +58,7 @@ impl Registry {
         })
     }
 
-    /// The same, without failing workers while a healthy one can wake instead (rule Q6).
+    /// Like [`all_on_demand`](Self::all_on_demand), but omits failing workers while a healthy one can wake instead (rule Q6).
     fn on_demand(
         &self,
         now: Moment,
@@ -70,13 +70,13 @@ impl Registry {
         all.filter(move |(_, worker, _)| !has_choice || !worker.is_failing() || worker.is_among(now, Among::Due))
     }
 
-    /// Whether a healthy worker has a server that wakes, or could.
+    /// Whether a healthy worker has a server that is waking or can be woken.
     pub(in crate::broker) fn has_healthy_sleeper(&self, now: Moment, pool: &str, silence_max: Duration) -> bool {
         let mut all = self.all_on_demand(now, pool, silence_max);
         all.any(|(_, worker, demand)| !worker.is_failing() && (demand.waking > 0 || demand.wakeable > 0))
     }
 
-    /// `None`: no server of this pool ever sleeps.
+    /// Returns `None` if this pool's servers never sleep.
     pub(in crate::broker) fn reserve(&self, now: Moment, name: &str, silence_max: Duration) -> Option<Reserve> {
         let pool = self.pools.get(name).filter(|pool| !pool.on_demand.is_empty())?;
         let mut reserve = Reserve {
@@ -95,7 +95,8 @@ impl Registry {
         Some(reserve)
     }
 
-    /// Orders a wake of the first worker that can. Returns its control thread, its number of ordered wakes, and the slots of the server.
+    /// Orders a wake from the first worker that can perform one. Returns its control thread, its count of ordered wakes, and the server's
+    /// number of slots.
     pub(in crate::broker) fn order_wake(
         &mut self,
         now: Moment,
@@ -109,7 +110,7 @@ impl Registry {
         Some(order)
     }
 
-    /// The number of wakes that brokers have ordered of this worker.
+    /// The number of wakes that brokers have ordered from this worker.
     pub(in crate::broker) fn wakes(&self, id: Member) -> u32 {
         self.workers.get(&id).map_or(0, |worker| worker.wakes)
     }

@@ -31,7 +31,7 @@ impl Worker {
         }
     }
 
-    /// Most idle slots that NEWS may report.
+    /// The maximum number of idle slots that NEWS may report.
     pub(super) fn advertised_max(&self, now: Moment) -> usize {
         if self.is_failing() {
             self.room().min(self.is_among(now, Among::Due).into())
@@ -53,7 +53,7 @@ impl Registry {
         self.pools.get(pool).is_some_and(|pool| pool.failing > 0)
     }
 
-    /// Whether only such workers can serve it.
+    /// Whether only failing workers can serve this pool.
     pub(in crate::broker) fn is_failing(&self, pool: &str) -> bool {
         self.pools.get(pool).is_some_and(Pool::is_failing)
     }

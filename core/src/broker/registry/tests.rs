@@ -91,7 +91,7 @@ fn a_worker_gets_hits_only_while_its_server_works() {
     );
 }
 
-/// Clients that wait for a pool without a working server ask for the reason again and again.
+/// Clients that wait for a pool without a working server repeatedly ask for the reason.
 #[test]
 fn a_pool_names_a_failed_server_as_long_as_there_is_one() {
     let mut registry = Registry::default();

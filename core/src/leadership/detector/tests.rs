@@ -77,7 +77,7 @@ impl TestWorker {
         }
     }
 
-    /// Turns when it is due, until `until_ms`. Returns all actions.
+    /// Runs every turn that is due until `until_ms`. Returns all actions.
     fn run(&mut self, until_ms: u64) -> Vec<Action> {
         loop {
             let due_ms = (self.detector.next_deadline().as_micros() / 1000).saturating_sub(START_MS);
@@ -154,7 +154,7 @@ fn a_broker_that_turns_or_answers_gets_no_vote() {
     }
 }
 
-/// There, the broker's process has another number.
+/// In that container, the broker has a different pid.
 #[test]
 fn a_vote_from_another_container_counts() {
     let mut worker = TestWorker::new(3);

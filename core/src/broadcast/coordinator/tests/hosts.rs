@@ -121,7 +121,7 @@ fn outstanding_workers_of_a_lost_host_are_unreachable() {
     assert_eq!(bench.books(), books);
 }
 
-/// Rule A3: messages from the time of a pause decide nothing. Found by a seed of tests/machines/broadcasts.
+/// Rule A3: messages that date from a pause are ignored. Found by a seed of tests/machines/broadcasts.
 #[test]
 fn an_issuer_that_was_stopped_ignores_old_messages() {
     let mut bench = Bench::new(two_hosts());
@@ -143,7 +143,7 @@ fn an_issuer_that_was_stopped_ignores_old_messages() {
     assert_eq!((books.hung, books.unreachable, books.outstanding), (1, 1, 0));
 }
 
-/// The limit of `--batch` holds for all hosts together. An unreachable host does not use it.
+/// The `--batch` limit applies across all hosts. An unreachable host does not count towards it.
 #[test]
 fn a_batch_includes_the_workers_of_all_hosts() {
     let mut bench = Bench::new(Config {
@@ -181,7 +181,7 @@ fn a_pause_of_the_issuer_is_no_contact_with_a_broker() {
     assert!(bench.coordinator.has_reached_broker() && bench.phase() == Phase::Closed);
 }
 
-/// Also if the patience is short.
+/// This holds even if the patience is short.
 #[test]
 fn a_host_whose_workers_wait_for_their_turn_is_asked_for_signs_of_life() {
     let mut bench = Bench::new(Config {

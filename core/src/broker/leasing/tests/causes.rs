@@ -1,4 +1,4 @@
-//! A client that has missed the CLOSED of its slot still learns why the handler has ended the Hit.
+//! A client that missed its slot's CLOSED still learns why the handler ended the Hit.
 
 use super::*;
 use crate::protocol::limits::SEQ_UNKNOWN;

@@ -36,7 +36,7 @@ impl Bench {
         std::mem::take(&mut self.out).into_iter().filter_map(describe).collect()
     }
 
-    /// The only slot serves page 1, and the listener has a permit, because page 2 waits.
+    /// The only slot serves caller 1, and the listener has a permit because caller 2 is waiting.
     fn permitted() -> Self {
         let mut bench = Self::new();
         bench.register("slot", 1, None);

@@ -132,7 +132,7 @@ fn a_client_that_waits_on_a_host_without_workers_learns_which_host_has_some() {
     assert_eq!((full.hints[0].host.as_str(), full.hints[0].idle), ("beta", 0));
 }
 
-/// After a host has ended, another one can get its address and has the same key.
+/// After a host is gone, another host with the same key can take over its address.
 #[test]
 fn a_client_that_wants_the_earlier_host_of_this_address_is_refused() {
     let (client, now) = (peer("client").public(), Moment::from_micros(1_000_000));
