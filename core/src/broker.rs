@@ -367,7 +367,8 @@ impl Machine {
         let (mut workers_total, mut workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
         let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
         workers_total -= hidden.count();
-        let (busy, backlogs) = (self.shared.backlogs.busy_slots(), self.shared.backlogs.lengths());
+        let busy = self.shared.backlogs.busy_slots();
+        let backlogs = self.shared.backlogs.lengths();
         let mut methods_left = PONG_METHODS_MAX;
         for worker in &mut workers {
             if let Some(work) = &mut worker.work {
@@ -482,7 +483,8 @@ impl Machine {
     /// which requests ran.
     pub fn on_worker_died(&mut self, now: Moment, id: Member, state: Option<&WorkerState>, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            let (members, leasing) = (&mut machine.members, &mut machine.leasing);
+            let members = &mut machine.members;
+            let leasing = &mut machine.leasing;
             members.on_died(&mut machine.shared, leasing, id, state);
         });
     }
@@ -490,7 +492,8 @@ impl Machine {
     /// Takes over the leases of earlier brokers. Call this first.
     pub fn recover(&mut self, now: Moment, earlier: &EarlierState<'_>, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            let (members, leasing) = (&mut machine.members, &mut machine.leasing);
+            let members = &mut machine.members;
+            let leasing = &mut machine.leasing;
             leasing.recover(now, earlier);
             for worker in earlier.workers {
                 members.recover(&mut machine.shared, leasing, worker);
@@ -531,9 +534,10 @@ impl Machine {
             let Some(key) = key else {
                 return machine.dispatch_public(from, String::new(), message);
             };
-            let (Some(guest), shared) = (machine.access.get(&key), &mut machine.shared) else {
+            let Some(guest) = machine.access.get(&key) else {
                 return;
             };
+            let shared = &mut machine.shared;
             if let Message::Relay(relay) = &message
                 && let Some(Err(error)) = relay.command()
             {
@@ -575,7 +579,8 @@ impl Machine {
                     return shared.refuse(from, open, reason);
                 }
             }
-            let (owner, is_operator) = (guest.name.clone(), guest.role >= AccessRole::Operator);
+            let owner = guest.name.clone();
+            let is_operator = guest.role >= AccessRole::Operator;
             if is_operator || !machine.refuses_pin(from, &mut message) {
                 machine.dispatch_public(from, owner, message);
             }
@@ -613,7 +618,8 @@ impl Machine {
             }
             // This client is on another host, so workers here can neither watch its process nor make offers to it.
             Message::Open(mut open) => {
-                (open.process, open.listener) = (None, 0);
+                open.process = None;
+                open.listener = 0;
                 self.on_open(from, owner, open);
             }
             // MANAGE is never relayed, so the connection's key identifies the sender.
@@ -635,7 +641,8 @@ impl Machine {
     /// Handles a message from another host's broker, on the connection that this broker made.
     pub fn on_host_message(&mut self, now: Moment, host: &str, message: Message, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            let (shared, leasing) = (&mut machine.shared, &mut machine.leasing);
+            let shared = &mut machine.shared;
+            let leasing = &mut machine.leasing;
             if let Message::Room(room) = &message {
                 return leasing.on_room_of(shared, host, room);
             }

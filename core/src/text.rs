@@ -135,6 +135,9 @@ pub fn misleading(text: &str) -> Option<Misleading> {
 /// The first character in a name or number that is easily mistaken for a plain one, such as a Cyrillic letter. Paths may contain such
 /// letters.
 pub fn misleading_in_name(text: &str) -> Option<Misleading> {
+    if text.contains('/') {
+        return misleading(text);
+    }
     let lookalike = |(index, character)| {
         let name = match character {
             '\u{370}'..='\u{52f}' => "a letter of another script",
@@ -149,8 +152,7 @@ pub fn misleading_in_name(text: &str) -> Option<Misleading> {
             name,
         })
     };
-    let mut characters = text.chars().enumerate().filter(|_| !text.contains('/'));
-    misleading(text).or_else(|| characters.find_map(lookalike))
+    misleading(text).or_else(|| text.chars().enumerate().find_map(lookalike))
 }
 
 /// All characters in this text that are easily mistaken for others. Dashes are ignored.
@@ -171,7 +173,10 @@ pub fn misleading_dash(text: &str) -> Option<Misleading> {
     let mut before = 'a';
     text.chars().enumerate().find_map(|(index, character)| {
         let before = std::mem::replace(&mut before, character);
-        Misleading::new(&DASHES, index, character).filter(|_| before != ' ')
+        if before == ' ' {
+            return None;
+        }
+        Misleading::new(&DASHES, index, character)
     })
 }
 

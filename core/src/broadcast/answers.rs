@@ -125,7 +125,9 @@ impl Broadcasts {
         if ask.is_confirmation {
             return entry.into_iter().for_each(Entry::drop_answer);
         }
-        if let Some(entry) = entry.filter(|_| !is_off(Rule::B2)) {
+        if let Some(entry) = entry
+            && !is_off(Rule::B2)
+        {
             return entry.on_ask(now, ask, out);
         }
         let mut new = Entry::new(now, self.me, ask, self.stream_limits);
@@ -146,7 +148,10 @@ impl Broadcasts {
 
     /// Cancels a broadcast, even an unknown one (rule B7), and reports the outcome. The sender asks again until the command has ended.
     fn cancel(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
-        let (id, member, path, asks_servers) = (ask.id, self.me, ask.path.clone(), self.asks_servers);
+        let id = ask.id;
+        let member = self.me;
+        let path = ask.path.clone();
+        let asks_servers = self.asks_servers;
         let dropped = || Answer {
             status: Some(Status::Cancelled),
             ..refusal("the command did not start")
@@ -274,7 +279,11 @@ impl Broadcasts {
                 }),
                 standing: Some(Standing {
                     age_ms: milliseconds(now.since(entry.received_at.unwrap_or(now))),
-                    behind: state.map(|(running, _)| running).filter(|_| !entry.has_started),
+                    behind: if entry.has_started {
+                        None
+                    } else {
+                        state.map(|(running, _)| running)
+                    },
                     has_ended: false,
                 }),
                 ..entry.answer.clone()

@@ -310,7 +310,8 @@ impl Coordinator {
         self.books.settle(&verdict);
         let member = &mut self.members[place];
         self.under_way = self.under_way.saturating_sub(member.first_asked_at.is_some().into());
-        (member.settled_at, member.verdict) = (Some(now), Some(verdict));
+        member.settled_at = Some(now);
+        member.verdict = Some(verdict);
         out.push(Action::Settled(place));
         self.close_if_settled();
     }

@@ -103,12 +103,14 @@ impl Member {
     /// Records that the worker is being asked again through another broker. It may have missed the first request, so this resets the count
     /// of missed confirmations. The handler's state is kept, because the worker reports that itself.
     pub const fn on_asked_again(&mut self, now: Moment) {
-        (self.last_asked_at, self.missed_confirmations) = (now, 0);
+        self.last_asked_at = now;
+        self.missed_confirmations = 0;
     }
 
     /// Restarts the clocks after the issuer was stopped, because it knows nothing about that period (rule A3).
     pub const fn restart_clocks(&mut self) {
-        (self.stopped_since, self.missed_confirmations) = (None, 0);
+        self.stopped_since = None;
+        self.missed_confirmations = 0;
     }
 
     /// Whether its last message is recent enough to describe its state.
@@ -124,7 +126,8 @@ impl Member {
         (silent, stopped): (Duration, Duration),
         config: &Config,
     ) -> Option<BroadcastVerdict> {
-        let (patience, interval) = (config.patience, config.interval);
+        let patience = config.patience;
+        let interval = config.interval;
         let waited = now.since(self.first_asked_at?);
         let is_patience_over = waited >= patience;
         let last_answer = self.last_message_at.map_or("no answer yet".to_owned(), |at| {

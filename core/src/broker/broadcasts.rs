@@ -24,14 +24,14 @@ struct Seen {
 
 impl Broadcasts {
     pub(super) fn on_answer(&mut self, shared: &Shared, from: Peer, answer: &Answer) {
-        let Some((member, _)) = shared
-            .registry
-            .key_of(from)
-            .filter(|_| answer.part.is_none() && !answer.is_about_cancel)
-        else {
+        let Some((member, _)) = shared.registry.key_of(from) else {
             return;
         };
-        let (now, earlier) = (shared.now, self.0.remove(&(member, answer.id)));
+        if answer.part.is_some() || answer.is_about_cancel {
+            return;
+        }
+        let now = shared.now;
+        let earlier = self.0.remove(&(member, answer.id));
         let standing = answer.standing.unwrap_or_default();
         if answer.status.is_none() && !standing.has_ended && self.0.len() < BROADCASTS_LISTED_MAX {
             let received_at = now.before(Duration::from_millis(standing.age_ms.into()));

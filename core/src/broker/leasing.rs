@@ -92,12 +92,14 @@ impl Leasing {
 
     /// Describes a pool that has waiting clients but no worker. Returns `None` if every such pool has a worker, or may have one.
     pub(super) fn trouble(&self, shared: &Shared) -> Option<String> {
+        if self.may_miss_workers(shared.now) {
+            return None;
+        }
         let is_unserved = |pool: &String| {
             let is_known_here = shared.registry.pools(shared.now, Duration::MAX).contains_key(pool);
             !is_known_here && !shared.other_hosts.serve(pool)
         };
-        let pools = self.queue.pools().into_iter();
-        let pool = pools.filter(|_| !self.may_miss_workers(shared.now)).find(is_unserved)?;
+        let pool = self.queue.pools().into_iter().find(is_unserved)?;
         Some(format!(
             "clients wait for pool {pool}, which has no worker; start one: zhit worker --pool {pool}"
         ))
@@ -144,7 +146,8 @@ impl Leasing {
 
     /// Runs the tasks that are due every interval.
     pub(super) fn tick(&mut self, shared: &mut Shared, members: &Members) {
-        let (now, interval) = (shared.now, shared.config.interval);
+        let now = shared.now;
+        let interval = shared.config.interval;
         if !self.recovery.is_starting(now) {
             // Workers without a state file have had time to register, so any that are still missing are dead.
             let registry = &shared.registry;

@@ -276,8 +276,10 @@ impl Members {
 
     /// Number of workers, registered or expected, and a description of up to `max` of them for PONG.
     pub(super) fn describe(&self, shared: &Shared, max: usize) -> (usize, Vec<PongWorker>) {
-        let (now, registry) = (shared.now, &shared.registry);
-        let (silence_max, patience) = (shared.config.silence_max(), shared.config.patience);
+        let now = shared.now;
+        let registry = &shared.registry;
+        let silence_max = shared.config.silence_max();
+        let patience = shared.config.patience;
         let silence = now.since(self.listening_since);
         let expected = self.expected.values().map(|worker| PongWorker {
             hung: if silence >= patience { worker.slots } else { 0 },

@@ -142,7 +142,8 @@ impl Link {
     }
 
     const fn record_message(&mut self, now: Moment) {
-        (self.last_message_at, self.unanswered_since) = (now, None);
+        self.last_message_at = now;
+        self.unanswered_since = None;
     }
 
     /// Records that the host answered GREET or sent NEWS. Returns an event if it was unreachable before.
@@ -166,7 +167,7 @@ impl Link {
     /// Checks whether the host is unable to connect to this one, and returns true if that is a new finding. If this host was only stopped
     /// for a while, the other one will reconnect soon.
     fn check_connection(&mut self, now: Moment, silence_max: Duration) -> bool {
-        let since = self.cannot_connect_since.filter(|_| self.is_up);
+        let since = if self.is_up { self.cannot_connect_since } else { None };
         // A host that has been silent for half this time counts as down, and its report is then ignored.
         let cannot_connect = since.is_some_and(|at| now.since(at) >= silence_max * 2);
         let could_not = std::mem::replace(&mut self.cannot_connect, cannot_connect);
@@ -182,13 +183,15 @@ impl Link {
         if !self.is_up || (!is_unanswered && silent < self.news_period(config.interval) * config.liveness) {
             return None;
         }
-        (self.is_up, self.unanswered_since) = (false, None);
+        self.is_up = false;
+        self.unanswered_since = None;
         Some(silent)
     }
 
     /// Returns whether to send GREET now, and schedules the next one. If NEWS is overdue, GREET is sent early.
     fn schedule_greeting(&mut self, now: Moment, config: &Config) -> bool {
-        let (interval, silent) = (config.interval, now.since(self.last_message_at));
+        let interval = config.interval;
+        let silent = now.since(self.last_message_at);
         let is_overdue =
             self.is_up && self.unanswered_since.is_none() && silent > self.news_period(interval) + interval / 2;
         if now < self.greet_at && !is_overdue {
@@ -278,7 +281,8 @@ impl Mesh {
         layout: LayoutDigest,
         others: impl IntoIterator<Item = String>,
     ) {
-        let (now, config) = (shared.now, &shared.config);
+        let now = shared.now;
+        let config = &shared.config;
         // Other hosts read only these fields of a GREET. Send one immediately if they changed, but not every time a host joins.
         let has_news = |own: &Greeting| (&own.host, own.layout) != (&config.host, layout);
         let has_news = self.own_greeting.as_ref().is_none_or(has_news);
@@ -293,12 +297,15 @@ impl Mesh {
         let others = others.into_iter().map(|host| {
             let mut link = before.remove(&host).unwrap_or_else(|| Link::new(now));
             if has_news {
-                (link.greet_at, link.has_other_layout) = (now, false);
+                link.greet_at = now;
+                link.has_other_layout = false;
             }
             (host, link)
         });
         self.links = others.collect();
-        self.news_at = self.news_at.filter(|_| !has_news).or(Some(now));
+        if has_news || self.news_at.is_none() {
+            self.news_at = Some(now);
+        }
         self.own_greeting = Some(Greeting {
             host: config.host.clone(),
             term: config.term,
@@ -340,7 +347,8 @@ impl Mesh {
         let is_new = caller.news_until.replace(until).is_none();
         self.backoff.unpark(shared, &greeting.host, &mut self.links);
         if let Some(link) = self.links.get_mut(&greeting.host) {
-            (link.caller, link.has_told) = (Some(from), link.is_unreachable(shared.now, &shared.config));
+            link.has_told = link.is_unreachable(shared.now, &shared.config);
+            link.caller = Some(from);
             own_greeting.cannot_connect = link.has_told;
         }
         shared.send(from, Message::Greet(own_greeting));
@@ -442,7 +450,9 @@ impl Mesh {
 
     /// Forwards a message to another host's broker. If the host is unreachable, replies with the reason.
     pub(super) fn forward(&mut self, shared: &mut Shared, from: Peer, relay: Relay) {
-        let (now, config, host) = (shared.now, &shared.config, relay.host.clone());
+        let now = shared.now;
+        let config = &shared.config;
+        let host = relay.host.clone();
         let here = &config.host;
         if let Some(link) = self.links.get_mut(&host)
             && !link.is_unreachable(now, config)
@@ -549,7 +559,9 @@ impl Mesh {
                 shared.log(host, Some(Notice::Expired(silent)));
             }
             let cannot_connect = link.is_unreachable(shared.now, &shared.config);
-            if let Some(caller) = link.caller.filter(|_| cannot_connect != link.has_told) {
+            if let Some(caller) = link.caller
+                && cannot_connect != link.has_told
+            {
                 link.has_told = cannot_connect;
                 let greeting = Greeting {
                     cannot_connect,
@@ -571,7 +583,8 @@ impl Mesh {
     /// Sends NEWS if it is due or something has changed. This runs on every turn of the loop, so it must return quickly when there is
     /// nothing to send, however many slots there are.
     fn send_news(&mut self, shared: &mut Shared) {
-        let (now, changes) = (shared.now, shared.registry.changes() + shared.backlogs.changes());
+        let now = shared.now;
+        let changes = shared.registry.changes() + shared.backlogs.changes();
         let is_due = self.news_at.is_none_or(|at| at <= now);
         let last = self.last_news.as_ref();
         let is_recent = last.is_some_and(|(at, _)| now.since(*at) < shared.config.interval);

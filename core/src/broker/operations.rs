@@ -173,7 +173,8 @@ impl Operations {
     /// Forwards the order to the processes that have not received it, and replies with every process's progress.
     fn reload(&self, shared: &mut Shared, members: &Members, from: Peer, manage: &Manage) {
         let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
-        let (mut processes, mut actions) = (Vec::new(), Vec::new());
+        let mut processes = Vec::new();
+        let mut actions = Vec::new();
         for reader in self.readers(shared).filter(|reader| is_wanted(reader.pool)) {
             let would_misread = reader.would_misread(manage);
             // Without an order to deliver, only its silence shows that an old listener has exited.

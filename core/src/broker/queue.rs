@@ -404,7 +404,8 @@ impl Queue {
 
     /// Removes all OPENs, in the order of their keys.
     pub(super) fn drain(&mut self) -> Vec<PendingOpen> {
-        (self.owners, self.pools) = (Owners::default(), BTreeMap::new());
+        self.owners = Owners::default();
+        self.pools = BTreeMap::new();
         std::mem::take(&mut self.opens).into_values().collect()
     }
 

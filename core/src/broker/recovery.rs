@@ -156,7 +156,8 @@ impl Recovery {
 
     /// Drops the OPENs whose Hits are no longer waiting for a slot to register. Their clients will repeat them.
     pub(super) fn expire(&mut self, now: Moment) {
-        let (unconfirmed, may_miss_workers) = (&self.unconfirmed, self.may_miss_workers(now));
+        let unconfirmed = &self.unconfirmed;
+        let may_miss_workers = self.may_miss_workers(now);
         self.postponed
             .retain(|hit, _| may_miss_workers || unconfirmed.contains_key(hit));
     }

@@ -169,7 +169,8 @@ impl Worker {
 
     /// Its contribution to [`Pool::staying`], [`Pool::able`], [`Pool::without_program`] and [`Pool::failing`].
     fn shares(&self) -> [u32; 4] {
-        let (stays, is_able) = (self.stays(), self.is_able());
+        let stays = self.stays();
+        let is_able = self.is_able();
         [
             stays,
             is_able,
@@ -385,13 +386,15 @@ impl Registry {
         #[cfg(test)]
         CHANGES.set(CHANGES.get() + 1);
         let worker = self.workers.get_mut(&id)?;
-        let ((slots, busy), [stayed, was_able, lacked, was_failing]) = (worker.counts(), worker.shares());
+        let (slots, busy) = worker.counts();
+        let [stayed, was_able, lacked, was_failing] = worker.shares();
         let result = change(worker);
         if !self.pools.contains_key(&worker.pool) {
             self.pools.insert(worker.pool.clone(), Pool::default());
         }
         let pool = self.pools.get_mut(&worker.pool)?;
-        let (outline, [stays, is_able, lacks, is_failing]) = (pool.outline(), worker.shares());
+        let outline = pool.outline();
+        let [stays, is_able, lacks, is_failing] = worker.shares();
         pool.staying = pool.staying + stays - stayed;
         pool.able = pool.able + is_able - was_able;
         pool.without_program = pool.without_program + lacks - lacked;
@@ -400,7 +403,8 @@ impl Registry {
             self.turned.insert(worker.pool.clone());
         }
         let counts = worker.counts();
-        (pool.slots, pool.busy) = (pool.slots + counts.0 - slots, pool.busy + counts.1 - busy);
+        pool.slots = pool.slots + counts.0 - slots;
+        pool.busy = pool.busy + counts.1 - busy;
         self.changes += u64::from(counts != (slots, busy));
         if worker.demand().is_some() {
             pool.on_demand.insert(id);
@@ -428,7 +432,8 @@ impl Registry {
     pub(super) fn restart_clocks(&mut self, now: Moment) {
         for id in self.workers.keys().copied().collect::<Vec<_>>() {
             self.change(id, |worker| {
-                (worker.last_message_at, worker.watched_since) = (now, now);
+                worker.last_message_at = now;
+                worker.watched_since = now;
             });
         }
     }

@@ -116,8 +116,9 @@ impl Shared {
 
     /// Tells a client that this slot answers its attempt, and whether the slot's worker is silent (rule N6).
     pub(super) fn leased_placement(&self, (member, number): SlotKey, hit: HitKey, attempt: Attempt) -> Placement {
-        let worker = self.registry.worker(member).filter(|_| !is_off(Rule::N6));
-        let is_silent = worker.is_some_and(|worker| worker.is_silent(self.now, self.config.silence_max()));
+        let worker = self.registry.worker(member);
+        let is_silent =
+            !is_off(Rule::N6) && worker.is_some_and(|worker| worker.is_silent(self.now, self.config.silence_max()));
         Placement {
             hit,
             attempt,
@@ -143,7 +144,8 @@ impl Shared {
     /// Whether a client that may use any host should be sent to another one. The choice is random, weighted by idle slots.
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
         let (slots, busy) = self.count_for(open);
-        let (here, others) = (u64::from(slots - busy), self.other_hosts.idle(&open.pool));
+        let here = u64::from(slots - busy);
+        let others = self.other_hosts.idle(&open.pool);
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
     }
 

@@ -97,17 +97,21 @@ impl Wants {
     /// Divides a pool's unpromised idle slots among the brokers that want them. The slots of sleeping servers go to the first broker that
     /// cannot wake enough of its own, and those of failing workers to the overdue broker.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
+        if is_off(Rule::UntoldRoom) {
+            return;
+        }
         let Some(Wanted {
             brokers,
             promises,
             waking,
             overdue,
             ..
-        }) = self.0.get_mut(pool).filter(|_| !is_off(Rule::UntoldRoom))
+        }) = self.0.get_mut(pool)
         else {
             return;
         };
-        let (now, config) = (shared.now, &shared.config);
+        let now = shared.now;
+        let config = &shared.config;
         let until = now + config.interval / PROMISES_PER_INTERVAL;
         brokers.retain(|(_, until)| now < *until);
         if shared.is_drained(pool) {
@@ -127,7 +131,8 @@ impl Wants {
             free -= slots;
             brokers.rotate_left(1);
             promises.extend(std::iter::repeat_n((broker, until), slots));
-            let (pool, slots) = (pool.to_owned(), slots as u32);
+            let pool = pool.to_owned();
+            let slots = slots as u32;
             shared.send(broker, Message::Room(Room { pool, slots }));
         }
         let wakeable = shared.reserve(pool).map_or(0, |reserve| reserve.wakeable as usize);
@@ -141,7 +146,8 @@ impl Wants {
             let slots = offered.saturating_sub(promises.len());
             if slots > 0 {
                 promises.extend(std::iter::repeat_n((broker, until), slots));
-                let (pool, slots) = (pool.to_owned(), slots as u32);
+                let pool = pool.to_owned();
+                let slots = slots as u32;
                 shared.send(broker, Message::Room(Room { pool, slots }));
             }
         }

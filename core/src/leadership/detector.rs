@@ -167,7 +167,8 @@ impl Detector {
             self.broker = None;
         }
         let Some(last_turn) = last_turn else { return };
-        let (silence_limit, ping_after) = (self.silence_limit(), self.ping_after());
+        let silence_limit = self.silence_limit();
+        let ping_after = self.ping_after();
         let broker = self.broker.get_or_insert(WatchedBroker {
             last_turn,
             silent_since: now,
@@ -202,7 +203,8 @@ impl Detector {
     pub fn on_answer(&mut self, now: Moment, out: &mut Vec<Action>) {
         let ping_at = now + self.ping_after();
         if let Some(broker) = &mut self.broker {
-            (broker.ping_sent_at, broker.ping_at) = (None, ping_at);
+            broker.ping_sent_at = None;
+            broker.ping_at = ping_at;
             self.on_sign_of_life("does not hang: it has answered", out);
         }
     }

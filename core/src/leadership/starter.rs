@@ -77,7 +77,8 @@ impl Starter {
 
     /// Schedules a check for a broker at this time, because a process has exited or may have exited by then.
     pub fn check_at(&mut self, at: Moment) {
-        (self.check_at, self.check_pause) = (at, BROKER_CHECK_PAUSE);
+        self.check_at = at;
+        self.check_pause = BROKER_CHECK_PAUSE;
     }
 
     /// Handles the result of a check for a broker.

@@ -113,7 +113,8 @@ impl Entry {
 
     /// Stores the answer, and sends it unless streamed output must be delivered first.
     pub(super) fn end(&mut self, now: Moment, answer: Answer, out: &mut Vec<Action>) {
-        (self.state, self.answer) = (State::Answered, self.address(answer));
+        self.answer = self.address(answer);
+        self.state = State::Answered;
         if let Some(stream) = &mut self.stream {
             stream.finish(&self.answer.body);
             if let Some(loss) = stream.loss() {
@@ -150,7 +151,8 @@ impl Entry {
     /// Drops the answer, because the issuer has confirmed it or has not asked for it in time.
     pub(super) fn drop_answer(&mut self) {
         if let State::Answered = self.state {
-            (self.state, self.stream) = (State::AnswerDropped, None);
+            self.state = State::AnswerDropped;
+            self.stream = None;
             self.answer.body = Bytes::new();
         }
     }

@@ -88,7 +88,8 @@ impl Coordinator {
     }
 
     pub(super) fn on_roster(&mut self, now: Moment, host: usize, roster: Roster, out: &mut Vec<Action>) {
-        let (targets, name) = (&self.config.targets, &self.config.hosts[host]);
+        let targets = &self.config.targets;
+        let name = &self.config.hosts[host];
         let listed = roster.members.len();
         let mut members = roster.members;
         if self.phase == Phase::Rolling && !targets.except.is_empty() {
@@ -110,7 +111,8 @@ impl Coordinator {
         if self.config.targets.pool.is_some() && members.iter().any(|listed| listed.is_private) {
             // No other host has this pool, so a silent host must not delay or fail the broadcast.
             for other in &mut self.hosts {
-                (other.list, other.is_empty) = (Some(Ok(Vec::new())), false);
+                other.list = Some(Ok(Vec::new()));
+                other.is_empty = false;
             }
             self.is_pool_private = true;
         }
@@ -179,7 +181,8 @@ impl Coordinator {
     pub(super) fn roll(&self, out: &mut Vec<Action>) {
         for (index, host) in self.hosts.iter().enumerate() {
             if self.phase != Phase::Rolling || host.is_pending() {
-                let (id, pool) = (self.config.id, self.config.targets.pool.clone());
+                let id = self.config.id;
+                let pool = self.config.targets.pool.clone();
                 out.push(Action::Send(index, Message::Roll(Roll { id, pool })));
             }
         }
@@ -242,7 +245,8 @@ impl Coordinator {
         {
             // A worker may already have a result if its host was lost.
             if member.verdict.is_none() {
-                (member.first_asked_at, member.last_asked_at) = (Some(now), now);
+                member.first_asked_at = Some(now);
+                member.last_asked_at = now;
                 self.under_way += 1;
                 places.push(self.next);
             }
@@ -321,7 +325,8 @@ impl Coordinator {
         self.check_at = now + CHECK_EVERY;
         // Even with a long interval, a worker must receive several pulls before it assumes that the reader is gone.
         let interval = self.config.interval.min(STREAM_READER_ABSENCE_MAX / 3);
-        let (mut all, mut again) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut again = Vec::new();
         let asked = self.next.min(self.members.len());
         let from = self.check_from.min(asked);
         for place in (from..asked).chain(0..from) {

@@ -17,7 +17,8 @@ use crate::state::LeaseRecord;
 
 impl Leasing {
     pub(in crate::broker) fn on_open(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
-        let (hit, now) = (open.hit, shared.now);
+        let hit = open.hit;
+        let now = shared.now;
         let is_unanswered = open.age_ms > 0 && open.dir == DirId::default();
         if open.resume && is_unanswered && self.pool_of(&shared.registry, hit).is_some() {
             // Rule N6: no slot has answered this client. It set `resume` only to guard against a broker that does not know the Hit.
@@ -90,7 +91,9 @@ impl Leasing {
 
     /// Leases a slot. `pending` is `open` without its data, with the client's place in the queue in case the slot declines.
     pub(super) fn lease(&mut self, shared: &mut Shared, slot: SlotKey, pending: PendingOpen, open: Open) {
-        let (hit, at, ttl) = (open.hit, shared.now, ttl_of(shared, &open));
+        let hit = open.hit;
+        let at = shared.now;
+        let ttl = ttl_of(shared, &open);
         self.ended_hits.remove(hit);
         shared.registry.occupy(slot, hit);
         self.leases.insert(hit, Lease::new(at, slot, ttl, pending));
@@ -122,7 +125,8 @@ impl Leasing {
 
     /// Forwards a newer OPEN of a Hit to its slot, which answers with the state of the Hit.
     pub(super) fn repeat_open(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
-        let (hit, attempt) = (open.hit, open.attempt);
+        let hit = open.hit;
+        let attempt = open.attempt;
         let Some(lease) = self.leases.get_mut(hit) else { return };
         if lease.supersedes(&open) {
             let superseded = End::with_unknown_requests(ClosedReason::Superseded);
@@ -152,7 +156,8 @@ impl Leasing {
             return;
         };
         if let Some(slot) = shared.registry.peer_of(lease.slot()) {
-            let (term, owner) = (shared.config.term, lease.owner().to_owned());
+            let term = shared.config.term;
+            let owner = lease.owner().to_owned();
             // A worker that is known to lack its program gets the Hit only because no other one can serve it.
             let worker = shared.registry.worker(lease.slot().0);
             let open = Open {

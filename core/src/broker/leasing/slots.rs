@@ -203,7 +203,12 @@ impl Leasing {
         };
         for (hit, lease) in self.leases.remove_slots(slots) {
             // Only the state file shows whether an unanswered OPEN has reached the slot.
-            let mut end = match self.ended_hits.get(hit).filter(|_| state.is_some()) {
+            let outcome = if state.is_some() {
+                self.ended_hits.get(hit)
+            } else {
+                None
+            };
+            let mut end = match outcome {
                 // A lower attach number is from an earlier lease of the same Hit.
                 Some(Outcome::Ended(end)) if end.attach == Attach(0) || end.attach >= lease.attach() => end,
                 _ if !lease.may_run() || (state.is_some() && !lease.was_served()) => {

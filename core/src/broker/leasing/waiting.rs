@@ -60,16 +60,16 @@ impl Leasing {
 
     /// Whether a client that has waited this long in another queue lags far behind the next client here.
     fn lags(&self, shared: &Shared, pool: &str, waited_ms: u32) -> bool {
-        let (next, lead) = (
-            self.queue.next_has_waited(shared.now, pool),
-            shared.config.interval / LEADS_PER_INTERVAL,
-        );
+        let next = self.queue.next_has_waited(shared.now, pool);
+        let lead = shared.config.interval / LEADS_PER_INTERVAL;
         next.is_some_and(|next| Duration::from_millis(waited_ms.into()) > next + lead)
     }
 
     /// Finds another slot for a Hit that never started (rule O3). Its client keeps its place in the queue.
     pub(super) fn lease_again(&mut self, shared: &mut Shared, pending: PendingOpen) {
-        let (hit, pool, queue) = (pending.open.hit, pending.open.pool.clone(), pending.open.queue);
+        let hit = pending.open.hit;
+        let pool = pending.open.pool.clone();
+        let queue = pending.open.queue;
         Self::revoke(shared, hit);
         self.ended_hits.remove(hit);
         if pending.is_withdrawn {
@@ -293,7 +293,8 @@ impl Leasing {
     /// Withdraws the OPEN of a client that will ask another host. If it has repeated the OPEN meanwhile, the repeat must not be given a
     /// slot here (rule O6).
     fn withdraw(&mut self, shared: &Shared, pending: &PendingOpen) {
-        let (ttl, withdrawn) = (ttl_of(shared, &pending.open), Outcome::Withdrawn(pending.open.attempt));
+        let ttl = ttl_of(shared, &pending.open);
+        let withdrawn = Outcome::Withdrawn(pending.open.attempt);
         self.ended_hits.insert(shared.now, ttl, pending.open.hit, withdrawn);
     }
 

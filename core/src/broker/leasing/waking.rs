@@ -57,9 +57,10 @@ impl Leasing {
 
     /// Whether the sleeping servers of this host suffice for the queue of this pool, so that no other host should wake one.
     pub(super) fn wakes_enough(&self, shared: &Shared, pool: &str) -> bool {
-        let reserve = shared
-            .reserve(pool)
-            .filter(|_| !shared.is_drained(pool) && !shared.registry.is_failing(pool));
+        if shared.is_drained(pool) || shared.registry.is_failing(pool) {
+            return false;
+        }
+        let reserve = shared.reserve(pool);
         reserve.is_some_and(|reserve| reserve.coming.saturating_add(reserve.wakeable) >= self.queue.len_of(pool))
     }
 }
