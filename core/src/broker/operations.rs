@@ -155,7 +155,7 @@ impl Operations {
                 // Its slots would keep offering themselves to listeners.
                 Some(worker) => {
                     let refusal = format!(
-                        "its worker {worker} has a release of zhit that is too old; restart it with this release"
+                        "its worker {worker} runs a zhit release that is too old; restart it with this release"
                     );
                     answer(shared, from, &manage, refusal);
                 }

@@ -158,7 +158,7 @@ impl Detector {
         if now.since(self.tick_at) > self.timing.interval && !is_off(Rule::A3) {
             // Rule A3: this worker was itself stopped, so it knows nothing about the broker's silence.
             self.awake_since = now;
-            self.withdraw("is no longer suspected, because this worker was stopped itself", out);
+            self.withdraw("is no longer suspected, because this worker was itself stopped", out);
             self.broker = None;
         }
         self.tick_at = now + self.timing.interval / 4;
@@ -182,7 +182,7 @@ impl Detector {
             if broker.ping_sent_at.is_none() {
                 broker.ping_at = broker.silent_since + ping_after;
             }
-            return self.on_sign_of_life("does not hang: its loop turns", out);
+            return self.on_sign_of_life("does not hang: its loop is running", out);
         }
         if broker.ping_at <= now {
             broker.ping_sent_at.get_or_insert(now);

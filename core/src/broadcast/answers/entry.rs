@@ -11,11 +11,10 @@ use crate::protocol::{Moment, Status};
 
 /// The answer to a reader that comes back too long after the command finished.
 const OUTPUT_DROPPED: &str =
-    "it has run, but the reader was gone for too long; its result and remaining output were dropped";
+    "it ran, but the reader was gone for too long; its result and remaining output were dropped";
 
 /// The answer if a command finished, but the rest of its long stream cannot be sent.
-const CANNOT_STREAM: &str =
-    "it has run, but its remaining output was dropped, because the new broker is too old to stream";
+const CANNOT_STREAM: &str = "it ran, but its remaining output was dropped, because the new broker is too old to stream";
 
 #[derive(Debug)]
 pub(super) enum State {
@@ -96,7 +95,7 @@ impl Entry {
                 self.end(now, refusal(OUTPUT_DROPPED), out);
             }
             State::AnswerDropped if self.has_started => {
-                self.end(now, refusal("it has run, but its answer is not stored any more"), out);
+                self.end(now, refusal("it ran, but its answer is no longer stored"), out);
             }
             State::Answered | State::AnswerDropped => self.send_answer(now, out),
         }

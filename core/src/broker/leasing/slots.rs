@@ -197,7 +197,7 @@ impl Leasing {
         state: Option<&WorkerState>,
     ) {
         let note = if has_left {
-            "the worker exited before the end of the Hit"
+            "the worker exited before the Hit ended"
         } else {
             "its process ended unexpectedly"
         };

@@ -122,7 +122,7 @@ fn a_host_with_a_worker_of_an_older_release_cannot_be_drained() {
     broker.add_worker(1, |old| old.layout = None);
     let refusal = broker.order(OperatorOrder::Drain).0.refusal;
     assert!(
-        refusal.starts_with("its worker w1 has a release of zhit that is too old"),
+        refusal.starts_with("its worker w1 runs a zhit release that is too old"),
         "{refusal}"
     );
 }

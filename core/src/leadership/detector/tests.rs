@@ -237,7 +237,9 @@ fn a_worker_whose_file_cannot_be_read_counts() {
 fn a_sign_of_life_withdraws_the_vote() {
     type Sees = fn(&mut TestWorker);
     let signs: [(&str, Sees); 3] = [
-        ("its loop turns", |worker| worker.broker = Some(turned(SPAN_MS + 5))),
+        ("its loop is running", |worker| {
+            worker.broker = Some(turned(SPAN_MS + 5));
+        }),
         ("it has answered", |worker| {
             worker.detector.on_answer(at(worker.now_ms), &mut worker.actions);
         }),
@@ -262,7 +264,7 @@ fn a_worker_that_was_stopped_restarts_its_clocks() {
     worker.now_ms += 20_000;
     worker.others.iter_mut().for_each(|other| other.1 = hung().to_word());
     worker.turn();
-    assert!(withdrawn(&worker.actions, "this worker was stopped itself"));
+    assert!(withdrawn(&worker.actions, "this worker was itself stopped"));
     let again = worker.now_ms + SPAN_MS;
     assert!(kills(&worker.run(again - 1)).is_empty());
     assert_eq!(kills(&worker.run(again)).len(), 1);
