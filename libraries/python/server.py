@@ -470,7 +470,7 @@ def require_real_threads() -> None:
     for module, check, part in (("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")):
         is_patched = getattr(sys.modules.get(module), check, None)
         if is_patched and is_patched(part):
-            reason = f"cannot give each Hit its own thread: {module} has replaced threads by greenlets; remove the monkey patch"
+            reason = f"cannot give each Hit its own thread: {module} has replaced threads with greenlets; remove the monkey patch"
             if not _sockets:
                 sys.exit(reason)
             print(reason, file=sys.stderr, flush=True)
@@ -1385,7 +1385,7 @@ def _refuse_escapes() -> None:
             has_child = not os.waitpid(-1, os.WNOHANG)[0]
     maps = _mappings()
     if has_child or any(rights in maps for rights in (" rw-s ", " rwxs ", " -w-s ", " -wxs ")):
-        raise RuntimeError("a fork hook or a thread has created a process or shared memory outside the copy's sandbox; create it in setup")
+        raise RuntimeError("a fork hook or a thread created a process or shared memory outside the copy's sandbox; create it in setup")
 
 
 def _mappings() -> str:
@@ -1624,7 +1624,7 @@ def find_listener() -> socket.socket | None:
                 "cannot serve: the worker's socket belongs to a parent of this process; "
                 "call serve() in the process that the worker starts, and only once"
             )
-        sys.exit("cannot serve: a worker has started this program without a socket (ZHIT_POOL is set); add --server to zhit worker")
+        sys.exit("cannot serve: a worker started this program without a socket (ZHIT_POOL is set); add --server to zhit worker")
     if listener.fileno() == 0:
         listener = socket.socket(fileno=os.dup(listener.detach()))
     with open(os.devnull) as null:  # zhit also passes the socket as stdin. Child processes must not inherit it.
@@ -1657,7 +1657,7 @@ def listen(address: str | None) -> socket.socket:
         raise ValueError(f"cannot listen on {address}: write tcp://HOST:PORT")
     listener = socket.create_server((parts[1], int(parts[2])), family=socket.AF_INET6 if ":" in parts[1] else socket.AF_INET)
     place = address or f"{DEFAULT_ADDRESS} for your user and root"
-    print(f"this server listens on {place}, because zhit serve has not started it", file=sys.stderr)
+    print(f"this server listens on {place}, because zhit serve did not start it", file=sys.stderr)
     return listener
 
 
@@ -1718,7 +1718,7 @@ def _receive_exactly(connection: socket.socket, size: int) -> bytes:
     while len(result) < size:
         received = connection.recv(size - len(result))
         if not received:
-            raise Disconnected("the client has disconnected before the end of its options")
+            raise Disconnected("the client disconnected before the end of its options")
         result += received
     return bytes(result)
 
@@ -1796,7 +1796,7 @@ def read_request(kind: bytes, piece: bytes, frames: Iterator[tuple[bytes, bytes]
             yield piece
         kind, piece = next(frames, (b"", b""))
         if not kind:
-            raise Disconnected("the client has disconnected before the end of its request")
+            raise Disconnected("the client disconnected before the end of its request")
     yield piece
 
 
@@ -1919,7 +1919,7 @@ def ask_all_servers(request: str | bytes) -> bytes:
     import subprocess
 
     if thread.is_broadcast:
-        raise ValueError("a function that answers broadcasts cannot start one: they could start each other for ever")
+        raise ValueError("a function that answers broadcasts cannot start one: they could start each other forever")
     command = [program(), "broadcast", "--pool", os.environ.get("ZHIT_POOL", "default"), "--", request]
     return subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
 

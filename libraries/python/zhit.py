@@ -430,7 +430,9 @@ class _Connection:
 
     def _claim(self, answered: int) -> None:
         if not self._take():
-            self.over = Lost("cannot use this Hit: another process has it since a fork; open a Hit in each process", answered, self.asked)
+            self.over = Lost(
+                "cannot use this Hit: it has belonged to another process since a fork; open a Hit in each process", answered, self.asked
+            )
             raise self.over
 
     def _abandon(self) -> None:

@@ -95,7 +95,7 @@ def raise_pending() -> None:
             lines.append(line_of(name, text))
     if lines:
         raise RuntimeError(
-            f"cannot go on after a warning: {VARIABLE} has error; remove the cause, or add ignore:NAME\n{''.join(lines)}".strip()
+            f"cannot continue after a warning: {VARIABLE} has error; remove the cause, or add ignore:NAME\n{''.join(lines)}".strip()
         )
 
 

@@ -29,7 +29,9 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     parser.add_argument(
         "words", nargs="*", metavar="WORD", help="arguments for setup and preload; write -- before a word that begins with -"
     )
-    parser.add_argument("--pickle", action="store_true", help="let pages use pickle. Everyone who reaches this pool can then run code here")
+    parser.add_argument(
+        "--pickle", action="store_true", help="let callers use pickle. Anyone who can reach this pool can then run code here"
+    )
     parser.add_argument(
         "--share-hits", action="store_true", help="let waiting jobs share a Hit, which is faster. --max-hits then counts them as one"
     )

@@ -164,7 +164,7 @@ class Pool(Generic[P, T]):
         uses_pickle = in_process or address is None if pickle is None else pickle
         self._served = Served(name, uses_pickle, _names_of(handles), is_classless=target is None, is_elsewhere=address is not None)
         if type(logging) is not bool:
-            raise TypeError(f"cannot use logging={logging!r:.100}: write True or False; the levels of the page's loggers apply")
+            raise TypeError(f"cannot use logging={logging!r:.100}: write True or False; the levels of the caller's loggers apply")
         self._served.wants_records = logging and not in_process
         if logging:
             with _importing:

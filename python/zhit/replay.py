@@ -75,7 +75,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except Exception as error:  # noqa: BLE001 - of the import, `setup`, `close` or `teardown`
         narrator.raised(error)
     if record.is_cut:
-        _say("the record lacks the rest of the page: a request was too large, or had not arrived")
+        _say("the record lacks the rest of the Hit: a request was too large, or had not arrived")
     _say(f"ran {narrator.request} of {len(record.requests)} requests; exceptions: {narrator.errors}")
     return int(bool(narrator.errors or record.is_cut))
 
@@ -83,7 +83,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m zhit.replay",
-        description="Run a recorded page or job again. A record can run any code, like any pickle, so replay only your own.",
+        description="Run a recorded Hit or job again. A record can run any code, like any pickle, so replay only your own.",
         epilog="The exit code is 1 if a call raises an exception, or if the record is incomplete.",
     )
     parser.add_argument("target", nargs="?", metavar="MODULE:CLASS", help="the class of the Pool; leave it out for an Executor")

@@ -105,7 +105,7 @@ fn id(text: &str) -> Result<BroadcastId, String> {
         .ok()
         .map(|number| BroadcastId(number.to_be_bytes()));
     id.filter(|id| id.to_string().eq_ignore_ascii_case(text))
-        .ok_or_else(|| "the id of a broadcast has 32 hexadecimal digits; copy it from zhit ping".to_owned())
+        .ok_or_else(|| "a broadcast id has 32 hexadecimal digits; copy it from zhit ping".to_owned())
 }
 
 fn mode(args: &BroadcastArgs) -> Result<Mode, String> {

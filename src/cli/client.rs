@@ -165,10 +165,10 @@ impl ClientArgs {
         } else if lacks_handler && self.settings.values.worker.adds_newline {
             Err("--add-newline needs --local --handler; for a pool, give it to its workers")
         } else if lacks_handler && has_limit {
-            Err("a client limits the memory only with --local --handler; for a pool, give --kill-memory to its workers")
+            Err("a client limits memory only with --local --handler; for a pool, give --kill-memory to its workers")
         } else if has_limit && !memory::can_measure() {
             Err(
-                "cannot limit the memory: /proc does not show the memory and the children of processes here, as in gVisor; \
+                "cannot limit the memory: /proc does not show processes' memory and children here, as in gVisor; \
                  remove --kill-memory",
             )
         } else {

@@ -95,12 +95,12 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
         Command::Check(options) => rules.place(&options.place),
         Command::Completions(_) => rules.ignore(
             &["cluster", "host", "key", "layout"],
-            "here, because the script fits any cluster",
+            "here, because the script works for any cluster",
         ),
         Command::Keygen(options) => {
             rules.ignore(
                 &["cluster", "host", "layout"],
-                "here, because a key fits any host and cluster",
+                "here, because a key works for any host and cluster",
             );
             if matches!(options, KeygenOptions::Make(file) if typed.flags.get("key").is_some_and(|key| file != Path::new(key)))
             {
@@ -141,7 +141,7 @@ impl Rules<'_> {
 
     fn place(&mut self, place: &Place) {
         if place.cluster == APART && place.layout.is_none() && self.typed.flags.contains_key("cluster") {
-            self.ignore(&["layout"], "on the pools of Python, which have no layout");
+            self.ignore(&["layout"], "on Python's pools, which have no layout");
         }
         match (&place.key, &place.layout) {
             (Some(_), _) => {}
@@ -210,7 +210,7 @@ impl Rules<'_> {
             let host = &place.host;
             self.warn("host", || {
                 format!(
-                    "names the host that sends the broadcast, and all hosts get it; to ask only {host}, use --to {host}"
+                    "names the host that sends the broadcast, and all hosts receive it; to ask only {host}, use --to {host}"
                 )
             });
         }

@@ -48,7 +48,7 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     handler.set_upkeep(settings.upkeep)?;
     handler.set_lifecycle(&settings)?;
     if settings.upkeep.kill_memory.is_some() && !memory::can_measure() {
-        let text = "cannot limit the memory: /proc does not show the memory and the children of processes here, as in gVisor; \
+        let text = "cannot limit the memory: /proc does not show processes' memory and children here, as in gVisor; \
                     remove --kill-memory (kill_memory in the layout)";
         return Err(text.to_owned());
     }

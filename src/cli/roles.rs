@@ -134,7 +134,7 @@ fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
     if let Some(dir) = RuntimeDir::open_existing(&home)? {
         takeover::stop_broker(&dir, stop)?;
         if runtime::has_workers(&home).unwrap_or(false) {
-            term::note(&"broker: this host still has workers, which start the next broker; end them first");
+            term::note(&"broker: this host still has workers, which will start another broker; stop them first");
         }
     }
     Ok(match stop.stage() {

@@ -60,7 +60,7 @@ fn refusal(text: &OsStr) -> Option<String> {
     let error = String::from_utf8_lossy(&checked.stderr);
     // A YAML comment can begin in the middle of a command.
     Some(format!(
-        "the shell cannot read the command {}: {}; if the layout has more text there, write all of it in quotes",
+        "the shell cannot read the command {}: {}; if the layout has more text there, put all of it in quotes",
         quoted(&text.to_string_lossy()),
         error.lines().next().unwrap_or_default()
     ))

@@ -125,7 +125,7 @@ impl Kind for RangeInclusive<u16> {
     fn parse(text: &str) -> Result<Self, String> {
         let invalid = || {
             format!(
-                "invalid range of ports {}: write the first and the last, such as 7430-7499",
+                "invalid port range {}: write the first and the last, such as 7430-7499",
                 quoted(text)
             )
         };

@@ -231,7 +231,7 @@ impl Kind for Guest {
         }
         if !guest.operator && guest.pools.is_empty() {
             return Err(A::Error::custom(
-                "this guest may not do anything yet: add the pools that it may use, such as pools: [render], or operator: true",
+                "this guest has no permissions yet: add the pools that it may use, such as pools: [render], or operator: true",
             ));
         }
         Ok(guest)

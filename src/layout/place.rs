@@ -81,7 +81,7 @@ impl Place {
                 files::name_of(ours)
             ),
         };
-        format!("not asked: {hosts}, which only the layout of the broker on {broker} has; {advice}")
+        format!("not asked: {hosts}, which only the layout of the broker on {broker} lists; {advice}")
     }
 
     /// If other hosts are skipped because there is no key, explains this and how to fix it.

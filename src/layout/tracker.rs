@@ -66,7 +66,7 @@ impl Tracker {
             } else {
                 ""
             };
-            info!("{} has ordered a reload{scope}", one_line(&order.by));
+            info!("{} requested a reload{scope}", one_line(&order.by));
             self.is_layout_only = order.is_layout_only;
         }
         is_new

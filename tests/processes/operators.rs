@@ -371,7 +371,7 @@ fn only_hosts_and_operators_may_give_orders_and_the_log_names_them() {
     alpha.zhit(&["resume", "beta"]).run().code(0);
     for line in [
         "ann has drained this host",
-        "ann has ordered a reload",
+        "ann requested a reload",
         " on alpha) has resumed this host",
     ] {
         eventually(line, || broker_log(beta).contains(line).then_some(()));

@@ -24,6 +24,6 @@ def ask_all_servers(request: str | bytes) -> bytes:
     import subprocess
 
     if thread.is_broadcast:
-        raise ValueError("a function that answers broadcasts cannot start one: they could start each other for ever")
+        raise ValueError("a function that answers broadcasts cannot start one: they could start each other forever")
     command = [program(), "broadcast", "--pool", os.environ.get("ZHIT_POOL", "default"), "--", request]
     return subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout

@@ -120,7 +120,7 @@ def _refuse_escapes() -> None:
             has_child = not os.waitpid(-1, os.WNOHANG)[0]
     maps = _mappings()
     if has_child or any(rights in maps for rights in (" rw-s ", " rwxs ", " -w-s ", " -wxs ")):
-        raise RuntimeError("a fork hook or a thread has created a process or shared memory outside the copy's sandbox; create it in setup")
+        raise RuntimeError("a fork hook or a thread created a process or shared memory outside the copy's sandbox; create it in setup")
 
 
 def _mappings() -> str:

@@ -30,7 +30,7 @@ def find_listener() -> socket.socket | None:
                 "cannot serve: the worker's socket belongs to a parent of this process; "
                 "call serve() in the process that the worker starts, and only once"
             )
-        sys.exit("cannot serve: a worker has started this program without a socket (ZHIT_POOL is set); add --server to zhit worker")
+        sys.exit("cannot serve: a worker started this program without a socket (ZHIT_POOL is set); add --server to zhit worker")
     if listener.fileno() == 0:
         listener = socket.socket(fileno=os.dup(listener.detach()))
     with open(os.devnull) as null:  # zhit also passes the socket as stdin. Child processes must not inherit it.
@@ -63,7 +63,7 @@ def listen(address: str | None) -> socket.socket:
         raise ValueError(f"cannot listen on {address}: write tcp://HOST:PORT")
     listener = socket.create_server((parts[1], int(parts[2])), family=socket.AF_INET6 if ":" in parts[1] else socket.AF_INET)
     place = address or f"{DEFAULT_ADDRESS} for your user and root"
-    print(f"this server listens on {place}, because zhit serve has not started it", file=sys.stderr)
+    print(f"this server listens on {place}, because zhit serve did not start it", file=sys.stderr)
     return listener
 
 

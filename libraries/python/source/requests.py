@@ -38,7 +38,7 @@ def _receive_exactly(connection: socket.socket, size: int) -> bytes:
     while len(result) < size:
         received = connection.recv(size - len(result))
         if not received:
-            raise Disconnected("the client has disconnected before the end of its options")
+            raise Disconnected("the client disconnected before the end of its options")
         result += received
     return bytes(result)
 
@@ -116,5 +116,5 @@ def read_request(kind: bytes, piece: bytes, frames: Iterator[tuple[bytes, bytes]
             yield piece
         kind, piece = next(frames, (b"", b""))
         if not kind:
-            raise Disconnected("the client has disconnected before the end of its request")
+            raise Disconnected("the client disconnected before the end of its request")
     yield piece

@@ -171,7 +171,7 @@ def require_real_threads() -> None:
     for module, check, part in (("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")):
         is_patched = getattr(sys.modules.get(module), check, None)
         if is_patched and is_patched(part):
-            reason = f"cannot give each Hit its own thread: {module} has replaced threads by greenlets; remove the monkey patch"
+            reason = f"cannot give each Hit its own thread: {module} has replaced threads with greenlets; remove the monkey patch"
             if not _sockets:
                 sys.exit(reason)
             print(reason, file=sys.stderr, flush=True)

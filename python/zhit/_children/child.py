@@ -148,7 +148,7 @@ class Child:
                 return None if lease.end_reason else call
             if self.process.popen.poll() is not None:
                 raise Gone(self.process.describe_end(0))
-        lease.end(f"the page has made no call for {idle:g} s (idle)")
+        lease.end(f"the caller made no call for {idle:g} s (idle)")
         return None
 
     def _run_flow(self, lease: Lease, call: Call, flow: Flow) -> None:
@@ -194,7 +194,7 @@ class Child:
                 raise Gone("was killed, because its job was stopped")
             if now > deadline and not call.is_done:
                 lease.answered = lease.begun
-                call.finish(Timeout(_TIMED_OUT, f"the call has taken longer than {lease.timeout:g} s (timeout){self._during()}"))
+                call.finish(Timeout(_TIMED_OUT, f"the call took longer than {lease.timeout:g} s (timeout){self._during()}"))
             if call.is_done or lease.end_reason:
                 call.is_cancelled, ended_at = True, min(ended_at, now)
                 if call.flow:

@@ -106,15 +106,15 @@ class Group:
             yield TICK_SECONDS
 
     def _late_start(self) -> Busy:
-        return Busy(f"cannot start the pool of {self._name} within {self._limits.start_wait:g} s (start_wait): the start goes on")
+        return Busy(f"cannot start the pool of {self._name} within {self._limits.start_wait:g} s (start_wait): it is still starting")
 
     def _busy(self, wait: float) -> Busy:
         if any(child.is_ready for child in self.children()):
-            cause, text = "full", "all servers have a page; raise `wait` or `processes`"
+            cause, text = "full", "all servers are busy; raise `wait` or `processes`"
         elif failure := self._last_failure:
-            cause, text = "other", f"the last start has raised {failures.summary(failure())}"
+            cause, text = "other", f"the last start raised {failures.summary(failure())}"
         else:
-            cause, text = "starting", "a new server still starts; raise `wait`"
+            cause, text = "starting", "a new server is still starting; raise `wait`"
         busy = Busy(f"cannot get a server of {self._name} within {wait:g} s: {text}")
         busy._cause = cause
         return busy

@@ -131,7 +131,7 @@ class _Link:
     def _running(self, call: Call) -> Iterator[Call]:
         lease = self._lease
         if self._pid != os.getpid():
-            lease.end("cannot use this page after a fork: its server belongs to the parent; open a page in each process")
+            lease.end("cannot use this instance after a fork: its server belongs to the parent; call open() in each process")
         self._calls.append(call)
         try:
             if not lease.end_reason:

@@ -97,7 +97,7 @@ if sys.platform == "win32":
         """Python makes the pair with TCP. Before 3.12.5, it does not check who has connected."""
         for near, far in (one, other), (other, one):
             if near.getpeername() != far.getsockname():
-                raise ConnectionError("another program has connected to the socket for the server")
+                raise ConnectionError("another program connected to the socket that was meant for the server")
             near.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def _checked(result: int | None) -> int:

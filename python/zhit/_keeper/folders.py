@@ -17,7 +17,7 @@ from zhit._keeper.peers import DOOR
 
 BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
 _IN_RUNTIME_DIR = ".python"  # The name of the base in a runtime directory.
-_GOOD_PLACE = "a short path of your own, whose parents no other user can change"
+_GOOD_PLACE = "a short path that you own, whose parents no other user can change"
 
 
 def of_family(base: str, family: str) -> list[str]:
@@ -134,7 +134,7 @@ def _why_unusable(runtime: str, user: int) -> str | None:
         return f"is not available ({error.strerror}); choose a folder of your own"
     if status.st_uid != user:
         return f"belongs to user {status.st_uid}; choose a folder of your own"
-    return "is writable for other users; change its mode" if status.st_mode & 0o022 else None
+    return "is writable by other users; change its mode" if status.st_mode & 0o022 else None
 
 
 def _why_replaceable(folder: str, user: int) -> str | None:

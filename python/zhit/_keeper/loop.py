@@ -150,7 +150,8 @@ class Keeper:
             moment = f"{INTERRUPT_SECONDS} s after Ctrl-C" if self._life.is_interrupted else f"{END_SECONDS} s after their last user"
             name = self._basis.plan["recipe"]["name"]
             self._output.warn(
-                "servers-killed", f"the servers of {name} still run {moment}, and are killed; their calls or teardown have not finished"
+                "servers-killed",
+                f"the servers of {name} are still running {moment} and will be killed; their calls or teardown have not finished",
             )
 
     def _start(self) -> None:
@@ -243,7 +244,7 @@ class Keeper:
         if server.teardowns and self._life.state is not State.CUT and not self._life.is_interrupted:
             self._output.warn(
                 "teardown-interrupted",
-                f"a server of {self._basis.plan['recipe']['name']} was killed or has crashed during its teardown; "
+                f"a server of {self._basis.plan['recipe']['name']} was killed or crashed during its teardown; "
                 f"if teardown needs more than {self._life.grace_seconds:g} s, pass a longer grace= to zhit.Pool",
             )
 

@@ -77,7 +77,7 @@ class Output:
                 if self._dropped_lines and self._bytes <= WAITING_BYTES // 2:  # Otherwise, a flood would give a note for every few lines.
                     self.warn(
                         "output-dropped",
-                        f"{self._dropped_lines} lines of the servers are missing, because the reader of stderr was too slow",
+                        f"{self._dropped_lines} lines of server output are missing, because the reader of stderr was too slow",
                     )
                     self._dropped_lines = 0
                 self._changes.notify_all()

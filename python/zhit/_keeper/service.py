@@ -132,7 +132,7 @@ class Service:
         text = b"".join(self._last_lines).decode(errors="replace").strip()
         if self.process.returncode == -signal.SIGSYS:
             return f"{text}\nzhit serve {KILLED_BY_SIGSYS}".lstrip()
-        return text or f"zhit serve has exited with {self.process.returncode}"
+        return text or f"zhit serve exited with {self.process.returncode}"
 
     def end_pages_of(self, pid: int, cluster: str, pool: str) -> None:
         """A child of this dead process may still have the connections of its pages. This blocks, so give it a thread."""

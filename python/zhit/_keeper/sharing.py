@@ -84,7 +84,7 @@ class Basis:
     def change(self) -> str | None:
         """Returns why the servers are outdated. A deleted module does not count: a library may have generated it."""
         if identity_of(self.plan["directory"]) != self.plan["directory_id"]:
-            return "its directory was created again"
+            return "its directory was recreated"
         edited = [path for path, old in self._sources if (new := stamp(path)) and str(new) != old]
         edited += [path for path, old in self._watched.items() if _stamp_of_tree(path) != old]
         edited += [path for path, old in self._code.items() if _stamp_of_code(path) != old]
@@ -98,7 +98,7 @@ class Basis:
         if ours.get("shared_as"):
             return _ALWAYS["django"] if _has_other_databases(ours, other) else None
         if ours["directory_id"] != other["directory_id"]:
-            return "its directory was created again"
+            return "its directory was recreated"
         if ours["is_isolated"] and (text := _difference(ours["at_first"], other["at_first"], {ARGUMENTS, ALL_VARIABLES})):
             return f"it is isolated, and {text}"
         if ours["is_isolated"] and ours.get("warnings", "") != other.get("warnings", ""):
@@ -119,15 +119,15 @@ class Basis:
         """Returns the warning if the servers have read this only after the other process has joined them."""
         if self.plan.get("shared_as") or not (text := _difference(self.plan, other, {read})):
             return None
-        return f"processes share the servers of {self.plan['recipe']['name']}, which read only now that {text}; {_TO_CHOOSE}"
+        return f"processes share the servers of {self.plan['recipe']['name']}, which only now found that {text}; {_TO_CHOOSE}"
 
 
 _ALWAYS: dict[Literal["flags", "watch", "is_isolated", "origin", "django"], str] = {
-    "flags": "the arguments of the Pool differ",
-    "watch": "the argument watch differs",
+    "flags": "the Pool's arguments differ",
+    "watch": "the watch argument differs",
     "is_isolated": "only one of them is isolated",
     "origin": "its class differs",
-    "django": "the databases of Django differ",
+    "django": "the Django databases differ",
 }
 
 

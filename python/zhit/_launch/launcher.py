@@ -128,10 +128,10 @@ class Launcher(PerProcess):
 
     def _result(self, seat: Seat, future: Future[Outcome]) -> Serves:
         if not future.done():
-            cause = f"an older pool of this class still runs, and the last attempt has raised {seat.obstacle}" if seat.obstacle else ""
-            cause = cause or (seat.rival and f"the start goes on, but {seat.rival}")
+            cause = f"an older pool of this class is still running, and the last attempt raised {seat.obstacle}" if seat.obstacle else ""
+            cause = cause or (seat.rival and f"it is still starting, but {seat.rival}")
             raise Busy(
-                f"cannot start the pool of {self._name} within {self._start_seconds:g} s (start_wait): {cause or 'the start goes on'}"
+                f"cannot start the pool of {self._name} within {self._start_seconds:g} s (start_wait): {cause or 'it is still starting'}"
             )
         if callable(outcome := future.result()):
             if isinstance(error := outcome(), concurrent.futures.BrokenExecutor):
@@ -174,7 +174,7 @@ class Launcher(PerProcess):
         if self._has_root_pool and (user := os.geteuid()) != 0:
             _warning.warn_once(
                 "pool-of-root",
-                f"the parent process has started the pool of {self._name} as root, so this process of user {user} needs a second one; "
+                f"the parent process started the pool of {self._name} as root, so this process of user {user} needs a second one; "
                 "start the web server as this user (User= in systemd, instead of gunicorn's --user), or call start() only after the fork",
             )
 

@@ -81,7 +81,7 @@ def _warn_of_home(rights: Rights, program: list[str]) -> None:
             name = f"~/{path.relative_to(home)}"
             _warning.warn_once(
                 "sandbox-home",
-                f"the servers of a sandbox have another HOME, so a library does not find {name} there; "
+                f"the servers of a sandbox have a different HOME, so a library does not find {name} there; "
                 f"if it looks there, pass zhit.Sandbox(home=[{name!r}])",
             )
 

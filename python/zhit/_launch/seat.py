@@ -125,8 +125,8 @@ class Seat:
                 if answer.get("is_outdated"):
                     self._on_outdated(untried[0])
                 else:
-                    self.rival = f"another pool of this class runs, and may hold a lock or a port. There are two because {why}"
-        self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed meanwhile"))
+                    self.rival = f"another pool of this class is running and may hold a lock or a port. There are two because {why}"
+        self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed in the meantime"))
 
     def _knock(self, folder: str, why: str | None) -> Mismatch | bool:
         """Returns whether this keeper has settled the futures, or why this process needs other servers."""
@@ -147,7 +147,7 @@ class Seat:
         self._disconnect()
         if not self.served.done():
             return False
-        self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it has ended meanwhile"))
+        self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it ended in the meantime"))
         return True
 
     def _is_last(self, line: Answer) -> bool:
@@ -307,7 +307,7 @@ def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
             if not seat.has_ended(max(0, began_at + seconds - time.monotonic())):
                 warn(
                     "pool-not-ended",
-                    f"the pool of {seat.name} has not ended within {seconds:g} s, so its teardown may be incomplete; check zhit ping",
+                    f"the pool of {seat.name} did not stop within {seconds:g} s, so its teardown may be incomplete; check zhit ping",
                 )
             elif rules().is_strict:
                 seat.read_warnings()

@@ -109,7 +109,7 @@ def warn_unless_imported(main: Script | None) -> None:
         cause = f"it runs inside of {main.path}" if main else "this program has no source file"
         warn_once(
             "script-not-importable",
-            f"import_script=True cannot import your script, because {cause}; make the settings of jobs in an initializer",
+            f"import_script=True cannot import your script, because {cause}; configure the jobs in an initializer",
         )
 
 
@@ -117,7 +117,7 @@ def warn_of_skip(path: str, line: int) -> None:
     _warn_once(
         "script-statements-skipped",
         path,
-        f"the servers skip statements of {path}, the first in line {line}, so the class may see other values there",
+        f"the servers skip statements of {path}, starting at line {line}, so the class may see other values there",
     )
 
 

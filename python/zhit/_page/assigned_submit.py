@@ -67,7 +67,7 @@ class Watcher:
         self._is_skipped = True
         warn_once(
             "map-skips-submit",
-            "map skips the submit that you have assigned, because it has failed, or has changed a job or its future; "
+            "map skips the submit that you have assigned, because it failed or changed a job or its future; "
             "if the jobs need it, write concurrent.futures.Executor.map(executor, ...)",
         )
 

@@ -26,7 +26,9 @@ class _Ahead:
 
     def request(self) -> Request:
         if self._is_unanswered:
-            raise ValueError("cannot read on: the generator's last batch has not arrived, so items may be missing; call its method again")
+            raise ValueError(
+                "cannot continue reading: the generator's last batch did not arrive, so items may be missing; call its method again"
+            )
         self._is_unanswered = True
         self._asked_at = time.monotonic()
         return {"do": "next", "batch": self._size}

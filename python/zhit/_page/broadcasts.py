@@ -62,7 +62,7 @@ def ask_all(
         raise Busy(f"cannot ask all servers: this works only on a machine that runs zhit; {error}") from None
     command += [f"--cluster={cluster}"] if cluster else []
     done = subprocess.run(command, input=request, env={**os.environ, **variables} if variables else None, capture_output=True, check=False)
-    problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast has exited with {done.returncode}"
+    problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast exited with {done.returncode}"
     try:
         workers = json.loads(done.stdout)["members"]
     except ValueError:
@@ -89,7 +89,7 @@ def _refuse_doubles(answers: Answers[T], worker: _Worker) -> None:
     for pid, count in collections.Counter([*pids, *(str(server["pid"]) for server in worker.get("failed_servers", ()))]).items():
         if count > 1:
             answers.results.pop(name := f"{worker['member']}/{pid:.20}", None)
-            answers.failed[name] = Lost(f"cannot read the answer of {name}: another server uses its name, and may have been taken over")
+            answers.failed[name] = Lost(f"cannot read the answer of {name}: another server uses its name, and may be compromised")
 
 
 def _add_replies(answers: Answers[T], worker: _Worker, decode: Callable[[bytes], T]) -> None:

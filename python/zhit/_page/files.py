@@ -28,7 +28,7 @@ def copy_back(files: list[Any], reply: Reply, method: str) -> None:
         if report.get("kept"):
             warn_once(
                 "file-kept",
-                f"the server keeps a copy of the {_kind(file)} of {method} beyond the call, so the page does not get what it writes later; "
+                f"the server keeps a copy of the {_kind(file)} of {method} beyond the call, so the caller will not see what it writes later; "
                 f"if you need that, {_ADVICE}",
             )
         elif report.get("closed") and _is_empty(file):
@@ -43,7 +43,7 @@ def announce_late(methods: list[str], served: str) -> None:
         warn_once(
             "file-changed-late",
             f"the server has changed its copy of the BytesIO of {method}() in the pool of {served} after that call, "
-            f"so the page does not get the change; {_ADVICE}",
+            f"so the caller will not see the change; {_ADVICE}",
         )
 
 

@@ -167,7 +167,7 @@ def _or_cut(parts: Iterator[bytes]) -> Iterator[bytes]:
     try:
         yield from parts
     except Exception as error:
-        raise Disconnected("cannot read the stream: its source has failed") from error
+        raise Disconnected("cannot read the stream: its source failed") from error
 
 
 class AsyncLocalLink:

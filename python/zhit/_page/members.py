@@ -17,7 +17,7 @@ class Method(functools.partial):  # type: ignore[type-arg]
     """Its arguments are the proxy and the name. Frameworks look into a partial to see whether they must await its result."""
 
     __slots__ = ()
-    _ADVICE = "a page can only call it; to use other members, add its type to `handles`"
+    _ADVICE = "a caller can only call it; to use other members, add its type to `handles`"
 
     def __repr__(self) -> str:
         return f"<method {self.args[1]} of {self.args[0]!r}>"
@@ -51,7 +51,7 @@ class Unknown(Method):
     """A method or another attribute. The page has not asked which, so each answer about its value could be wrong."""
 
     __slots__ = ()
-    _ADVICE = "without pickle, a page can only call methods; add a method that returns it, or pass pickle=True"
+    _ADVICE = "without pickle, you can only call methods; add a method that returns it, or pass pickle=True"
 
     def _refuse(self, *_: object) -> NoReturn:
         raise TypeError(f"cannot use the value of {self.args[1]}: {self._ADVICE}")

@@ -15,9 +15,9 @@ Members = dict[str, Any]
 Method = Callable[..., Any]
 
 WITH_ASYNCIO = "with asyncio: it would block; add a method"
-WITHOUT_PICKLE = "without pickle: a page can only call methods; add a method, or pass pickle=True"
+WITHOUT_PICKLE = "without pickle: you can only call methods; add a method, or pass pickle=True"
 WITH_OLD_SERVER = "with this server: its zhit is too old; upgrade it, or add a method"
-AFTER_BLOCK = "after its block: the page has ended; compare inside of the block"
+AFTER_BLOCK = "after its block: the page has ended; compare inside the block"
 
 
 def for_blocking(defined: Collection[str]) -> Members:

@@ -61,9 +61,9 @@ class Page(Generic[T]):
 
     def _begin(self) -> None:
         if self._caller:
-            raise RuntimeError("cannot enter this page a second time: call open() for each with block")
+            raise RuntimeError("cannot enter the result of open() a second time: call open() for each with block")
 
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> NoReturn:
-            raise AttributeError(f"cannot use {name} outside of a block: write `with pool.open(...) as instance:`")
+            raise AttributeError(f"cannot use {name} outside a with block: write `with pool.open(...) as instance:`")

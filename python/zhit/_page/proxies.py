@@ -54,7 +54,7 @@ class Proxy(Remote):
 
 
 def _private(name: str) -> AttributeError:
-    return AttributeError(f"cannot use {name}: it is private; pages can use only names without a leading underscore")
+    return AttributeError(f"cannot use {name}: it is private; callers can use only names without a leading underscore")
 
 
 def _change(proxy: Proxy, verb: str, method: str, name: str, *value: object) -> None:

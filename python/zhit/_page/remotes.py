@@ -39,7 +39,7 @@ class Remote:
         return f"<{self._class_name} in a server>"
 
     def __reduce__(self) -> NoReturn:
-        raise TypeError(f"cannot copy or pickle {self!r}: it works only in its page")
+        raise TypeError(f"cannot copy or pickle {self!r}: it works only in its own Hit")
 
     def __eq__(self, other: object) -> bool:
         """Another object may define the comparison, so Python must ask it."""

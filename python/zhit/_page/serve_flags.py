@@ -87,7 +87,7 @@ def shrink_flags(min_processes: int | None, shrink_after: Duration | None, proce
     found = [f"--min-processes={min_processes}"]
     if shrink_after is not None:
         if not (after := seconds("shrink_after", shrink_after)):
-            raise ValueError(f"cannot use shrink_after={shrink_after!r}: write a time above 0; max_hits=1 ends a server after each page")
+            raise ValueError(f"cannot use shrink_after={shrink_after!r}: write a time above 0; max_hits=1 replaces a server after each Hit")
         found.append(_time_flag("shrink-after", after))
     return found if min_processes else [*found, _time_flag("start-wait", start_seconds)]
 

@@ -22,7 +22,7 @@ def stop(link: Link, future: Future[Any], options: Options, is_native: bool, may
     """Returns when the job is sure to end, or has ended. The job's own thread must not wait for that."""
     if isinstance(link, LocalLink):
         seconds: float = NOTICE_SECONDS
-        problem = f"it has not ended within {seconds} s, and in_process has no server to kill; let it check zhit.cancelled()"
+        problem = f"it did not finish within {seconds} s, and in_process has no server to kill; let it check zhit.cancelled()"
     else:
         wait = serve_flags.seconds("wait", options.named.get("wait", USUAL_WAIT_SECONDS))
         seconds = min(wait, LONGEST_WAIT_SECONDS) + CONFIRM_SECONDS

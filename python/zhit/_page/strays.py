@@ -21,6 +21,6 @@ def announce(reply: Reply, received: list[object]) -> None:
         _announced.add(name)
         warn_once(
             "stray-copy",
-            f"a {name.rpartition(':')[2]} has arrived as a copy that refers to an object in the server, so changes to it do not reach "
+            f"a {name.rpartition(':')[2]} arrived as a copy that refers to an object in the server, so changes to it do not reach "
             f"the server; to keep it there, add {name!r} to `handles` of the Pool",
         )

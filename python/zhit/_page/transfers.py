@@ -149,7 +149,7 @@ class Transfer:
         if self._sink is not None and not self._has_pieces and isinstance(value, (bytes, bytearray, io.BytesIO)) and value:
             warn_once(
                 "into-empty",
-                f"the file of zhit.Into stays empty, because {self._method} has returned its bytes instead of pieces; "
+                f"the file of zhit.Into stays empty, because {self._method} returned its bytes instead of pieces; "
                 "let the method yield them, or write its result to the file",
             )
 
@@ -203,7 +203,7 @@ class Transfer:
         if not isinstance(file, io.RawIOBase) and not isinstance(self._sink, io.RawIOBase):
             return b""
         if not written:
-            raise BlockingIOError("cannot write a piece: the file has taken no bytes; pass a blocking file")
+            raise BlockingIOError("cannot write a piece: the file accepted no bytes; pass a blocking file")
         return piece[written:]
 
 

@@ -18,7 +18,7 @@ from zhit.server import _Connection, frame
 _FIRST_DEFAULT_FILTER = ("default", None, DeprecationWarning, "__main__", 0)
 _FULL = (
     f"cannot pass more than {notes.NOTES} log records and warnings (NOTES), or {notes.NOTES_BYTES} bytes (NOTES_BYTES), from one call, "
-    f"and {notes.SHAPED_BYTES} bytes of records with other arguments than scalars (SHAPED_BYTES); the rest stays in the server"
+    f"and {notes.SHAPED_BYTES} bytes of records with non-scalar arguments (SHAPED_BYTES); the rest stays in the server"
 )
 
 

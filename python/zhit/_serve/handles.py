@@ -56,7 +56,7 @@ class Handles:
         if not self.keeps(value):
             return None
         if len(self._objects) >= HANDLES:
-            raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop each one after its use")
+            raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop each one after use")
         self.last += 1
         self._objects[self.last] = value
         if type(value) is GeneratorType:
@@ -75,7 +75,7 @@ class Handles:
         if self.keeps(value):
             name = values.full_name(type(value))
             raise TypeError(
-                f"cannot send a value of the type {name}: it stays in the server, and this page ends; return data, or use open()"
+                f"cannot send a value of the type {name}: it stays in the server, and this Hit is ending; return data, or use open()"
             )
 
     def describe(self, value: object) -> Marker:
@@ -102,7 +102,7 @@ class Handles:
 
     def find(self, number: int | None) -> Any:
         if number not in self._objects:
-            raise ValueError(f"cannot find the object {number}: this page has no such handle")
+            raise ValueError(f"cannot find the object {number}: this Hit has no such handle")
         return self._objects[number]
 
     def release(self, numbers: object) -> None:

@@ -88,7 +88,7 @@ def edited_copy(record: logging.LogRecord, filters: list[Any]) -> logging.LogRec
         if not (passed := filtered(record, [each], Exception)):
             warn_once(
                 "shared-log-filter",
-                f"the class's handlers get records of the logger {record.name} that a filter drops, because the page has it, too; "
+                f"the class's handlers get records of the logger {record.name} that a filter drops, because the caller has it, too; "
                 "to drop them, add the filter to those handlers",
             )
         record = passed or record

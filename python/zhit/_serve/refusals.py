@@ -89,7 +89,7 @@ def _advice(error: BaseException) -> str | None:
     if type(error) is OSError and error.errno is None:  # Pillow reports a font that it cannot open in this way.
         return "If the library needs a file of yours, such as a font, add it to zhit.Sandbox(read=[...])"
     if isinstance(error, ImportError):
-        return "If the module or a library that it needs is outside of Python's installed packages, add it to zhit.Sandbox(read=[...])"
+        return "If the module or a library that it needs is outside Python's installed packages, add it to zhit.Sandbox(read=[...])"
     if isinstance(error, KeyError) and module == "os" and isinstance(name := next(iter(error.args), None), (str, bytes)):
         return f"To pass this variable on, use zhit.Sandbox(env=[{os.fsdecode(name)!r}])"
     return None
@@ -140,9 +140,9 @@ def _for_refusal(error: PermissionError, path: str | None, module: str) -> str |
 
 def _for_unreadable(path: str) -> str:
     if not os.access(path, os.R_OK):  # Landlock does not affect this call.
-        return "The owner and the mode of this file forbid it. In a sandbox, they also bind root"
+        return "The owner and the mode of this file forbid it. In a sandbox, they apply even to root"
     if path.startswith("/etc/") and os.stat(path).st_ctime >= Process.started:  # Only the program knows the system's allowed files.
-        return "This file has changed since the server's start. Restart the pool; if the error stays, add the file to read="
+        return "This file has changed since the server started. Restart the pool; if the error persists, add the file to read="
     return f"To allow this path, pass zhit.Sandbox(read=[{path!r}]). To change a file, it needs write= instead"
 
 
@@ -161,7 +161,7 @@ def _for_missing(path: str) -> str | None:
 
 def _replaced(path: str) -> str:
     remedy = ", or allow a folder that holds only this file" if os.path.isfile(path) and not path.startswith("/etc/") else ""
-    return f"{path} was replaced after this server's start, and the sandbox allows only the old one. Restart the pool{remedy}"
+    return f"{path} was replaced after this server started, and the sandbox allows only the old one. Restart the pool{remedy}"
 
 
 def _belongs_to_template(path: str) -> bool:

@@ -232,7 +232,7 @@ class Session:
     def _run(self, request: Request, stream: Stream | None, files: Files | None = None) -> Packed | Steps:
         action = request.get("do", "call")
         if self._is_closed:
-            raise ValueError("cannot run the request: the page has closed its instance")
+            raise ValueError("cannot run the request: the caller has closed its instance")
         if stream or ("accept" in request and action == "call" and "pieces" in request["accept"]):
             return self._run_large(request, stream, files)
         if action == "call" and request.get("last"):
@@ -357,7 +357,7 @@ class Session:
         """Without the mark `ran`, the page sends each item again by itself."""
         items = next(iter(request.get("args", ())), None)
         if self._handles.instance is not None or type(items) is not list:
-            raise ValueError("cannot run a chunk: it needs a list of items, and a page without an instance")
+            raise ValueError("cannot run a chunk: it needs a list of items, and a Hit without an instance")
         self._name_job(request, items[0] if items else ())
         connection, check_at = thread.connection if self._is_server else None, time.monotonic() + CHECK_SECONDS
         values: list[Any] = []
@@ -373,7 +373,7 @@ class Session:
                 if connection and (now := time.monotonic()) > check_at:
                     check_at = now + CHECK_SECONDS
                     if connection.is_cancelled():
-                        raise Lost("cannot finish the chunk: its page has stopped waiting")
+                        raise Lost("cannot finish the chunk: its caller has stopped waiting")
             reply = self._encode([values, replies], "scalars")
         except Exception as error:  # noqa: BLE001 - the page gets it
             reply = self._error_reply(error)
@@ -393,7 +393,7 @@ class Session:
 
     def _open(self, request: Request) -> Packed:
         if self._handles.instance is not None:
-            raise ValueError("cannot open an instance: this page already has one")
+            raise ValueError("cannot open an instance: this Hit already has one")
         if self._pickles:
             self._handles.names = request.get("handles", ())
         self._namer.begin("__init__" if self._cls is self._factory else label(self._factory))
@@ -421,7 +421,9 @@ class Session:
         if self._cls is not self._factory:
             refuse_async(instance)
             if instance is None:
-                raise TypeError(f"cannot open an instance: {label(self._factory)} has returned None; return the object that the page calls")
+                raise TypeError(
+                    f"cannot open an instance: {label(self._factory)} has returned None; return the object that callers will use"
+                )
             self._cls = type(instance)
             self._handles.adopt(self._cls)
         if classes.is_context_manager(self._cls):
@@ -594,7 +596,7 @@ def _check_key(sent: object, key: str | None) -> None:
     if key is None:
         raise ValueError("cannot use pickle: the server does not allow it; add --pickle to zhit.host, or remove pickle=True from the Pool")
     if key != ANY_KEY and not (type(sent) is str and sent.isascii() and _compare_digest(sent, key)):
-        raise ValueError("cannot use pickle: this pool allows it only for the processes that have started it")
+        raise ValueError("cannot use pickle: this pool allows it only for the processes that started it")
 
 
 def _from_base64(request: bytes) -> bytes:

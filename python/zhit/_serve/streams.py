@@ -15,7 +15,7 @@ may_have_stream = re.compile(rb'"stream"|\\u00').search
 
 _ENDED = (
     "cannot read the stream: its call has ended; read it before the method returns, "
-    "or let the page accept pieces (in Python, pass zhit.Into(file) beside zhit.Stream), so that a generator runs during the call"
+    "or let the caller accept pieces (in Python, pass zhit.Into(file) beside zhit.Stream), so that a generator runs during the call"
 )
 
 

@@ -75,7 +75,7 @@ def split_target(target: str) -> tuple[str, str]:
     module, _, path = target.rpartition(":")
     if not module or not all(part.isidentifier() for part in path.split(".")):
         raise ValueError(
-            f"cannot use the class {target!r}: write MODULE:CLASS, such as 'pdf:Pdf', and define the class outside of functions"
+            f"cannot use the class {target!r}: write MODULE:CLASS, such as 'pdf:Pdf', and define the class outside any function"
         )
     return module, path
 
@@ -176,7 +176,7 @@ def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
     """Raises `AttributeError` unless a page may use this name."""
     if name.startswith("_"):
         raise AttributeError(
-            f"cannot use {cls.__name__}.{name[:100]}: it is private; pages can use only names without a leading underscore"
+            f"cannot use {cls.__name__}.{name[:100]}: it is private; callers can use only names without a leading underscore"
         )
     if name in hooks:
         moment = "when the with block ends" if name == "close" else "when a server starts"

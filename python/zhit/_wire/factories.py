@@ -44,7 +44,7 @@ def check(factory: Target) -> None:
     if inspect.iscoroutinefunction(factory) or inspect.isasyncgenfunction(inner):
         raise TypeError(f"{problem}: a server has no event loop; write def instead of async def")
     if inspect.isgeneratorfunction(inner):
-        raise TypeError(f"{problem}: it yields; return the object instead, and zhit calls its close or __exit__ when the page ends")
+        raise TypeError(f"{problem}: it yields; return the object instead, and zhit calls its close or __exit__ when the Hit ends")
 
 
 def label(target: Target) -> str:

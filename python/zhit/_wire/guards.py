@@ -70,7 +70,7 @@ class _Budget:
     def check(self) -> None:
         if time.thread_time() > self._ends_at:
             raise ValueError(
-                f"the reply has taken more than {self._seconds:.3g} s of CPU time; this limit grows with max_reply, up to {MOST_SECONDS} s"
+                f"the reply took more than {self._seconds:.3g} s of CPU time; this limit grows with max_reply, up to {MOST_SECONDS} s"
             )
 
 
@@ -182,7 +182,7 @@ class Guard:
 
 
 def invalid(part: str) -> ValueError:
-    return ValueError(f"cannot read the reply of the sandbox: it has an invalid {part}; an upload may have taken over this server")
+    return ValueError(f"cannot read the reply of the sandbox: it has an invalid {part}; this server may be compromised")
 
 
 def _weight(line: bytes) -> int:

@@ -65,7 +65,7 @@ class Decoder:
             return self._take(content).getvalue()  # This makes no copy.
         if name == "pickle":
             if not self._load:
-                raise ValueError("pickles are not allowed here; they need pickle=True in the page, and --pickle in zhit.host")
+                raise ValueError("pickles are not allowed here; they need pickle=True in the caller, and --pickle in zhit.host")
             parts = self.decode(_expect(content, list))
             return None if self.problem else self._load(parts)
         if name in COLLECTIONS:

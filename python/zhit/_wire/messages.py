@@ -118,7 +118,7 @@ def decode(
     except CannotReceive as error:
         raise TypeError(str(error)) from None
     except RecursionError:
-        raise ValueError("cannot read the message: it is nested too deep for the stack of this thread") from None
+        raise ValueError("cannot read the message: it is nested too deeply for this thread's stack") from None
     if load and "pickled" in message:
         message.update(message.pop("pickled"))
     return message

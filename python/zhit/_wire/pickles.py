@@ -413,7 +413,7 @@ def load(parts: list[Any], served: str | None = None) -> Any:
     except Exception as error:
         if unpickler.has_proxy and (isinstance(error, OSError) or type(error).__name__ == "AuthenticationError"):
             raise CannotReceive(
-                f"cannot receive the proxy of a Manager ({type(error).__name__}: {error}): the Manager must still run, and servers "
+                f"cannot receive the proxy of a Manager ({type(error).__name__}: {error}): the Manager must still be running, and servers "
                 "behind address= do not get its key; use a pool without address, or return the data"
             ) from error
         raise CannotReceive(f"cannot receive a value: {type(error).__name__}: {error}") from error

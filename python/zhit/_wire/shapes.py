@@ -144,7 +144,7 @@ class Other(Printed):
     def _number(self, form: str) -> Any:
         with contextlib.suppress(KeyError):
             return self._forms[form]
-        raise TypeError(f"cannot convert {self} to {form}: only its text has come from the server")
+        raise TypeError(f"cannot convert {self} to {form}: only its text came from the server")
 
 
 class Argument(Other):

@@ -38,7 +38,7 @@ PURE_PATHS = {"posix": "PurePosixPath", "windows": "PureWindowsPath"}  # The cla
 _NAMES = {kind: name for table in (COLLECTIONS, TIMES) for name, kind in table.items()}
 _quoted: Callable[[str], str] = json.encoder.encode_basestring
 
-FILE_ADVICE = "send its content as bytes; a page of a Pool can also upload it with zhit.Stream(file), or fill it with zhit.Into(file)"
+FILE_ADVICE = "send its content as bytes; a caller of a Pool can also upload it with zhit.Stream(file), or fill it with zhit.Into(file)"
 
 
 class LimitError(ValueError):

@@ -103,7 +103,7 @@ impl WorkerSettings {
             return Ok(());
         }
         if self.on_broadcast.is_some() {
-            return Err("only one can answer broadcasts: remove \"on_broadcast\" or \"broadcast_to_server\"");
+            return Err("only one of them can answer broadcasts: remove \"on_broadcast\" or \"broadcast_to_server\"");
         }
         if handler.takes_broadcasts() {
             return Ok(());
