@@ -11,12 +11,12 @@ use crate::protocol::message::ServerState;
 use crate::protocol::{Status, Timing};
 use crate::text::human::size;
 
-/// A new server may need a minute until it takes connections: this many times the patience. Then clients without a
-/// `--wait` no longer wait for it.
+/// A new server may need a minute before it accepts connections, which is this multiple of the patience. After that, clients without
+/// `--wait` stop waiting for it.
 pub const START_PATIENCES: u32 = 12;
 
-/// If a debugger holds a server for this many intervals, waiting Hits get another one. Tools that only read the stacks, such
-/// as `pstack`, need less.
+/// Once a debugger has held a server for this many intervals, waiting Hits move to another server. Tools that only read the stacks, such as
+/// `pstack`, finish sooner.
 const HELD_INTERVALS: u32 = 2;
 
 /// The server that shows a symptom, and how long its worker waits for it.
@@ -24,11 +24,11 @@ const HELD_INTERVALS: u32 = 2;
 pub struct Facts {
     /// Its number in the fleet.
     pub id: ServerId,
-    /// Its address; `None`: it is a process of the worker.
+    /// The server's address, or `None` if it is one of the worker's own processes.
     pub address: Option<String>,
-    /// Its process id; 0: it has none.
+    /// The process id, or 0 if there is no process.
     pub pid: u32,
-    /// Whether it is known to use `zhit.h` or `zhit.serve`, so that only its `setup` can keep it from taking connections.
+    /// Whether the server is known to use `zhit.h` or `zhit.serve`. If so, only its `setup` can keep it from accepting connections.
     pub has_library: bool,
     /// The worker's interval and patience.
     pub timing: Timing,
@@ -39,59 +39,59 @@ pub struct Facts {
 /// What the worker has observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Symptom {
-    /// The process cannot start, as this text says.
+    /// The process could not be started, for the given reason.
     NotStarted(String),
     /// The process has exited.
     Exited(Status),
-    /// The process has ended, because zhit has killed it for its memory.
+    /// The process was killed by zhit for using too much memory.
     TooLarge {
         /// The name and the value of the limit.
         limit: String,
     },
-    /// A connection has failed with this error.
+    /// Connecting failed with this error.
     Unreachable(String),
     /// The server has not yet accepted the test connection, or not yet closed it.
     ProbeWaits {
-        /// For how long.
+        /// How long the test connection has been waiting.
         waited: Duration,
         /// Whether the server has accepted the connection, and must close it.
         must_close: bool,
         /// Whether a debugger holds the server.
         is_held: bool,
     },
-    /// The server has closed the test connection at once.
+    /// The server closed the test connection immediately.
     Closes,
-    /// The process accepts no connection, and no debugger holds it.
+    /// The process is not accepting connections, although no debugger holds it.
     HitsWait {
         /// How long connections have waited.
         waited: Duration,
-        /// How long ago a debugger last held it; `None`: never.
+        /// How long ago a debugger last held the process, if ever.
         held_ago: Option<Duration>,
     },
     /// A debugger holds the process while connections wait.
     Held {
-        /// For how long.
+        /// How long the process has been held.
         held_for: Duration,
-        /// Whether the worker has started the server through this debugger.
+        /// Whether the worker started the server under this debugger.
         is_tool: bool,
     },
-    /// The server has not ended a Hit within the grace.
+    /// The server did not finish a Hit within the grace period.
     HitNotEnded {
-        /// The grace of that Hit.
+        /// The Hit's grace period.
         grace: Duration,
-        /// Whether other Hits have also waited for it in vain, for the grace.
+        /// Whether other Hits also went unanswered for the whole grace period.
         is_silent: bool,
     },
     /// The process has not closed the connection of a Hit that is over.
     HitNotClosed,
     /// A request has passed its deadline.
     Late {
-        /// The grace of its Hit.
+        /// The grace period of the request's Hit.
         grace: Duration,
-        /// Whether other Hits have also waited for it in vain, for the grace.
+        /// Whether other Hits also went unanswered for the whole grace period.
         is_silent: bool,
     },
-    /// The process has more memory than `--max-memory` allows.
+    /// The process uses more memory than `--max-memory` allows.
     Grown {
         /// Its resident memory.
         bytes: u64,
@@ -100,20 +100,20 @@ pub enum Symptom {
     Retires,
 }
 
-/// Where a text goes.
+/// How a message is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// To the log, and with this state to the broker, for clients and `zhit ping`.
+    /// Logged, and sent to the broker with this state so that clients and `zhit ping` can show it.
     Trouble(ServerState),
-    /// To the log, as an event that is in order.
+    /// Logged as a routine event.
     Info,
-    /// To the log.
+    /// Logged as a warning.
     Warning,
-    /// To the log, within its limit of lines per second, because each Hit can cause it.
+    /// Logged with rate limiting, because every Hit can trigger it.
     Repeated,
 }
 
-/// What the worker must do, in the order of the fields. The default is nothing.
+/// What the worker must do, in field order. The default does nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remedy {
     /// End the Hits whose connections the process has not accepted, so that they get another server.
@@ -122,9 +122,9 @@ pub struct Remedy {
     pub reads_stacks: bool,
     /// The event for the fleet.
     pub event: Option<Event>,
-    /// The text if the event is [news](Fleet::on).
+    /// The message to report if the event is [news](Fleet::on).
     pub if_news: Option<(Level, String)>,
-    /// The text if it is not, or if there is no event.
+    /// The message to report if the event is not news, or if there is no event.
     pub otherwise: Option<(Level, String)>,
 }
 
@@ -154,7 +154,7 @@ impl Remedy {
 
 const FAILED: Level = Level::Trouble(ServerState::Failed);
 
-/// Name of a server, for people. `pid` 0 is left out.
+/// How messages refer to a server. A `pid` of 0 is omitted.
 pub fn name(address: Option<impl std::fmt::Display>, pid: u32) -> String {
     match (address, pid) {
         (Some(address), _) => format!("the server at {address}"),
@@ -168,10 +168,10 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
     let Timing { interval, patience, .. } = facts.timing;
     let (is_process, position) = (facts.address.is_none(), fleet.position(facts.id));
     let has_keeper = fleet.policy().has_keeper;
-    // Without its pid, so that the log has a repeated problem only once.
+    // Omits the pid, so that a recurring problem is logged only once.
     let any_process = name(facts.address.as_ref(), 0);
     let name = name(facts.address.as_ref(), facts.pid);
-    // A process that runs must end before another one replaces it. An address is only tried again.
+    // A running process must exit before it can be replaced, whereas an address is simply retried.
     let unusable = Some(if is_process { Event::Hung } else { Event::Failed });
     match symptom {
         Symptom::NotStarted(why) => Remedy::always(Some(Event::Failed), FAILED, why),
@@ -223,7 +223,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             let text = format!("{any_process} closes each connection at once; look into its output or log");
             Remedy::always(unusable, FAILED, text)
         }
-        // The patience begins anew after a debugger.
+        // The patience starts over when a debugger releases the server.
         Symptom::HitsWait { waited, held_ago } if held_ago.map_or(waited, |ago| ago.min(waited)) < patience => {
             Remedy::default()
         }
@@ -236,7 +236,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             let text = format!("{name} counts as hung: it has taken no connection for {span}");
             Remedy::always(Some(Event::Hung), FAILED, text).with_stacks(facts)
         }
-        // A second server would need the port or the terminal of the same tool.
+        // A second server would compete for the tool's port or terminal.
         Symptom::Held {
             held_for,
             is_tool: false,
@@ -286,7 +286,7 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
             let text = format!("{name} has not closed the connection of a Hit that is over; starting another one");
             Remedy::if_news(Event::StuckHit, Level::Warning, text)
         }
-        // One slow page proves nothing if the server serves others.
+        // One slow request proves nothing while the server answers others.
         Symptom::Late { grace, is_silent: true } if !belongs_to_hit => {
             let span = format_duration(grace);
             let text = format!("{name} counts as hung: it has answered no request for {span}; look into its log");
@@ -296,7 +296,7 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
     }
 }
 
-/// Says why a server that has started gets no Hits yet.
+/// Explains why a server that was started is not receiving Hits yet.
 fn slow_start(facts: &Facts, must_close: bool, is_held: bool, has_keeper: bool) -> String {
     let what = if must_close {
         "not closed an unused connection"

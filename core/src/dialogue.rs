@@ -1,4 +1,4 @@
-//! The dialogue of a slot with its server during one Hit: when a request ends, and when the server counts as hung. Pure.
+//! A slot's dialogue with its server during one Hit. Decides when a request ends and when the server counts as hung. Pure.
 //!
 //! This machine decides, and a [`Line`] moves the bytes. The slot calls [`begin`](Dialogue::begin) for each request, then
 //! [`feed`](Dialogue::feed) for each of its pieces, and [`turn`](Dialogue::turn) after each call, event or deadline.
@@ -12,9 +12,9 @@
 //! | `Retiring` | close the line within the grace | it counts as hung |
 //! | `Finished` | nothing | |
 //!
-//! A request cannot be killed alone. So the server also counts as hung if it owes a late reply, or the end of a cancelled request, for
-//! longer than the grace. A process that belongs to its Hit has until shortly after the deadline instead. If the client has
-//! [stopped](Dialogue::kill_unless_ended) its request, the process is killed, and does not count as hung.
+//! A single request cannot be killed, so the server also counts as hung if a late reply or the end of a cancelled request is overdue by
+//! more than the grace period. A process that belongs to its Hit only has until shortly after the deadline. If the client
+//! [stopped](Dialogue::kill_unless_ended) the request, the process is killed but does not count as hung.
 
 pub mod first_request;
 mod request;
@@ -36,26 +36,25 @@ use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SlotId, SocketFraming};
 use crate::slot::{End, Next, Reply, Resume};
 
-/// The shortest pause between two checks whether a debugger still holds the server.
+/// The minimum time between checks for whether a debugger still holds the server.
 const HELD_PAUSE: Duration = Duration::from_millis(500);
 
-/// If a server crashes during an upload, the page has this long to send the rest for the recording.
+/// If a server crashes during an upload, the caller has this long to send the rest for the recording.
 pub const REST_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a [`Dialogue`] can do with the socket to its server, and ask about that server. Some answers take milliseconds, so it asks only
-/// when it needs them.
+/// A [`Dialogue`]'s access to the server and its socket. Some queries take milliseconds, so the dialogue makes them only when needed.
 pub trait Line {
-    /// Writes a part of a request. Until a server has got something, the line keeps it for another server.
+    /// Writes part of a request. The line keeps a copy for another server until this one has received something.
     fn write(&mut self, bytes: Bytes);
-    /// Writes a frame at once, and does not keep it.
+    /// Writes a frame immediately, without keeping a copy.
     fn write_now(&mut self, frame: Bytes);
     /// Shuts down the writing side after the last byte.
     fn close_output(&mut self);
-    /// Passes waiting bytes to the socket.
+    /// Writes pending bytes to the socket.
     fn flush(&mut self);
-    /// How many bytes the socket has not taken yet.
+    /// The number of bytes that have not been written to the socket yet.
     fn unwritten(&self) -> usize;
-    /// The next frame, or a piece of one with at most `room` bytes. `None` if nothing has arrived, there is no room, or this turn has read
+    /// Reads the next frame, or at most `room` bytes of one. Returns `None` if nothing has arrived, there is no room, or this turn has read
     /// enough.
     fn next(&mut self, room: usize) -> Result<Option<Frame>, String>;
 
@@ -65,28 +64,28 @@ pub trait Line {
     fn has_ended(&self) -> bool;
     /// Whether the socket has failed.
     fn is_broken(&self) -> bool;
-    /// The error of the socket, for people.
+    /// The socket's error message, if any.
     fn error(&self) -> Option<String>;
     /// Whether the server has sent anything, or has taken a loan.
     fn has_replied(&self) -> bool;
 
-    /// Whether it is certain that the server, which has closed the line, has run nothing (rule O3).
+    /// After the server closed the line: whether it certainly ran nothing (rule O3).
     fn has_run_nothing(&self) -> bool;
-    /// Gives the Hit to another server, because this one has run nothing. `is_complete`: the first request is. Returns whether to go on,
-    /// with that server or without one yet.
+    /// Moves the Hit to another server, because this one ran nothing. `is_complete` says whether the first request is complete. Returns
+    /// true if the Hit continues, even if it is still waiting for a server.
     fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool;
-    /// No other server may get the Hit from now on.
+    /// Prevents the Hit from moving to another server.
     fn stay_with_server(&mut self);
 
     /// Whether the server is a process of this worker.
     fn is_own_process(&self) -> bool;
     /// Whether the server's process has ended or is ending.
     fn has_process_ended(&self) -> bool;
-    /// If the process belongs to this Hit alone: how long after a deadline it is killed.
+    /// For a process that belongs to this Hit alone, how long after a deadline it is killed.
     fn kill_after(&self) -> Option<Duration>;
     /// When a debugger last held the server.
     fn held_at(&self, now: Moment) -> Option<Moment>;
-    /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
+    /// Whether zhit's own debugger is reading the server's stacks, in which case the server already counts as hung.
     fn is_being_read(&self) -> bool;
 
     /// Tells the worker what its server has done.
@@ -94,11 +93,11 @@ pub trait Line {
     /// Tells the worker that its server hangs. Returns the path of the report about it.
     fn notify_hung(&mut self, now: Moment, grace: Duration) -> Option<PathBuf>;
 
-    /// The method that the server runs; empty: none, or unknown.
+    /// The method that the server is running, or an empty string if there is none or it is unknown.
     fn method(&self) -> String;
-    /// A sentence about the server, for people: its name, and what it has done.
+    /// Builds a message from the server's name and what it did.
     fn describe(&self, done: impl Display) -> String;
-    /// Describes that the server has closed the line. `None`: it is just ending, and the worker will soon know how.
+    /// Explains why the server closed the line. Returns `None` if the server is still exiting and the worker will soon know how.
     fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String>;
 }
 
@@ -107,65 +106,64 @@ pub trait Line {
 pub enum News {
     /// A request has succeeded.
     Succeeded,
-    /// A request has passed its deadline at this time. The server has this grace.
+    /// A request missed its deadline at this time. The duration is the server's grace period.
     Late(Moment, Duration),
-    /// It has closed the line after it had begun a request.
+    /// The server closed the line after starting a request.
     LostRequest,
-    /// It has closed the line without any reply.
+    /// The server closed the line without ever replying.
     LostLine,
-    /// It has not ended a stopped request in time, so the worker must kill it.
+    /// The server did not end a stopped request in time, so the worker must kill it.
     MustDie,
 }
 
-/// The requests of one Hit at its server.
+/// Tracks the requests that one Hit sends to its server.
 #[derive(Debug)]
 pub struct Dialogue {
     framing: SocketFraming,
     grace: Duration,
-    /// So many bytes of each request are recorded.
+    /// The maximum number of bytes to record per request.
     recorded_bytes: u64,
     phase: Phase,
-    /// Number of requests that the server has got.
     requests_sent: u64,
-    /// The last label that the server has got; `None`: it has got no frame yet.
+    /// The last label sent to the server, or `None` before the first frame.
     label: Option<String>,
     late: Option<Late>,
-    /// When the server counts as hung, unless it replies, reads on, or closes the line of an ended Hit.
+    /// When the server counts as hung, unless it first replies, resumes reading, or closes the line of a finished Hit.
     give_up_at: Option<Moment>,
     /// Whether a debugger has delayed the end of the current request.
     is_overdue: bool,
-    /// Whether the page has left during a loan. Then the server closes the line without a reply.
+    /// Set if the caller disconnected during a loan, in which case the server closes the line without replying.
     has_caller_left: bool,
-    /// Whether the worker exits at once. Then the server had no time to end the Hit.
+    /// Set if the worker is exiting immediately, which leaves the server no time to end the Hit.
     is_cut_off: bool,
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// Waits for a request.
+    /// Waiting for a request.
     Idle,
-    /// The server has begun the next request during a loan, and has all of it, or a part.
+    /// The server started the next request during a loan and has received all or part of it.
     Resumed { is_complete: bool },
-    /// The server has a request, and replies.
+    /// The server is handling a request.
     Replying(Request),
-    /// The request has this result, and the server reads the rest of it.
+    /// The result is known, but the server is still reading the rest of the request.
     ReadingRest(Reply),
     /// The Hit is over.
     Retiring,
-    /// The server has ended a loan and its Hit in order, or was killed for a stopped request.
+    /// The server ended a loan and its Hit cleanly, or was killed because of a stopped request.
     Finished,
 }
 
 /// The replies that the server still owes to requests that passed their deadline.
 #[derive(Clone, Copy, Debug)]
 pub struct Late {
-    /// How many; at least 1.
+    /// The number of replies owed; at least 1.
     pub replies: u32,
     /// When the server began the first of these requests.
     pub since: Moment,
 }
 
-/// Whose request begins.
+/// The source of a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker<'a> {
     /// The Hit of this slot, with this label.
@@ -175,7 +173,7 @@ pub enum Asker<'a> {
 }
 
 impl Dialogue {
-    /// The dialogue over a line that has carried nothing yet. So many bytes of each request are recorded.
+    /// Creates the dialogue for an unused line. Up to `recorded_bytes` of each request are recorded.
     pub const fn new(framing: SocketFraming, grace: Duration, recorded_bytes: u64) -> Self {
         Self {
             framing,
@@ -211,7 +209,8 @@ impl Dialogue {
         self.is_overdue = false;
     }
 
-    /// The frames before a request. Before the first one, they say what the line is for. Each page of a kept Hit has its own label.
+    /// Builds the frames that precede a request. Before the first request, they say what the line is for. Each caller of a kept Hit has its
+    /// own label.
     fn introduce(&mut self, asker: Asker<'_>, line: &impl Line) -> Option<Bytes> {
         if !matches!(self.phase, Phase::Idle) || self.framing != SocketFraming::Zhit {
             return None;
@@ -223,7 +222,7 @@ impl Dialogue {
         };
         // A server that runs elsewhere may be a listener, which refuses options that it does not know.
         let has_options = is_first && line.is_own_process();
-        // After a loan, the server has its options already. It ignores these, which are for the next server if the Hit moves.
+        // After a loan, the server already has its options and ignores these. They are for the next server, in case the Hit moves.
         let options = has_options.then(|| frame::options_of_hit(slot, label));
         let is_new = match &self.label {
             Some(known) => known != label,
@@ -238,7 +237,7 @@ impl Dialogue {
         }
     }
 
-    /// Writes the next piece of the request. `end`: it is the last one. Returns false if no request runs.
+    /// Writes the next piece of the request; `end` marks the last one. Returns false if no request is running.
     pub fn feed(&mut self, bytes: Bytes, end: bool, line: &mut impl Line) -> bool {
         let Phase::Replying(request) = &mut self.phase else {
             return false;
@@ -246,7 +245,7 @@ impl Dialogue {
         request.is_complete = end;
         request.recording_room = request.recording_room.saturating_sub(bytes.len() as u64);
         if self.framing == SocketFraming::Zhit {
-            // Together with the request, because a server that has got nothing has not begun the Hit.
+            // The options are sent along with the request, so that a server that has received nothing has not begun the Hit.
             if let Some(options) = request.options.take() {
                 line.write(options);
             }
@@ -259,7 +258,8 @@ impl Dialogue {
         true
     }
 
-    /// Does what is possible now, and passes at most `room` bytes of the reply to `output`. Returns the end of the request or of the Hit.
+    /// Makes as much progress as possible, passing at most `room` bytes of the reply to `output`. Returns `Some` when the request or the
+    /// Hit ends.
     pub fn turn(
         &mut self,
         now: Moment,
@@ -300,7 +300,7 @@ impl Dialogue {
             }
         }
         let why = match (line.is_closed() || line.is_broken(), is_retired) {
-            // The server has crashed while it freed the Hit's state. The recording must say so.
+            // The server crashed while freeing the Hit's state, which the recording must show.
             (true, true) if self.recorded_bytes > 0 && line.has_process_ended() => line.describe_loss(now, ""),
             (true, true) => return Some(Next::Done),
             // Before the first request, the Hit has lost nothing: the request goes to another server.
@@ -319,7 +319,7 @@ impl Dialogue {
                     let replies = late.replies - 1;
                     self.late = (replies > 0).then_some(Late { replies, since: now });
                     if !matches!(self.phase, Phase::Retiring) {
-                        // The server gets the full grace for its next obligation.
+                        // The server's next obligation starts with a full grace period.
                         self.give_up_at = None;
                     } else if line.kill_after().is_some() {
                         self.give_up_at = Some(now + self.grace);
@@ -333,12 +333,12 @@ impl Dialogue {
 
     // Loans.
 
-    /// The server gets a loan, whose options have this label.
+    /// Records that the server was given a loan with this label in its options.
     pub fn on_loan(&mut self, label: &str) {
         self.label = Some(label.to_owned());
     }
 
-    /// The loan has ended, and the Hit goes on at `resume`.
+    /// Continues the Hit at `resume` after a loan has ended.
     pub fn after_loan(&mut self, end: LoanEnd, resume: &Resume) {
         self.has_caller_left = end.has_caller_left();
         self.requests_sent = if end.is_finished() { 0 } else { resume.answered };
@@ -353,7 +353,7 @@ impl Dialogue {
 
     // Cancelling, and the end of the Hit.
 
-    /// Cancels the request as soon as the server has all of it. Without its end, the server would have to end the Hit.
+    /// Cancels the request once the server has received all of it. A truncated request would force the server to end the Hit.
     pub fn cancel_after_end(&mut self, now: Moment, line: &mut impl Line) {
         match &mut self.phase {
             Phase::Replying(request) if !request.is_complete && request.cancel == Cancel::No => {
@@ -364,7 +364,7 @@ impl Dialogue {
         }
     }
 
-    /// The client has stopped the request that it has cancelled. Unless the request ends by this time, the server's process is killed.
+    /// Kills the server's process unless the request ends by this time. Used when the client stops a request that it has cancelled.
     pub fn kill_unless_ended(&mut self, by: Moment, line: &impl Line) {
         if let Phase::Replying(request) = &mut self.phase
             && line.is_own_process()
@@ -373,7 +373,7 @@ impl Dialogue {
         }
     }
 
-    /// Cancels the request, because its client has left or has given it up.
+    /// Cancels the request because its client disconnected or abandoned it.
     pub fn cancel_now(&mut self, now: Moment, line: &mut impl Line) {
         let allowed = match &self.phase {
             Phase::Replying(request) => self.time_to_end(now, request, line),
@@ -382,13 +382,13 @@ impl Dialogue {
         self.stop(now, allowed, line);
     }
 
-    /// Gives the line up at the next turn, and does not blame the server.
+    /// Abandons the line on the next turn, without blaming the server.
     pub fn cut_off(&mut self, now: Moment, line: &mut impl Line) {
         self.is_cut_off = true;
         self.stop(now, Duration::ZERO, line);
     }
 
-    /// Cancels the request, or ends the Hit if none runs. The server has at most this grace.
+    /// Cancels the request, or ends the Hit if none is running. The server has at most `grace` to comply.
     pub fn stop(&mut self, now: Moment, grace: Duration, line: &mut impl Line) {
         match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Replying(mut request) => {
@@ -401,7 +401,7 @@ impl Dialogue {
         self.give_up_at = earliest(self.give_up_at, Some(now + grace));
     }
 
-    /// The Hit is over and no request runs, so the server must close the line.
+    /// Asks the server to close the line, because the Hit is over and no request is running.
     pub fn retire(&mut self, now: Moment, line: &mut impl Line) {
         self.phase = Phase::Retiring;
         line.close_output();
@@ -409,8 +409,8 @@ impl Dialogue {
         self.give_up_at.get_or_insert(now + self.grace);
     }
 
-    /// Gives the line up if the server has not met its obligations within the grace. Further requests do not extend the grace. Returns the
-    /// reason.
+    /// Abandons the line and returns the reason if the server has not met its obligations within the grace period. Further requests do not
+    /// extend that period.
     fn give_up_if_due(&mut self, now: Moment, line: &mut impl Line) -> Option<String> {
         if self.late.is_some() {
             self.give_up_at.get_or_insert(now + self.grace);
@@ -436,22 +436,22 @@ impl Dialogue {
         Some(with_report(text, report.as_deref()))
     }
 
-    /// The new end of a time of this `span` which is over, if a debugger has held the server meanwhile. The time stands still
-    /// until the debugger lets the server go on, and then begins anew.
+    /// Returns the new end of an expired timeout of length `span` if a debugger held the server in the meantime. The timeout is suspended
+    /// while the server is held, and starts over when it is released.
     fn delay(&mut self, now: Moment, span: Duration, line: &impl Line) -> Option<Moment> {
         let at = line.held_at(now)? + span.max(HELD_PAUSE);
         self.is_overdue |= at > now;
         (at > now).then_some(at)
     }
 
-    /// The slot drops the line. If the server may still run the Hit, returns until when it may do so.
+    /// Call this when the slot drops the line. If the server may still be running the Hit, returns until when it may do so.
     pub fn busy_until(&self, now: Moment, line: &impl Line) -> Option<Moment> {
         let has_ended = line.is_closed() || matches!(self.phase, Phase::Finished);
         let is_busy = self.has_begun(line) && !has_ended && !self.is_cut_off;
         is_busy.then(|| self.give_up_at.unwrap_or(now + self.grace))
     }
 
-    // Questions.
+    // Queries.
 
     const fn request(&self) -> Option<&Request> {
         match &self.phase {
@@ -487,23 +487,23 @@ impl Dialogue {
         }
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due, even if no event occurs.
     pub fn next_deadline(&self) -> Option<Moment> {
         let kill_at = self.request().and_then(|request| self.kill_at(request));
         kill_at.or_else(|| earliest(self.wanted().and_then(|request| request.timeout_at), self.give_up_at))
     }
 
-    /// Whether a request runs.
+    /// Whether a request is running.
     pub const fn is_replying(&self) -> bool {
         self.request().is_some()
     }
 
-    /// Whether a request runs, and its end has not been fed.
+    /// Whether a request is running and its last piece has not been fed yet.
     pub fn is_mid_request(&self) -> bool {
         self.request().is_some_and(|request| !request.is_complete)
     }
 
-    /// Whether the request that runs is cancelled.
+    /// Whether the running request was cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.is_replying() && self.wanted().is_none()
     }
@@ -530,7 +530,7 @@ impl Dialogue {
         self.is_overdue
     }
 
-    /// The last progress of the request.
+    /// The latest progress report for the request.
     pub fn progress(&self) -> Option<&Progress> {
         self.request()?.progress.as_ref()
     }
@@ -540,7 +540,7 @@ impl Dialogue {
         self.late
     }
 
-    /// Number of requests that the server has got.
+    /// The number of requests sent to the server.
     pub const fn requests_sent(&self) -> u64 {
         self.requests_sent
     }

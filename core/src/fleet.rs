@@ -1,4 +1,4 @@
-//! Decides when the servers of a worker start and end, and which of them gets new Hits. Pure.
+//! Decides when a worker's servers start and stop, and which of them receives new Hits. Pure.
 //!
 //! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for each of
 //! `--processes`. This file chooses among the positions.
@@ -32,8 +32,8 @@ use self::versions::{Attempts, Version};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
-/// Identifies a server of a worker. In each position, a newer server has a higher id. If a server fails, its next process has the
-/// same id.
+/// Identifies one of a worker's servers. Within a position, newer servers have higher ids. A server that restarts after a failure keeps its
+/// id.
 pub type ServerId = u64;
 
 /// An action for the caller.
@@ -41,11 +41,11 @@ pub type ServerId = u64;
 pub enum Action {
     /// Start the server, and find out whether it works. With `--preload`, a [`TemplateAction`] provides its process later.
     Start(ServerId),
-    /// End the Hits whose connections the server has not taken. They have not begun.
+    /// End the Hits whose connections the server has not accepted. They have not begun.
     Refuse(ServerId),
     /// Ask the server to exit.
     Stop(ServerId),
-    /// End the server at once, but so that it leaves its stacks.
+    /// Terminate the server immediately, in a way that lets it dump its stacks.
     Abort(ServerId),
     /// Kill the server, because it has not exited in time.
     Kill(ServerId),
@@ -58,50 +58,50 @@ pub enum Action {
 /// What can happen to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// It takes connections.
+    /// The server accepts connections.
     Works,
-    /// It has been starting for so long that it probably never will. It may go on trying.
+    /// The server has been starting for so long that it will probably never finish. It may keep trying.
     Stalled,
-    /// It has begun the first reply of a Hit.
+    /// The server began its first reply in a Hit.
     Replied,
-    /// A request has succeeded, for the first time in its Hit.
+    /// A request succeeded for the first time in its Hit.
     Succeeded,
-    /// It has closed the connection of a Hit in which it had begun a request.
+    /// The server closed a Hit's connection after starting a request.
     LostRequest,
-    /// The same, because zhit has killed it for its memory. That may be the fault of the visitor.
+    /// Like `LostRequest`, but zhit killed the server for using too much memory, which may be the visitor's fault.
     KilledRequest,
     /// The connection of a Hit is closed.
     Released,
-    /// A Hit is over, but may still run in the server. This comes before `Released`.
+    /// A Hit is over but may still be running in the server. Precedes `Released`.
     PlaceKept,
-    /// It has ended such a Hit.
+    /// The server finished a Hit that had kept its place.
     PlaceFreed,
-    /// It has answered a broadcast, or need not do so any more.
+    /// The server answered a broadcast, or no longer needs to.
     BroadcastEnded,
-    /// Its process has ended, or its address does not answer. This is news if the next start must wait, because it has failed too soon.
+    /// The process exited, or the address does not answer. This is news if the server failed so soon that the next start must wait.
     Failed,
-    /// It runs, but cannot be used: another one must take its place.
+    /// The server is running but unusable, and must be replaced.
     Hung,
-    /// A deadline has passed, and it has replied to no Hit for the grace.
+    /// A deadline passed, and the server has not replied to any Hit for a whole grace period.
     Silent,
-    /// It has left a Hit open, and serves others. Another one takes its place when that works.
+    /// The server left one Hit open but still serves others. It is replaced once its successor works.
     StuckHit,
-    /// A debugger holds it. Another one takes its place when that works, unless only one may run.
+    /// A debugger holds the server. It is replaced once its successor works, unless only one may run at a time.
     Held,
-    /// A debugger is attached although it was to be stopped or killed. It ends after the debugger.
+    /// The server was due to be stopped or killed, but a debugger is attached. It stops after the debugger detaches.
     Debugged,
-    /// It belongs to its Hit, and has not ended it in time. It is aborted, and the next one starts at once.
+    /// The server belongs to its Hit and did not end it in time. It is aborted, and its successor starts immediately.
     Overdue,
-    /// It has had its last Hit, or has grown too large.
+    /// The server has reached its limit of Hits, or has grown too large.
     WornOut,
-    /// It asks to be replaced, and gets no other Hit.
+    /// The server asked to be replaced, and receives no further Hits.
     Retired,
 }
 
 /// How servers are replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// Most Hits that are in a process at the same time.
+    /// The maximum number of concurrent Hits per process.
     pub slots: u32,
     /// After this many Hits, a server is replaced.
     pub max_hits: Option<u32>,
@@ -109,17 +109,18 @@ pub struct Policy {
     pub stops_first: bool,
     /// Each process has one slot, and zhit may end it because of its Hit (`--processes`).
     pub belongs_to_hit: bool,
-    /// Time between SIGTERM and SIGKILL. With `stops_first`, running Hits have the same time before SIGTERM.
+    /// The time between SIGTERM and SIGKILL. With `stops_first`, running Hits also have this long to finish before SIGTERM.
     pub grace: Duration,
-    /// The worker serves a Python `zhit.Pool` (`--kept`). Its user has no flags and writes no server, so messages give other advice.
+    /// Set if the worker serves a Python `zhit.Pool` (`--kept`). Such users pass no flags and write no server, so messages give different
+    /// advice.
     pub has_keeper: bool,
-    /// `None`: all positions stay awake.
+    /// If `None`, all positions stay awake.
     pub shrinking: Option<Shrinking>,
-    /// `None`: each server loads the code itself.
+    /// If `None`, each server loads the code itself.
     pub preload: Option<Preload>,
 }
 
-/// A server, for people.
+/// A description of a server, for display.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// Its id.
@@ -128,7 +129,7 @@ pub struct Summary {
     pub version: u64,
     /// Its state.
     pub state: ProcessState,
-    /// Number of Hits that it has now.
+    /// The number of Hits in progress.
     pub open: u32,
     /// Number of Hits since its start.
     pub begun: u32,
@@ -138,18 +139,18 @@ pub struct Summary {
 #[derive(Debug)]
 pub struct Fleet {
     positions: Vec<Position>,
-    /// The twin of the first position, in which a new version is tried while all positions run the `fallback`.
+    /// The canary of the first position, in which a new version is tried while all positions run the `fallback`.
     canary: Position,
-    /// The twin's first server of the latest version.
+    /// The canary's first server of the latest version.
     candidate: Option<ServerId>,
     latest: Version,
     /// The old version, while its template keeps serving during a trial.
     fallback: Option<Version>,
-    /// For each position, its first server of the latest version; `None`: it is not renewed yet. Empty if no server is wanted.
+    /// Each position's first server of the latest version, or `None` if it has not been renewed yet. Empty if no server is wanted.
     renewed: Vec<Option<ServerId>>,
-    /// The position whose turn has come last, and its first server of that version.
+    /// The position that took its turn most recently, and its first server of that version.
     turn: Option<(usize, ServerId)>,
-    /// `None`: a request has succeeded on the latest version, or it needs no trial.
+    /// `None` once a request has succeeded on the latest version, or if that version needs no trial.
     trial: Option<Trial>,
     attempts: Attempts,
     /// See [`is_failing`](Self::is_failing).
@@ -159,7 +160,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// A fleet with this many positions; at least one.
+    /// Creates a fleet with the given number of positions, but at least one.
     pub fn new(positions: u32) -> Self {
         let count = u64::from(positions.max(1));
         Self {
@@ -205,7 +206,7 @@ impl Fleet {
         }
     }
 
-    /// All positions and the twin, which follows the first one.
+    /// All positions and the canary, which follows the first one.
     fn all(&self) -> impl Iterator<Item = &Position> {
         let (first, others) = self.positions.split_at(1);
         first.iter().chain([&self.canary]).chain(others)
@@ -220,7 +221,7 @@ impl Fleet {
         self.latest.policy
     }
 
-    /// Handles an event of a server. Returns whether it is news.
+    /// Handles an event for a server. Returns whether it is news.
     pub fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
         let gives_up = matches!(event, Event::Failed | Event::Hung) && self.is_only_attempt(id);
         if event == Event::Works {
@@ -251,14 +252,14 @@ impl Fleet {
         is_news || gives_up
     }
 
-    /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.
+    /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.renewed.clear();
         (self.fallback, self.templates.wanted) = (None, None);
         self.all_mut().for_each(|position| position.drain(now, out));
     }
 
-    /// Each server ends after its last Hit.
+    /// Stops each server after its last Hit.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
         (self.fallback, self.templates.wanted, self.is_failing) = (None, None, false);
         self.end_servers(now, out);
@@ -269,26 +270,26 @@ impl Fleet {
         self.all_mut().for_each(|position| position.leave(now, out));
     }
 
-    /// So many Hits are over, and still run in the server at an address. Each keeps its place.
+    /// Sets the number of Hits that are over but still running in the server at an address. Each one still occupies a place.
     pub fn set_stuck(&mut self, hits: u32) {
         self.positions[0].stuck = hits;
     }
 
-    /// From now on, each server has at most this time between SIGTERM and SIGKILL.
+    /// Limits the time between SIGTERM and SIGKILL to `grace` for all servers from now on.
     pub fn hurry(&mut self, now: Moment, grace: Duration) {
         self.all_mut().for_each(|position| position.hurry(now, grace));
     }
 
-    /// The least busy server that has a place for a Hit. `left`: the server that this Hit leaves, if it has had one.
+    /// The least busy server with room for a Hit. `left` is the server that the Hit is leaving, if any.
     pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
-        // Above the minimum, the first positions get all Hits that they can take, so that the others can sleep.
+        // Beyond the minimum, fill the first positions completely so that the others can sleep.
         let shared = self.minimum().saturating_sub(1);
         let all = self.positions.iter().enumerate().chain([(0, &self.canary)]);
         let all = all.filter_map(|(index, position)| position.vacant(left, index.saturating_sub(shared)));
         all.min_by(|(a, _), (b, _)| a.cmp(b)).map(|(_, id)| id)
     }
 
-    /// A Hit begins on the [vacant](Self::vacant) server, which this returns.
+    /// Begins a Hit on the [vacant](Self::vacant) server and returns that server.
     pub fn claim(&mut self, now: Moment, left: Option<ServerId>, out: &mut Vec<Action>) -> Option<ServerId> {
         let id = self.vacant(left)?;
         let is_kept = self.renewed_as(id).is_none()
@@ -303,8 +304,8 @@ impl Fleet {
         Some(id)
     }
 
-    /// A broadcast begins. Returns the servers that must answer it: all that have started. If their last Hit ends, they
-    /// stay until the [end](Event::BroadcastEnded) of the broadcast.
+    /// Begins a broadcast and returns the servers that must answer it, namely all that have started. They stay until the
+    /// [end](Event::BroadcastEnded) of the broadcast, even if their last Hit ends earlier.
     pub fn begin_broadcast(&mut self) -> Vec<ServerId> {
         self.all_mut().flat_map(Position::begin_broadcast).collect()
     }
@@ -314,7 +315,7 @@ impl Fleet {
         self.all().find_map(Position::current)
     }
 
-    /// How many Hits the servers can have at a time.
+    /// How many concurrent Hits the servers can handle.
     pub fn places(&self) -> u32 {
         self.all().map(Position::places).sum()
     }
@@ -340,7 +341,7 @@ impl Fleet {
         self.all().flat_map(Position::summaries)
     }
 
-    /// Does what is due. An early or repeated call changes nothing. With templates, call this after each event that starts or ends a
+    /// Runs whatever is due; an early or repeated call changes nothing. With templates, call this after every event that starts or ends a
     /// process.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.follow_demand(now, out);
@@ -364,7 +365,7 @@ impl Fleet {
             .min()
     }
 
-    /// Whether no server and no template is left.
+    /// Whether all servers and templates are gone.
     pub fn is_empty(&self) -> bool {
         self.all().all(Position::is_empty) && self.templates.is_empty()
     }

@@ -12,35 +12,35 @@ use crate::protocol::message::Progress;
 /// Bytes before the payload: the type and the length.
 pub const HEAD_BYTES: usize = 5;
 
-/// `D`.
+/// `D`: part of a body.
 pub const BODY: u8 = b'D';
-/// `E`.
+/// `E`: the last part of a body.
 pub const LAST: u8 = b'E';
 const CANCEL: u8 = b'C';
 const STOP: u8 = b'S';
-/// `F`.
+/// `F`: the request failed.
 pub const FAILED: u8 = b'F';
 const PROGRESS: u8 = b'P';
-/// The type of the first frame of a connection, if it has options: one `key=value` on each line. The listener reads this
-/// frame (`src/listener/greeting.rs`).
+/// The type of a connection's optional first frame, which contains one `key=value` option per line. The listener reads this frame
+/// (`src/listener/greeting.rs`).
 pub const OPTIONS: u8 = b'H';
-/// The type of the frame that gives a server the label of the page whose requests follow.
+/// The type of the frame that tells a server the label of the caller whose requests follow.
 pub const LABEL: u8 = b'N';
 const METHOD: u8 = b'M';
 const RAISED: u8 = b'R';
 const KEY: u8 = b'K';
 const WAITED: u8 = b'W';
 const BUSY: u8 = b'B';
-/// `X`.
+/// `X`: the Hit is over.
 pub const OVER: u8 = b'X';
-/// The type of a frame that only files have (`recording.rs`): a part of the body is missing here.
+/// The type of a frame that appears only in files (`recording.rs`). It marks where part of the body is missing.
 pub const CUT: u8 = b'T';
-/// The type of another frame that only files have: the last bytes of the missing part.
+/// The type of another frame that appears only in files. It contains the last bytes of the missing part.
 pub const TAIL: u8 = b'Z';
 /// The type of two frames between a worker and `zhit.h`: an offer to lend a connection, and its return.
 const LENT: u8 = b'L';
 
-/// A frame, or a piece of one with a body.
+/// A frame, or a piece of a body frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
     /// `D`, `E`: bytes of the body.
@@ -58,24 +58,24 @@ pub enum Frame {
     Failed {
         /// The handler's code.
         code: u32,
-        /// Why, for people.
+        /// A human-readable reason.
         text: String,
     },
     /// `P`: the progress of the request.
     Progress(Progress),
     /// `M`: the name of the method that the request calls.
     Method(Bytes),
-    /// `R`: the name of the error that this method has raised.
+    /// `R`: the name of the error that the method raised.
     Raised(Bytes),
     /// `K`: the name of the Hit, by which a later connection can continue it.
     Key(String),
     /// `X`: the Hit is over.
     Over(Over),
-    /// `L`: the server gives a lent connection back: its phase in one byte, and the bytes that the server has not used.
+    /// `L`: the server returns a lent connection. The payload is one byte for the phase, followed by the bytes that the server did not use.
     GivenBack(Bytes),
 }
 
-/// The end of a Hit, for its client.
+/// Tells a client how its Hit ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Over {
     /// The exit code of `zhit client` in the same case.
@@ -84,16 +84,16 @@ pub struct Over {
     pub answered: u64,
     /// The last request that may have run; 0: none.
     pub maybe: u64,
-    /// Why, for people.
+    /// A human-readable reason.
     pub text: String,
-    /// With the code of [`Exit::NoSlot`]: why, for programs. The [`Decoder`] skips its frame.
+    /// A machine-readable reason, if the code is [`Exit::NoSlot`]. The [`Decoder`] skips its frame.
     pub busy: Option<Busy>,
 }
 
-/// `B`: why a client has got no slot.
+/// `B`: why a client did not get a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Busy {
-    /// Other Hits have the slots, or have reached a limit of the broker or `--limit`.
+    /// Other Hits occupy all slots, or a broker limit or `--limit` was reached.
     Full,
     /// The pool has slots and none is leased, but they cannot serve yet.
     Starting,
@@ -112,7 +112,7 @@ impl Busy {
 }
 
 impl Over {
-    /// The end of a Hit without a request that ran.
+    /// The end of a Hit in which no request ran.
     pub fn new(exit: Exit, text: impl Into<String>) -> Self {
         Self {
             code: exit.code().into(),
@@ -123,7 +123,7 @@ impl Over {
         }
     }
 
-    /// The client has got no slot.
+    /// The end of a Hit that did not get a slot.
     pub fn busy(busy: Busy, text: impl Into<String>) -> Self {
         Self {
             busy: Some(busy),
@@ -142,7 +142,7 @@ enum State {
     Head([u8; HEAD_BYTES], usize),
     /// In a body, or in a frame of an unknown type. `left` bytes are missing.
     Passing { kind: u8, left: usize },
-    /// In a payload that must be complete before it is read.
+    /// In a payload that must be buffered completely before it is parsed.
     Whole { kind: u8, length: usize, payload: BytesMut },
 }
 
@@ -158,10 +158,10 @@ impl Decoder {
         matches!(self.0, State::Head(_, 0))
     }
 
-    /// Takes the next frame, or a piece of a body, from `input`; `None`: it needs more bytes. Skips frames of unknown types.
+    /// Takes the next frame or piece of a body from `input`, or returns `None` if more bytes are needed. Skips frames of unknown types.
     ///
     /// # Errors
-    /// Why the bytes are not a frame. The bytes after them cannot be read either.
+    /// Explains why the bytes are not a valid frame. The rest of the input is then unreadable too.
     pub fn next(&mut self, input: &mut Bytes) -> Result<Option<Frame>, String> {
         loop {
             match &mut self.0 {
@@ -226,20 +226,20 @@ fn begin(kind: u8, length: u32) -> Result<State, String> {
     })
 }
 
-/// Whether these bytes are a whole request in a single frame. Options may stand before it.
+/// Whether these bytes are a complete request in a single frame, optionally preceded by options.
 pub fn is_one_request(bytes: &[u8]) -> bool {
     let mut rest = Bytes::copy_from_slice(bytes);
     let first = Decoder::default().next(&mut rest);
     matches!(first, Ok(Some(Frame::Body { last: true, .. }))) && rest.is_empty()
 }
 
-/// Whether these bytes are a frame `M`, and nothing else.
+/// Whether these bytes are exactly one `M` frame.
 pub fn is_one_method(bytes: &[u8]) -> bool {
     matches!(bytes, [METHOD, 0, 0, 0, length, name @ ..] if name.len() == usize::from(*length))
 }
 
-/// Compares `count` bytes with one request. `Less`: they are its beginning. `Greater`: something follows it, or they are something else.
-/// `first` has only the first of these bytes. If the end of the request is not visible there, the request may be complete.
+/// Compares `count` bytes with one request. Returns `Less` if they are only its beginning, and `Greater` if something follows it or they
+/// are not a request. `first` is a prefix of those bytes; if it does not show where the request ends, the request may be complete.
 pub fn compare_with_request(first: &[u8], count: usize) -> Ordering {
     let mut end = 0;
     while let Some(&kind) = first.get(end) {
@@ -295,10 +295,10 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
     })
 }
 
-/// The bytes before `length` bytes of a body.
+/// The frame header for `length` bytes of a body.
 ///
 /// # Panics
-/// If a frame cannot have so many bytes.
+/// If `length` is too large for a frame.
 pub fn head_of_body(length: usize, last: bool) -> Bytes {
     assert!(length <= SOCKET_FRAME_BYTES_MAX as usize, "{length} bytes for a frame");
     let mut head = BytesMut::with_capacity(HEAD_BYTES);
@@ -307,22 +307,22 @@ pub fn head_of_body(length: usize, last: bool) -> Bytes {
     head.freeze()
 }
 
-/// `C`.
+/// Encodes a `C` frame, which cancels a request.
 pub fn cancel(request: u64) -> Bytes {
     frame(CANCEL, &request.to_be_bytes(), "")
 }
 
-/// `S`.
+/// Encodes an `S` frame, which stops a request.
 pub fn stop(request: u64) -> Bytes {
     frame(STOP, &request.to_be_bytes(), "")
 }
 
-/// `H`.
+/// Encodes an `H` frame with options.
 pub fn options(text: &str) -> Bytes {
     frame(OPTIONS, &[], text)
 }
 
-/// `H` for a server: the slot of its Hit, and the label of the page.
+/// Encodes the `H` frame for a server, with the Hit's slot and the caller's label.
 pub fn options_of_hit(slot: SlotId, label: &str) -> Bytes {
     match label {
         "" => options(&format!("slot={slot}")),
@@ -330,53 +330,53 @@ pub fn options_of_hit(slot: SlotId, label: &str) -> Bytes {
     }
 }
 
-/// `W`.
+/// Encodes a `W` frame with a waiting time.
 pub fn waited(milliseconds: u64) -> Bytes {
     frame(WAITED, &milliseconds.to_be_bytes(), "")
 }
 
-/// `N`.
+/// Encodes an `N` frame with a label.
 pub fn label(label: &str) -> Bytes {
     frame(LABEL, &[], &without_controls(label))
 }
 
-/// A line break in a label would begin another option, and a zero byte would end a text in C.
+/// A line break in a label would start another option, and a zero byte would terminate a C string.
 fn without_controls(label: &str) -> String {
     label.replace(char::is_control, " ")
 }
 
-/// `F`.
+/// Encodes an `F` frame, which fails a request.
 pub fn failed(code: u32, text: &str) -> Bytes {
     frame(FAILED, &code.to_be_bytes(), text)
 }
 
-/// `P`.
+/// Encodes a `P` frame with a progress report.
 pub fn progress(progress: &Progress) -> Bytes {
     let numbers = [progress.done.to_be_bytes(), progress.total.to_be_bytes()];
     frame(PROGRESS, numbers.as_flattened(), &progress.note)
 }
 
-/// `T`: this many bytes of the body are missing here; 0: the rest of the Hit is missing.
+/// Encodes a `T` frame, which marks a gap of `missing` bytes in the body. 0 means that the rest of the Hit is missing.
 pub fn cut(missing: u64) -> Bytes {
     frame(CUT, &missing.to_be_bytes(), "")
 }
 
-/// `Z`, with at most [`SOCKET_TEXT_BYTES_MAX`] bytes.
+/// Encodes a `Z` frame of at most [`SOCKET_TEXT_BYTES_MAX`] bytes.
 pub fn tail(bytes: &[u8]) -> Bytes {
     frame(TAIL, bytes, "")
 }
 
-/// `L`: offers to lend a connection. `word` is the state of the slot in the shared memory.
+/// Encodes an `L` frame, which offers to lend a connection. `word` is the slot's state in shared memory.
 pub fn lent(slot: u32, word: u64) -> Bytes {
     frame(LENT, &[&slot.to_be_bytes()[..], &word.to_be_bytes()].concat(), "")
 }
 
-/// `K`.
+/// Encodes a `K` frame with the name of a Hit.
 pub fn key(name: &str) -> Bytes {
     frame(KEY, &[], name)
 }
 
-/// `X`, after `B` if the client has got no slot.
+/// Encodes an `X` frame, preceded by `B` if the client did not get a slot.
 pub fn over(over: &Over) -> Bytes {
     let mut numbers = over.code.to_be_bytes().to_vec();
     numbers.extend(over.answered.to_be_bytes());
@@ -385,7 +385,7 @@ pub fn over(over: &Over) -> Bytes {
     [busy, frame(OVER, &numbers, &over.text)].concat().into()
 }
 
-/// A complete frame. Cuts a text that is too long at the boundary of a character.
+/// Encodes a complete frame, truncating overlong text at a character boundary.
 fn frame(kind: u8, numbers: &[u8], text: &str) -> Bytes {
     let room = SOCKET_TEXT_BYTES_MAX as usize - numbers.len();
     let text = &text[..text.floor_char_boundary(room)];

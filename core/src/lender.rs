@@ -6,23 +6,23 @@
 //!
 //! | phase | the slot takes the connection | then the Hit |
 //! |---|---|---|
-//! | `Lent`, `Run` | `Back` | goes on through the worker |
+//! | `Lent`, `Run` | `Back` | continues through the worker |
 //! | `Idle`, `Read`, `Write` | `Over`, because the thread may have read bytes, or written some | ends |
 //!
-//! The thread can give the connection back in each phase (`Given`): then it returns the bytes that it has not used. At the
-//! end of the client's requests, it sets `Over` itself.
+//! The thread can give the connection back in any phase (`Given`), along with the bytes that it has not used. When the client has no more
+//! requests, the thread sets `Over` itself.
 //!
-//! [`Lender`] watches a loan, and [`LoanEnd`] says all that follows from its end.
+//! [`Lender`] watches a loan, and [`LoanEnd`] determines the consequences of its end.
 
 use std::time::Duration;
 
 use crate::protocol::Moment;
 
-/// The slot looks at least this often.
+/// The slot checks the loan at least this often.
 pub const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// After a deadline, a thread has this long to write a frame, or to return the bytes that it has not used. Meanwhile, the slot
-/// looks often, because a busy thread is seldom in another phase.
+/// After a deadline, a thread has this long to write a frame or return its unused bytes. The slot checks frequently in the meantime,
+/// because a busy thread is rarely in any other phase.
 const WRITE_MAX: Duration = Duration::from_millis(100);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
@@ -31,20 +31,20 @@ const REQUEST_BITS: u32 = 37;
 const REQUEST_MAX: u64 = (1 << REQUEST_BITS) - 1;
 const HIT_MAX: u64 = u64::MAX >> (PHASE_BITS + REQUEST_BITS);
 
-/// Who may use the connection, and for what. `zhit.h` has the same numbers.
+/// Who may use the connection, and for what. `zhit.h` uses the same numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// Nobody serves it any more.
+    /// Nobody is serving the connection any more.
     Over,
     /// The thread may take it.
     Lent,
-    /// The thread reads. The request is answered; 0: there was none.
+    /// The thread is reading. The word's request has been answered, or is 0 if there was none.
     Idle,
-    /// The thread reads the rest of the request.
+    /// The thread is reading the rest of the request.
     Read,
-    /// The request is complete, and the thread does not use the connection.
+    /// The request is complete, and the thread is not using the connection.
     Run,
-    /// The thread writes a frame of the reply.
+    /// The thread is writing a frame of the reply.
     Write,
     /// The slot has taken it back.
     Back,
@@ -55,7 +55,7 @@ pub enum Phase {
 /// The state of a loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Word {
-    /// Number of the loan, so that the thread of an earlier one cannot change this one.
+    /// The loan's number, which keeps the thread of an earlier loan from changing this one.
     pub loan: u64,
     /// The request.
     pub request: u64,
@@ -122,9 +122,10 @@ pub enum Cause {
     Late,
     /// The client has sent no request for too long.
     Idle,
-    /// Only the worker can go on with the Hit, or the worker needs it. Or the thread has not taken the connection, and the deadline is near.
+    /// The Hit can only continue through the worker, or the worker needs it. Also used if the deadline is near and the thread has not taken
+    /// the connection.
     Needed,
-    /// The server has written nonsense into the shared memory. Then any request may have run.
+    /// The server corrupted the shared memory, so any request may have run.
     Damage,
     /// The thread has given the connection back.
     GivenBack,
@@ -132,16 +133,16 @@ pub enum Cause {
     Finished,
 }
 
-/// How far the requests of a loan have come.
+/// The progress of a loan's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Requests {
-    /// The last request that was answered. The client may have one reply more.
+    /// The last request that was answered. The client may have received one more reply.
     pub answered: u64,
     /// The request after it, if it has begun.
     pub begun: Option<Begun>,
 }
 
-/// How much the thread has of a request that it has begun.
+/// How much of a started request the thread has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
     /// The client must still send the rest.
@@ -150,17 +151,17 @@ pub enum Begun {
     Whole,
 }
 
-/// The end of a loan. The Hit [goes on](Self::goes_on), its [page has left](Self::has_page_left), or else it is lost.
+/// The end of a loan. The Hit either [continues](Self::goes_on), is [ended by its caller](Self::has_caller_left), or is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoanEnd {
-    /// Why it has ended.
+    /// Why the loan ended.
     pub cause: Cause,
     /// Its last phase.
     pub phase: Phase,
 }
 
 impl LoanEnd {
-    /// Whether the Hit goes on, with requests and replies that pass the worker.
+    /// Whether the Hit continues, with requests and replies passing through the worker.
     pub fn goes_on(self) -> bool {
         match self.cause {
             Cause::GivenBack => true,
@@ -170,12 +171,12 @@ impl LoanEnd {
         }
     }
 
-    /// Whether the page has ended the Hit.
+    /// Whether the caller ended the Hit.
     pub fn has_caller_left(self) -> bool {
         self.cause == Cause::ClientLeft || (self.phase == Phase::Over && self.cause != Cause::Damage)
     }
 
-    /// Whether page and server have both ended the Hit in order. Then nothing is left to do.
+    /// Whether both the caller and the server ended the Hit cleanly, leaving nothing to do.
     pub fn is_finished(self) -> bool {
         self.cause == Cause::Finished
     }
@@ -185,12 +186,12 @@ impl LoanEnd {
         self.phase != Phase::Lent
     }
 
-    /// Whether the server has died or closed its line, and has read nothing. Then the page can get another slot.
+    /// Whether the server died or closed its line without reading anything, so that the caller can try another slot.
     pub fn is_unbegun(self) -> bool {
         self.cause == Cause::LineEnded && !self.was_taken()
     }
 
-    /// Whether the slot must wake the thread, because it may wait for a page that it no longer serves.
+    /// Whether the slot must wake the thread, which may be waiting for a caller that it no longer serves.
     pub fn must_wake_thread(self) -> bool {
         let has_thread_ended = self.phase == Phase::Over && self.has_caller_left();
         !self.goes_on() && !has_thread_ended
@@ -201,7 +202,7 @@ impl LoanEnd {
         if self.goes_on() { Phase::Back } else { Phase::Over }
     }
 
-    /// What the server has done, if the slot must end the Hit at once, although the server may still use it.
+    /// If the slot must end the Hit immediately even though the server may still be using it, describes what the server did.
     pub fn why_lost(self) -> Option<&'static str> {
         match self.cause {
             _ if self.goes_on() || self.has_caller_left() => None,
@@ -214,28 +215,28 @@ impl LoanEnd {
     }
 }
 
-/// What the slot sees at a look.
+/// What the slot observes when it checks the loan.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct View {
     /// The word.
     pub word: Word,
-    /// When the current request began, and the last one ended, as the server says.
+    /// When the current request began and when the last one ended, according to the server.
     pub times: (Moment, Moment),
-    /// Numbers that grow while the thread reads this request, and while it writes the reply or reports progress. `Lent`: the first one
-    /// counts the bytes that wait for the thread.
+    /// Counters that grow as the thread reads this request, and as it writes the reply or reports progress. In `Lent`, the first one counts
+    /// the bytes that are waiting for the thread.
     pub moved: (u64, u64),
     /// Whether the line has ended.
     pub has_line_ended: bool,
     /// Whether the client has closed its connection.
     pub has_client_left: bool,
-    /// Whether bytes of the client are unread. Between two requests also if the server's process is stopped, because it may
-    /// have read some.
+    /// Whether the client has sent bytes that are still unread. Between requests, this is also set if the server's process is stopped,
+    /// because it may have read some.
     pub has_unread: bool,
-    /// Whether only the worker can go on: the client has sent something after its request, or a debugger holds the server during a
+    /// Whether only the worker can continue, because the client sent something after its request or a debugger holds the server during a
     /// call.
     pub needs_worker: bool,
-    /// `Lent`: whether the client must send the rest of its first request, or all of it.
+    /// In `Lent`, whether the client has yet to send some or all of its first request.
     pub is_incomplete: bool,
 }
 
@@ -246,17 +247,17 @@ pub struct Lender {
     /// When the request of this word began or ended.
     since: Moment,
     moved: (u64, u64),
-    /// When bytes of a request or reply have last moved, or waited for the thread.
+    /// When bytes of a request or reply last moved, or were waiting for the thread.
     active_at: Moment,
-    /// When the server has last sent something, if that was not reported yet.
+    /// When the server last sent something, unless that was already reported.
     output_at: Option<Moment>,
-    /// Since when the thread should have read something, or have written it after a deadline. `Lent`: since when the client has
-    /// waited with its first request.
+    /// Since when the thread has been overdue with a read, or with a write after a deadline. In `Lent`, since when the client's first
+    /// request has been waiting.
     stuck_since: Option<Moment>,
-    /// When the client has closed its connection.
+    /// When the client closed its connection.
     left_at: Option<Moment>,
     looked_at: Moment,
-    /// Whether the last look judged nobody.
+    /// Set if the last check followed a pause and therefore enforced no timeouts.
     has_paused: bool,
     /// The limits for a request, and for the time between two requests.
     timeout: Option<Duration>,
@@ -284,7 +285,7 @@ impl Lender {
         }
     }
 
-    /// The client may be silent for at most this long until its first request is complete.
+    /// Limits how long the client may be silent before its first request is complete.
     pub fn expect_request_within(&mut self, limit: Duration) {
         self.first_idle_max = Some(self.idle_max.map_or(limit, |idle_max| idle_max.min(limit)));
     }
@@ -298,12 +299,12 @@ impl Lender {
         }
     }
 
-    /// The client's first request, of so many bytes, has arrived before the loan.
+    /// Records that the client's first request, of this size, arrived before the loan.
     pub const fn on_first_request(&mut self, bytes: usize) {
         (self.moved, self.stuck_since) = ((bytes as u64, 0), Some(self.looked_at));
     }
 
-    /// When the server has last sent something, if it has done so since the last call.
+    /// When the server last sent something, if it has done so since the previous call.
     pub const fn take_output(&mut self) -> Option<Moment> {
         self.output_at.take()
     }
@@ -318,23 +319,23 @@ impl Lender {
         self.timeout.is_some_and(|timeout| now.since(began_at) >= timeout)
     }
 
-    /// When the client has sent a request that the thread does not read, according to at least two looks.
+    /// When the client sent a request that the thread is not reading, as confirmed by at least two checks.
     pub fn stuck_since(&self) -> Option<Moment> {
         self.stuck_since
             .filter(|at| self.word.phase <= Phase::Idle && *at < self.looked_at)
     }
 
-    /// When the client has sent its first request, if the thread has not taken the connection.
+    /// When the client sent its first request, if the thread has not taken the connection yet.
     pub fn asked_at(&self) -> Option<Moment> {
         self.stuck_since.filter(|_| self.word.phase == Phase::Lent)
     }
 
-    /// When bytes have last moved.
+    /// When bytes last moved.
     pub const fn active_at(&self) -> Moment {
         self.active_at
     }
 
-    /// The requests at the last look.
+    /// The state of the requests at the last check.
     pub fn requests(&self) -> Requests {
         self.word.requests()
     }
@@ -351,7 +352,7 @@ impl Lender {
         word.loan == self.word.loan && word.request >= self.word.request && !is_old
     }
 
-    /// Notes the current word. Returns whether a request has begun or ended since the last one.
+    /// Records the current word. Returns whether a request has begun or ended since the previous one.
     pub fn follow(&mut self, now: Moment, word: Word, times: (Moment, Moment)) -> bool {
         let state = |word: Word| {
             let Requests { answered, begun } = word.requests();
@@ -367,10 +368,10 @@ impl Lender {
         before != after
     }
 
-    /// Looks at the loan. Returns why the slot must end it.
+    /// Checks the loan. If the slot must end it, returns the cause.
     pub fn look(&mut self, now: Moment, view: &View) -> Option<Cause> {
         let (word, last_look) = (view.word, self.looked_at);
-        // After a pause, this process looks again before it judges others.
+        // If this process was paused itself, it checks once more before blaming anyone else.
         self.has_paused = !self.has_paused && now.since(last_look) > self.look_every() * 2;
         let moved = std::mem::replace(&mut self.moved, view.moved);
         let before = self.word.requests();
@@ -385,7 +386,7 @@ impl Lender {
             self.output_at = Some(now);
         }
         if view.has_line_ended {
-            // A client that has left before the server ended has lost nothing.
+            // A client that left before the server exited has lost nothing.
             let cause = if view.has_client_left {
                 Cause::ClientLeft
             } else {
@@ -406,7 +407,7 @@ impl Lender {
             // While the server prepares itself, the request stays in the client's connection, and can still move to another server.
             self.stuck_since.get_or_insert(now);
         }
-        // Only the worker can end the request at its deadline. It must read the whole request before, or the Hit would end, too.
+        // Only the worker can fail the request at its deadline. It must have read the whole request by then, or the Hit would end too.
         let is_late_soon = |at| self.is_late(now + self.look_every(), at);
         let needs_worker = view.needs_worker || self.asked_at().is_some_and(is_late_soon);
         match word.phase {
@@ -438,7 +439,7 @@ impl Lender {
         self.timeout.map_or(LOOK_EVERY, |timeout| LOOK_EVERY.min(timeout / 2))
     }
 
-    /// When to look again at the latest.
+    /// The latest time for the next check.
     pub fn next_look(&self) -> Moment {
         let is_asked = self.word.requests().begun.is_some();
         let is_writing = matches!(self.word.phase, Phase::Write | Phase::Given);

@@ -68,7 +68,7 @@ impl Bench {
         self.fleet.on_tick(self.now, &mut Vec::new());
     }
 
-    /// Starts this server if it waits for that, and lets it take connections.
+    /// Starts this server if it is waiting to start, and lets it accept connections.
     fn works(&mut self, id: ServerId) {
         self.now += GRACE;
         self.fleet.on_tick(self.now, &mut Vec::new());

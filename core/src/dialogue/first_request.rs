@@ -1,4 +1,4 @@
-//! Whether a Hit can still move to another server, because no server has got a byte of it (rule O3). Pure.
+//! Tracks whether a Hit can still move to another server, which it can until a server has received any of it (rule O3). Pure.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use bytes::Bytes;
 use crate::frame;
 use crate::protocol::Moment;
 
-/// If a server ends before it gets anything of a Hit, the Hit waits this long for another server. Some need a minute to start.
+/// How long a Hit waits for another server if its own exits before receiving anything. Some servers need a minute to start.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
 
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A socket takes fewer bytes than this for a server that reads none. So if it has taken more, the server has got a part of the request.
+/// A socket buffers fewer bytes than this if the server reads nothing. If it accepted more, the server has read part of the request.
 const UNREAD_BYTES_MAX: usize = 256 * 1024;
 
-/// The kernel passes a frame of this size as a whole, and servers must not run an incomplete request (docs/sockets.md). So if a server
-/// dies with unread bytes of it, no part of the request ran.
+/// The kernel delivers a frame of this size in one piece, and servers must not run an incomplete request (docs/sockets.md). So if a server
+/// dies with some of the frame unread, no part of the request ran.
 const WHOLE_BYTES_MAX: usize = 16 * 1024;
 
 /// When to try something again, and until when.
@@ -35,7 +35,7 @@ impl Retry {
         Self { at: now, until }
     }
 
-    /// Notes an attempt. Returns whether it is the last one.
+    /// Records an attempt. Returns whether it is the last one.
     pub fn attempt(&mut self, now: Moment) -> bool {
         self.at = now + RETRY_PAUSE;
         now >= self.until
@@ -45,22 +45,22 @@ impl Retry {
 /// The first request of a Hit.
 #[derive(Debug)]
 pub enum FirstRequest {
-    /// The server may not have got anything. If it never does, another one gets these bytes.
+    /// The server may not have received anything yet. If it never does, these bytes go to another server.
     Kept(Vec<Bytes>),
-    /// A server has ended without them.
+    /// The server exited without reading the request, so the Hit needs another one.
     Seeking {
-        /// What the next server gets.
+        /// The bytes to send to the next server.
         sent: Vec<Bytes>,
-        /// When to look for it.
+        /// When to look for that server.
         retry: Retry,
-        /// Whether the last attempt has found no other server.
+        /// Set if the last attempt found no other server.
         is_stranded: bool,
     },
-    /// A server may have got a part of it, or it is for this server alone.
+    /// A server may have received part of the request, or the request is meant for this server only.
     Taken,
 }
 
-/// What to do about a Hit whose server has ended before it got anything.
+/// What to do with a Hit whose server exited before receiving anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
     /// Try to connect to another server, and call [`FirstRequest::on_found`] if that works.
@@ -72,7 +72,7 @@ pub enum Search {
 }
 
 impl FirstRequest {
-    /// All that another server would get.
+    /// The bytes that would be resent to another server.
     pub fn sent(&self) -> &[Bytes] {
         match self {
             Self::Kept(sent) | Self::Seeking { sent, .. } => sent,
@@ -80,12 +80,12 @@ impl FirstRequest {
         }
     }
 
-    /// The size of all this.
+    /// The total size of those bytes.
     pub fn sent_bytes(&self) -> usize {
         self.sent().iter().map(Bytes::len).sum()
     }
 
-    /// The server gets these bytes.
+    /// Records bytes that are sent to the server.
     pub fn on_sent(&mut self, bytes: &Bytes) {
         if self.sent_bytes() > UNREAD_BYTES_MAX {
             *self = Self::Taken;
@@ -95,12 +95,12 @@ impl FirstRequest {
         }
     }
 
-    /// Whether a server that has left any of it unread cannot have run a part of it.
+    /// Whether any unread byte proves that the server ran no part of the request.
     pub fn is_indivisible(&self) -> bool {
         self.sent_bytes() <= WHOLE_BYTES_MAX && frame::is_one_request(&self.sent().concat())
     }
 
-    /// The server has ended, and has not got anything. `is_last`: no other server will work.
+    /// Decides the next step after the server exited without receiving anything. `is_last` returns true if no other server will work.
     pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
         if let Self::Kept(sent) = self {
             let (sent, retry) = (std::mem::take(sent), Retry::within(now, SEARCH_MAX));
@@ -117,7 +117,7 @@ impl FirstRequest {
             return Search::Wait;
         }
         let is_over = retry.attempt(now);
-        // One attempt always comes first, because a stranded page may still return to its listener.
+        // Always make one attempt first, because a stranded caller may still return to its listener.
         if std::mem::replace(is_stranded, true) && (is_over || is_last()) {
             Search::GiveUp
         } else {
@@ -125,7 +125,7 @@ impl FirstRequest {
         }
     }
 
-    /// The slot has connected to another server.
+    /// Records that the slot connected to another server.
     pub const fn on_found(&mut self) {
         if let Self::Seeking { is_stranded, .. } = self {
             *is_stranded = false;

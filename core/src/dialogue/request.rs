@@ -12,7 +12,7 @@ use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SocketFraming, Status};
 use crate::slot::{End, Next, Reply};
 
-/// The request that the server serves.
+/// The request that the server is handling.
 #[derive(Debug, Default)]
 pub(super) struct Request {
     /// The frames before the request, until they are sent. See [`Dialogue::introduce`].
@@ -24,16 +24,17 @@ pub(super) struct Request {
     pub(super) has_reply_begun: bool,
     pub(super) progress: Option<Progress>,
     pub(super) cancel: Cancel,
-    /// If the client has stopped it: when its server is killed.
+    /// When to kill the server, if the client stopped the request.
     pub(super) kill_at: Option<Moment>,
-    /// How many more bytes of it the recording takes.
+    /// How many more bytes of the request fit into the recording.
     pub(super) recording_room: u64,
-    /// After the server's end: until when the rest of it may arrive, for the recording.
+    /// After the server exits, the deadline for the rest of the request to arrive for the recording.
     pub(super) rest_until: Option<Moment>,
 }
 
 impl Request {
-    /// The server has ended. Returns whether the client should still send the rest, because only a whole request can be replayed.
+    /// Called after the server exited. Returns whether the client should still send the rest, since only a complete request can be
+    /// replayed.
     fn awaits_rest(&mut self, now: Moment) -> bool {
         if self.is_complete || self.cancel != Cancel::No || self.recording_room == 0 {
             return false;
@@ -48,7 +49,7 @@ impl Request {
 pub(super) enum Cancel {
     #[default]
     No,
-    /// The server learns it after the end of the request.
+    /// The server will be told once the request is complete.
     Due,
     Sent,
 }
@@ -96,12 +97,12 @@ impl Dialogue {
         }
     }
 
-    /// When to kill the server for this request. This time replaces the grace, unless the worker exits at once.
+    /// When to kill the server because of this request. This overrides the grace period, unless the worker is exiting immediately.
     pub(super) fn kill_at(&self, request: &Request) -> Option<Moment> {
         request.kill_at.filter(|_| !self.is_cut_off)
     }
 
-    /// Ends a stopped request and its Hit. The client has asked for this, so the Hit is not lost.
+    /// Ends a stopped request and its Hit. The client asked for this, so the Hit does not count as lost.
     fn kill(&mut self, line: &mut impl Line) -> End {
         let note = during(
             &line.method(),
@@ -112,7 +113,7 @@ impl Dialogue {
         replied((Status::Cancelled, note), Next::Done)
     }
 
-    /// Ends the request at its deadline. The client learns it at once. If the server replies later, that reply is dropped.
+    /// Fails the request at its deadline and tells the client immediately. Any later reply from the server is dropped.
     fn check_deadline(&mut self, now: Moment, request: &mut Request, line: &mut impl Line) -> Option<End> {
         if request.cancel != Cancel::No || now < request.timeout_at? {
             return None;
@@ -125,7 +126,7 @@ impl Dialogue {
         let note = format!("the deadline of {} passed", format_duration(timeout));
         let note = during(&line.method(), note);
         line.notify(News::Late(now, self.grace));
-        // The server cannot reply to a request that is not written completely.
+        // The server cannot reply to a partly written request.
         request.is_complete &= line.unwritten() == 0;
         self.cancel(now, request, line);
         let next = if request.is_complete {
@@ -174,7 +175,7 @@ impl Dialogue {
         }
     }
 
-    /// The server has closed the line. Returns the end of the request, unless the Hit waits for another server.
+    /// Handles a line that the server closed. Returns the end of the request, unless the Hit is waiting for another server.
     fn on_closed(&self, now: Moment, request: &mut Request, line: &mut impl Line) -> Option<End> {
         if line.has_run_nothing() {
             if request.cancel != Cancel::Sent && line.find_other_server(now, request.is_complete) {
@@ -188,7 +189,7 @@ impl Dialogue {
         }
         let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
         if (is_cut || self.has_caller_left) && !line.has_process_ended() {
-            // The server has ended the Hit as it must.
+            // The server was right to end the Hit.
             return Some(lost("a client has disconnected in the middle of a request".to_owned()));
         }
         line.notify(News::LostRequest);
@@ -203,7 +204,7 @@ impl Dialogue {
         Some(lost(why))
     }
 
-    /// Ends the request with this reply as soon as the server has read all that was sent of it.
+    /// Ends the request with this reply once the server has read everything that was sent.
     pub(super) fn finish(&mut self, now: Moment, reply: Reply, line: &mut impl Line) -> Option<End> {
         if line.unwritten() == 0 {
             if self.late.is_none() {
@@ -237,7 +238,7 @@ impl Dialogue {
         }
     }
 
-    /// How long the server may go on with a request that is cancelled now.
+    /// How long the server may keep working on a request that is cancelled now.
     pub(super) fn time_to_end(&self, now: Moment, request: &Request, line: &impl Line) -> Duration {
         match (line.kill_after(), request.timeout) {
             (Some(kill_after), Some(_)) => request.timeout_at.map_or(Duration::ZERO, |at| at.since(now)) + kill_after,

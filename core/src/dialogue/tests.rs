@@ -12,7 +12,7 @@ fn at(seconds: u64) -> Moment {
     Moment::ZERO + Duration::from_secs(seconds)
 }
 
-/// A server that does what the test says, and notes what it gets.
+/// A server that does what the test says and records what it receives.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Script {
@@ -120,7 +120,7 @@ impl Bench {
         }
     }
 
-    /// The server has got a request at second 0.
+    /// The server received a request at second 0.
     fn asked(is_complete: bool) -> Self {
         let mut bench = Self::new(SocketFraming::Zhit, 0);
         bench.ask(0, is_complete);

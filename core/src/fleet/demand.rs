@@ -6,9 +6,9 @@
 //! | falls asleep | it has had no Hit for `--shrink-after`, and the minimum of other positions works |
 //! | stops trying to start | another position falls asleep; or it has failed for [`FAILING_MAX`], and the minimum of others works |
 //!
-//! Two things suspend these rules. While a position fails to start, no other one wakes, because it would probably fail, too. While old
-//! servers run beside a new version on trial, no position wakes, and if this version cannot start or has failed a Hit, none falls
-//! asleep: each later start would run the new program.
+//! Two situations suspend these rules. While a position is failing to start, no other wakes, because it would probably fail too. While old
+//! servers run beside a new version on trial, no position wakes; and if that version cannot start or has failed a Hit, none falls asleep
+//! either, because any later start would run the new program.
 //!
 //! If the old version has a template, its positions sleep and wake as usual. The server on trial then falls asleep last and wakes first, so
 //! that it gets its Hit even in a quiet pool.
@@ -20,19 +20,19 @@ use super::{Action, Fleet, Position, ServerId, Standing, Trial};
 use crate::protocol::Moment;
 use crate::protocol::message::Demand;
 
-/// A server that has woken stays for at least this long without a Hit, so that the Hit for which it has woken can reach it.
+/// A newly woken server stays awake at least this long, so that the Hit it was woken for can reach it.
 pub(super) const FIRST_HIT_WITHIN: Duration = Duration::from_secs(1);
 
 /// A position that cannot start stops trying after this time, or after `--shrink-after` if that is longer. It wakes again on demand.
 pub(super) const FAILING_MAX: Duration = Duration::from_secs(60);
 
-/// Shortest time between two looks for idle positions that no deadline demands.
+/// The minimum time between checks for idle positions, unless a deadline requires one sooner.
 const LOOK_PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// How far and when a fleet shrinks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shrinking {
-    /// So many positions stay awake.
+    /// The number of positions that stay awake.
     pub minimum: u32,
     /// A position falls asleep after this time without a Hit.
     pub after: Duration,
@@ -43,11 +43,11 @@ pub struct Shrinking {
 pub(super) struct Orders {
     /// Number of wakes that brokers have ordered.
     wakes: u32,
-    /// Whether the broker orders none, because it has an older release.
+    /// Set if the broker runs an older release that never orders wakes.
     is_broker_old: bool,
     /// When to look for idle positions again.
     pub(super) look_at: Option<Moment>,
-    /// Whether a server has ever worked. Until then, the fleet starts, and does not sleep.
+    /// Set once any server has worked. Until then, the fleet is still starting and does not sleep.
     pub(super) has_worked: bool,
 }
 
@@ -63,7 +63,7 @@ impl Fleet {
         self.positions.iter().filter(|position| fits(position)).count()
     }
 
-    /// A new version begins. At least one position must start it, so that a broken one is noticed at once.
+    /// Ensures that at least one position starts a new version, so that a broken one is noticed immediately.
     pub(super) fn wake_for_version(&mut self, now: Moment) {
         let shrinks = self.latest.policy.shrinking.is_some();
         for position in self
@@ -79,8 +79,8 @@ impl Fleet {
         self.orders.look_at = shrinks.then_some(now);
     }
 
-    /// This server is about to work. If it is the first of a new version and the pool sleeps, it gets the next Hit without resting.
-    /// Otherwise that Hit would wake the old version.
+    /// Called when a server is about to work. If it is the first of a new version and the pool is asleep, it takes the next Hit without
+    /// resting. Otherwise that Hit would wake the old version.
     pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
         let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.latest.has_worked;
         self.canary.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
@@ -111,8 +111,9 @@ impl Fleet {
         true
     }
 
-    /// The broker has ordered so many wakes since the worker started; `None`: it orders none, so all positions must stay awake. A repeated
-    /// order changes nothing. If an order cannot be followed, the broker learns this from the next [`demand`](Self::demand).
+    /// Handles the total number of wakes that the broker has ordered since the worker started. `None` means that the broker never orders
+    /// any, so all positions must stay awake. A repeated order changes nothing. If an order cannot be followed, the broker finds out from
+    /// the next [`demand`](Self::demand).
     pub fn on_wakes(&mut self, now: Moment, wakes: Option<u32>, out: &mut Vec<Action>) {
         self.orders.is_broker_old = wakes.is_none();
         let new = wakes.map_or(0, |wakes| wakes.saturating_sub(self.orders.wakes));
@@ -124,7 +125,7 @@ impl Fleet {
         }
     }
 
-    /// A Hit has lost its server before it began, and waits in its slot. No broker knows that, so it wakes a position itself.
+    /// Wakes a position for a Hit that lost its server before it began. The Hit is waiting in its slot, so no broker knows to order a wake.
     pub fn wake_if_all_sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.positions.iter().all(|position| position.is_asleep) {
             self.wake(now, out);
@@ -187,7 +188,7 @@ impl Fleet {
         self.orders.has_worked
     }
 
-    /// The counts with which the broker wakes servers; `None`: the fleet never shrinks.
+    /// The counts that the broker uses to decide on wakes, or `None` if the fleet never shrinks.
     pub fn demand(&self) -> Option<Demand> {
         let minimum = self.latest.policy.shrinking?.minimum;
         let asleep = self.count(|position| position.is_asleep) as u32;

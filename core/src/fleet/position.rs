@@ -1,4 +1,4 @@
-//! One position of a fleet: the server that serves there, its successor, and old servers that finish their Hits. Pure.
+//! One position in a fleet: its current server, that server's successor, and old servers that are finishing their Hits. Pure.
 //!
 //! Each [`Event`] leads to some *steps*. This table says what a step does to a server. *Actions* are for the caller.
 //!
@@ -12,19 +12,19 @@
 //! | `Finishing` its last Hits | *stop* → `Stopping` | | | | | removed | | *stop* → `Stopping` |
 //! | `Stopping`, was asked to exit | *kill* | | | | | removed | | |
 //!
-//! `Overdue` *aborts* each server that runs, which is then `Stopping`. `WornOut` is like `Replaced`, without a time limit.
+//! `Overdue` *aborts* any running server, which moves to `Stopping`. `WornOut` is like `Replaced`, but without a time limit.
 //!
 //! Seven rules connect the servers:
 //!
-//! 1. SIGHUP, `--max-hits`, `--max-memory` and a hang add a server. It replaces servers that do not serve yet.
-//! 2. When it serves, it replaces all older ones. Until then, the old server gets the new Hits, unless it hangs.
-//! 3. After a hang, one reply must prove that the new server works. Until then it gets one Hit in each grace: only a reply shows that a
-//!    server does not hang, and some replies take hours. A new version must pass its [`Trial`].
-//! 4. With `--stop-first`, a new server replaces all older ones at once, and starts when they have ended.
+//! 1. SIGHUP, `--max-hits`, `--max-memory` and a hang each add a server, which replaces any that are not serving yet.
+//! 2. Once the new server is serving, it replaces all older ones. Until then, the old server receives new Hits unless it hangs.
+//! 3. After a hang, the new server must prove itself with one reply. Until then it receives one Hit per grace period, because only a reply
+//!    shows that a server is not hung, and some replies take hours. A new version must pass its [`Trial`].
+//! 4. With `--stop-first`, a new server replaces all older ones immediately, and starts once they have exited.
 //! 5. A server has a place for each slot. If a Hit is over and the server has not ended it, the Hit keeps its place.
-//! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) gets no Hit after it is worn out, and a request that crashes it
-//!    causes no pause. So its successor starts early enough, and rests as a *spare*, for at most the grace. With `--stop-first`, the
-//!    first processes of the positions get fewer Hits instead, each another share.
+//! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) receives no Hits once it is worn out, and a request that crashes it
+//!    causes no pause. Its successor therefore starts early and rests as a *spare*, for at most the grace period. With `--stop-first`, the
+//!    positions' first processes are staggered instead: each receives a different share of the usual number of Hits.
 //! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old version.
 
 mod sleep;
@@ -39,22 +39,22 @@ use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
-/// A server that exits after it has served for this long, or has replied to this many Hits, is started again at once. So a
-/// server that crashes on every second page is not. A new version must last for this time before it gets its first Hit.
+/// A server that exits after serving for this long, or after replying to this many Hits, restarts immediately. One that crashes on every
+/// other Hit therefore does not. A new version must also survive this long before it receives its first Hit.
 const STEADY_AFTER: Duration = Duration::from_secs(1);
 pub(super) const STEADY_REPLIES: u32 = 10;
 
-/// The pause before the next start after a failure. It doubles with each failure, up to the longest.
+/// The pause before restarting after a failure. It doubles with each failure, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// How often to check whether a debugger has detached from a server that must end.
 const DEBUGGED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Time in which an aborted server can print its stack, and begin its core file.
+/// How long an aborted server has to print its stack and start writing its core file.
 const ABORTED_FOR: Duration = Duration::from_millis(100);
 
-/// The pace of the Hits is measured so many times in the life of a process.
+/// How many times the rate of Hits is measured during a process's lifetime.
 const PACES: u32 = 8;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,7 +81,7 @@ enum State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// The time in its state has come.
+    /// The current state's deadline has passed.
     Due,
     Works,
     /// A Hit has begun.
@@ -89,12 +89,12 @@ enum Step {
     Replied,
     Silent,
     Failed,
-    /// The server gets no new Hits any more.
+    /// The server no longer receives new Hits.
     Replaced,
     /// The last Hit of the server has ended.
     Idle,
     Overdue,
-    /// The process gets no other Hit. Its open ones may take their time, even with `--stop-first`.
+    /// The process receives no further Hits. Its open ones have no time limit, even with `--stop-first`.
     WornOut,
 }
 
@@ -103,7 +103,7 @@ struct Server {
     state: State,
     /// The number of the version that it runs.
     version: u64,
-    /// Whether the template of that version makes its process.
+    /// Whether the process is forked from that version's template.
     is_copy: bool,
     /// Number of Hits since the last start.
     begun: u32,
@@ -119,7 +119,7 @@ struct Server {
     has_run: bool,
     /// Whether it waits until its predecessor is worn out.
     is_spare: bool,
-    /// When it has started, or when the pace was last measured.
+    /// When the server started, or when the pace was last measured.
     since: Moment,
 }
 
@@ -143,27 +143,27 @@ pub struct Position {
     newest: ServerId,
     /// The difference between the ids of a server and its successor.
     stride: u64,
-    /// The newest server that has got all new Hits, or has passed its trial. A sleeping position counts as if its newest one had.
+    /// The newest server that has taken over all new Hits or passed its trial. In a sleeping position, the newest server counts as such.
     served: Option<ServerId>,
-    /// The trial that holds for this server and newer ones.
+    /// The trial, which applies to the given server and all newer ones.
     trial: Option<(ServerId, Trial)>,
-    /// A server has hung. This holds until the one with this id or a newer one has replied.
+    /// Set after a hang, until the server with this id or a newer one replies.
     doubted: Option<ServerId>,
-    /// The number and the policy of the version that its next server gets.
+    /// The version number and policy for the next server.
     version: u64,
     policy: Policy,
     /// Why its newest server has not started.
     pub(super) obstacle: Option<Obstacle>,
     /// Whether new Hits need a server.
     is_wanted: bool,
-    /// Number of failures since a server has worked.
+    /// The number of failures since a server last worked.
     failures: u32,
     /// See [`Fleet::set_stuck`](super::Fleet::set_stuck).
     pub(super) stuck: u32,
-    /// How long the last start has taken, and the time between two Hits.
+    /// How long the last start took, and the time between two Hits.
     start_time: Duration,
     pace: Option<Duration>,
-    /// See `demand.rs`. It is waking until its first server takes Hits, and falls asleep no earlier than `awake_until`.
+    /// See `demand.rs`. A position is waking until its first server takes Hits, and does not fall asleep before `awake_until`.
     pub(super) is_asleep: bool,
     pub(super) is_waking: bool,
     pub(super) awake_until: Moment,
@@ -204,7 +204,7 @@ impl Position {
                 self.on_proof(id);
                 self.step(now, id, Step::Replied, out);
             }
-            // The worker may know the end of the process already, or not yet.
+            // The worker may or may not have noticed the process's exit yet.
             Event::LostRequest | Event::KilledRequest if policy.belongs_to_hit && is_sure => match &mut server.state {
                 State::Waiting { start_at } => (*start_at, self.failures) = (now, 0),
                 State::Starting => self.failures = 0,
@@ -255,7 +255,7 @@ impl Position {
                 return self.replace(now, id, 0, out) || policy.belongs_to_hit;
             }
             Event::Retired if is_in_use => {
-                // If it has had no Hit, its successor may do the same.
+                // If the server retired without serving a Hit, its successor may do the same.
                 let failures = if server.begun > 0 { 0 } else { self.failures + 1 };
                 self.step(now, id, Step::WornOut, out);
                 self.replace(now, id, failures, out);
@@ -265,7 +265,7 @@ impl Position {
         true
     }
 
-    /// Returns whether the next start must wait, because the server has failed too soon.
+    /// Returns whether the server failed so soon that the next start must wait.
     fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
         self.step(now, id, Step::Failed, out);
         self.servers.get(&id).is_some_and(|server| {
@@ -275,7 +275,7 @@ impl Position {
         })
     }
 
-    /// Adds a successor after the pause for so many failures, unless there is one. Returns whether that is new.
+    /// Adds a successor after the pause for this number of `failures`, unless one exists already. Returns whether it added one.
     fn replace(&mut self, now: Moment, id: ServerId, failures: u32, out: &mut Vec<Action>) -> bool {
         let is_new = self.is_wanted && id == self.newest;
         if is_new {
@@ -285,13 +285,13 @@ impl Position {
         is_new
     }
 
-    /// This server works.
+    /// Records that this server has proved to work.
     fn on_proof(&mut self, id: ServerId) {
         self.served = self.served.max(Some(id));
         self.doubted.take_if(|first| id >= *first);
     }
 
-    /// Whether no reply must show that the next server works.
+    /// Whether the next server is trusted without first having to reply.
     const fn is_sure(&self) -> bool {
         self.trial.is_none() && self.doubted.is_none()
     }
@@ -373,7 +373,7 @@ impl Position {
         }
     }
 
-    /// The state of a server that has started and takes connections.
+    /// The state that a server enters once it accepts connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
         let is_doubted = self.doubted.is_some_and(|first| id >= first);
         let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == Old::Template);
@@ -387,7 +387,7 @@ impl Position {
         }
     }
 
-    /// Waits for the next start after a failure. `was_steady`: the server had worked for some time.
+    /// Returns the state in which a failed server waits for its restart. `was_steady` means that it had worked for some time.
     fn waiting(&mut self, now: Moment, was_steady: bool) -> State {
         self.failures = if was_steady { 0 } else { self.failures + 1 };
         let start_at = now + self.pause();
@@ -427,7 +427,7 @@ impl Position {
         server.is_copy = self.policy.preload.is_some();
     }
 
-    /// No new Hit needs a server. The running Hits finish. Hits that wait for a starting server still get it.
+    /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still get it.
     pub(super) fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.is_wanted = false;
         for id in self.ids(|_, state| !matches!(state, State::Serving { .. })) {
@@ -438,7 +438,7 @@ impl Position {
         }
     }
 
-    /// Each server ends after its last Hit.
+    /// Stops each server after its last Hit.
     pub(super) fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.is_wanted = false;
         self.replace_older(now, ServerId::MAX, out);
@@ -453,7 +453,7 @@ impl Position {
         }
     }
 
-    /// A Hit begins on this server. `is_kept`: `--max-hits` does not hold for it.
+    /// Begins a Hit on this server. If `is_kept` is set, `--max-hits` does not apply.
     pub(super) fn claim(&mut self, now: Moment, id: ServerId, is_kept: bool, out: &mut Vec<Action>) {
         let (policy, hits_max) = (self.policy, self.hits_max(id));
         let Some(server) = self.servers.get_mut(&id) else {
@@ -484,7 +484,7 @@ impl Position {
         self.step(now, id, Step::Begun, out);
     }
 
-    /// How many Hits this server gets.
+    /// The maximum number of Hits for this server.
     fn hits_max(&self, id: ServerId) -> u32 {
         let most = self.policy.max_hits.unwrap_or(u32::MAX);
         let is_first = self.policy.stops_first && id < 2 * self.stride;
@@ -492,7 +492,7 @@ impl Position {
         (u64::from(most) * share).div_ceil(self.stride) as u32
     }
 
-    /// A broadcast begins. Returns the servers that must answer it.
+    /// Begins a broadcast and returns the servers that must answer it.
     pub(super) fn begin_broadcast(&mut self) -> Vec<ServerId> {
         let mut ids = self.ids(|_, _| true);
         ids.retain(|id| self.has_started(*id));
@@ -526,19 +526,19 @@ impl Position {
         newest.is_some_and(|server| matches!(server.state, State::Serving { .. }))
     }
 
-    /// The newest server, if it takes connections and has had no Hit yet, which must show that it replies.
+    /// The newest server, if it accepts connections but is still waiting for the first Hit with which to prove itself.
     pub fn untried(&self) -> Option<ServerId> {
         let newest = self.servers.get(&self.newest);
         let is_untried = newest.is_some_and(|server| server.state == State::Trying && server.begun == 0);
         is_untried.then_some(self.newest)
     }
 
-    /// Whether the last server has hung, and no newer one has replied.
+    /// Whether the last server hung and no newer one has replied since.
     pub const fn has_hung(&self) -> bool {
         self.doubted.is_some()
     }
 
-    /// Whether a server has started, and is not known to work.
+    /// Whether a server was started but is not yet known to work.
     pub fn is_starting(&self, id: ServerId) -> bool {
         self.servers
             .get(&id)
@@ -558,8 +558,8 @@ impl Position {
         newest_first.find(|(_, server)| server.takes_hits()).map(|(id, _)| *id)
     }
 
-    /// The same, if it has a place for the Hit now, after a rank: the lowest is the best choice. `left`: a server that the Hit leaves.
-    /// `order` counts more than the load.
+    /// The current server, if it has room for the Hit, together with a rank where lower is better. `left` is the server that the Hit is
+    /// leaving. `order` takes precedence over load.
     pub(super) fn vacant(&self, left: Option<ServerId>, order: usize) -> Option<(impl Ord + use<>, ServerId)> {
         let id = self.current()?;
         let server = self.servers.get(&id)?;
@@ -568,12 +568,12 @@ impl Position {
         (taken < self.policy.slots).then_some(((server.state != State::Trying, order, taken, self.open_hits()), id))
     }
 
-    /// How many Hits its servers have.
+    /// The number of open Hits on all of this position's servers.
     pub(super) fn open_hits(&self) -> u32 {
         self.servers.values().map(|server| server.open).sum()
     }
 
-    /// How many Hits the server for new Hits can have at a time.
+    /// How many concurrent Hits the current server can handle.
     pub(super) fn places(&self) -> u32 {
         let current = self.current().and_then(|id| self.servers.get(&id));
         current.map_or(0, |server| {
@@ -581,7 +581,7 @@ impl Position {
         })
     }
 
-    /// Whether its next process belongs to its Hit, and its program has worked here, and has not failed or changed since.
+    /// Whether the next process belongs to its Hit and runs a program that has worked here, without failing or changing since.
     pub const fn is_trusted(&self) -> bool {
         self.policy.belongs_to_hit && self.served.is_some() && self.is_sure() && self.failures == 0
     }
@@ -605,14 +605,14 @@ impl Position {
         })
     }
 
-    /// Whether another server than this one takes Hits.
+    /// Whether any other server takes Hits.
     pub fn serves_without(&self, id: ServerId) -> bool {
         self.servers
             .iter()
             .any(|(other, server)| *other != id && server.takes_hits())
     }
 
-    /// Does what is due. An early or repeated call changes nothing.
+    /// Runs whatever is due. An early or repeated call changes nothing.
     pub(super) fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         for id in self.servers.keys().copied().collect::<Vec<_>>() {
             if self.deadline(id).is_some_and(|at| at <= now) {

@@ -18,13 +18,13 @@ use std::time::Duration;
 use super::{Action, Fleet, ServerId};
 use crate::protocol::Moment;
 
-/// Most orders that templates have at a time. Each must be done within the patience.
+/// The maximum number of outstanding orders across all templates. Each must be completed within the patience.
 const ORDERS_MAX: usize = 4;
 
 /// How long the exit handlers of a template may take.
 const EXIT_MAX: Duration = Duration::from_secs(2);
 
-/// The patience is counted in so many steps. However long the worker itself is paused, that uses up only one of them.
+/// The patience is counted in this many steps, so that pausing the worker itself uses up only one step, however long the pause.
 const PATIENCE_STEPS: u32 = 8;
 
 /// Identifies a template that has loaded its code.
@@ -34,7 +34,7 @@ pub struct TemplateId(u64);
 /// The settings of `--preload`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preload {
-    /// How long a template may take to make a copy.
+    /// How long a template may take to fork a copy.
     pub patience: Duration,
 }
 
@@ -43,22 +43,22 @@ pub struct Preload {
 pub enum TemplateAction {
     /// Start a template as the process of this server, and report when it has [loaded](Fleet::on_loaded).
     Load(ServerId),
-    /// Order a copy for this server, and report when it [is there](Fleet::on_copied).
+    /// Order a copy for this server, and report when it [exists](Fleet::on_copied).
     Copy(TemplateId, ServerId),
     /// A copy is overdue. Report the template as [broken](Fleet::on_template_broken), unless a debugger holds it.
     Inspect(TemplateId),
-    /// Let the template exit with its exit handlers. It has no copies left.
+    /// Let the template exit and run its exit handlers. It has no copies left.
     End(TemplateId),
-    /// Kill the template. Its copies go on.
+    /// Kill the template. Its copies keep running.
     Kill(TemplateId),
 }
 
-/// What follows from the loss of a template.
+/// The consequences of losing a template.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Whether the next server loads another one. Otherwise its version can start no more servers.
+    /// Whether the next server will load a new template. If not, this version cannot start any more servers.
     pub is_replaceable: bool,
-    /// The servers whose start the caller must fail. A program whose templates never make a copy must not restart without a pause.
+    /// The servers whose start must be reported as failed, so that a program whose templates never fork does not restart without a pause.
     pub failed: Vec<ServerId>,
 }
 
@@ -91,7 +91,7 @@ impl Template {
 #[derive(Clone, Copy, Debug)]
 struct PendingFork {
     template: TemplateId,
-    /// The length of a step of the patience, the number of past steps, and the end of the current one.
+    /// The length of one step of the patience, the number of elapsed steps, and the end of the current one.
     step: Duration,
     steps: u32,
     step_ends_at: Moment,
@@ -103,11 +103,11 @@ pub(super) struct Templates {
     pub(super) wanted: Option<u64>,
     loaded: BTreeMap<TemplateId, Template>,
     newest: TemplateId,
-    /// The servers whose process is a template that still loads, with its version.
+    /// The servers whose process is a template that is still loading, with its version.
     loading: BTreeMap<ServerId, u64>,
     /// The starting servers that have no copy yet, with their version.
     waiting: BTreeMap<ServerId, u64>,
-    /// The orders for some of these.
+    /// The orders placed for some of the waiting servers.
     orders: BTreeMap<ServerId, PendingFork>,
 }
 
@@ -118,7 +118,7 @@ impl Templates {
         all.find_map(|(id, template)| (template.version == version && template.is_usable()).then_some(*id))
     }
 
-    /// This server has failed or ended.
+    /// Forgets a server that failed or exited.
     pub(super) fn forget(&mut self, id: ServerId) {
         self.loading.remove(&id);
         self.waiting.remove(&id);
@@ -180,7 +180,7 @@ impl Templates {
             return;
         }
         if stops_first && !self.loaded.is_empty() {
-            // The servers of other positions wait for this one, so their template cannot wait for them.
+            // Servers in other positions are waiting for this one, so their template cannot wait for them to exit.
             for (id, template) in self.loaded.iter_mut().filter(|(_, template)| template.is_usable()) {
                 template.kill(*id, out);
             }
@@ -192,13 +192,13 @@ impl Templates {
 }
 
 impl Fleet {
-    /// The template that makes the process of this server, if it has loaded.
+    /// The template from which this server is forked, if it has loaded.
     pub fn template_of(&self, id: ServerId) -> Option<TemplateId> {
         self.templates.usable(self.position(id).copy_of(id)?)
     }
 
-    /// The process of this server has loaded its code, and is now the returned template. If it is unfit to fork, it ends, and the caller
-    /// must fail the server's start.
+    /// Turns this server's process into the returned template, now that it has loaded its code. If it is unfit to fork, it is stopped, and
+    /// the server's start must be reported as failed.
     pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
         let templates = &mut self.templates;
         templates.newest.0 += 1;
@@ -210,7 +210,7 @@ impl Fleet {
         templates.newest
     }
 
-    /// The copy for this server is there.
+    /// Records that the copy for this server exists.
     pub fn on_copied(&mut self, id: ServerId) {
         let templates = &mut self.templates;
         templates.waiting.remove(&id);
@@ -220,7 +220,7 @@ impl Fleet {
         }
     }
 
-    /// A template runs, but makes no copy. Its orders are void. `None`: it is ending already.
+    /// Kills a template that is running but not forking, and voids its orders. Returns `None` if it is already ending.
     pub fn on_template_broken(&mut self, now: Moment, id: TemplateId, out: &mut Vec<Action>) -> Option<Loss> {
         let template = self
             .templates
@@ -232,7 +232,7 @@ impl Fleet {
         Some(self.lose_template(now, id, before, out))
     }
 
-    /// A template has exited. Its orders are void. `None`: the fleet has ended it.
+    /// Handles a template's exit and voids its orders. Returns `None` if the fleet itself ended it.
     pub fn on_template_exited(&mut self, now: Moment, id: TemplateId, out: &mut Vec<Action>) -> Option<Loss> {
         let template = self
             .templates
@@ -260,7 +260,7 @@ impl Fleet {
         }
     }
 
-    /// The servers that these actions start now wait for their copies.
+    /// Queues the servers that these actions start, to wait for their copies.
     pub(super) fn queue_copies(&mut self, actions: &[Action]) {
         for action in actions {
             if let Action::Start(id) = *action

@@ -39,7 +39,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// The first server has started, and works since 0 ms.
+    /// The first server has been working since 0 ms.
     fn working(policy: Policy) -> Self {
         let mut bench = Self {
             fleet: Fleet::new(1),
@@ -337,11 +337,11 @@ fn a_failed_server_starts_again_with_growing_pauses() {
         assert_eq!(bench.tick(now), [Action::Start(1)]);
     }
     assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
-    // If it fails soon after it has worked, the pauses go on.
+    // If it fails soon after it started working, the pauses continue.
     bench.works(now, 1);
     assert!(bench.fleet.on(at(now + 500), 1, Event::Failed, &mut Vec::new()));
     assert_eq!(bench.tick(now + 5000), []);
-    // A few replies do not change that. Otherwise a server that crashes on every second page would start all the time.
+    // A few replies do not change that. Otherwise a server that crashes on every other Hit would restart constantly.
     now += 5500;
     for (replies, must_wait) in [(2, true), (STEADY_REPLIES, false)] {
         assert_eq!(bench.tick(now), [Action::Start(1)]);

@@ -2,11 +2,11 @@
 //!
 //! | on a server of the new version | then |
 //! |---|---|
-//! | a Hit begins | the next one comes after the grace, also if the server crashes meanwhile |
+//! | a Hit begins | the next one follows after the grace period, even if the server crashes meanwhile |
 //! | a request succeeds | the trial is over, and the new version replaces the old one |
-//! | a Hit ends with failed requests only, or exceeds `--kill-memory` | the trial goes on, because that may be the fault of the visitor |
+//! | a Hit ends with failed requests only, or exceeds `--kill-memory` | the trial continues, because the visitor may be at fault |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
-//! | no older server is left | it gets all Hits. Failed and lost ones are still a trouble |
+//! | no older server is left | it receives all Hits. Failed and lost ones are still reported as trouble |
 //!
 //! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless the old template can
 //! replace that server.
@@ -15,10 +15,10 @@ use super::{Event, Policy};
 use crate::protocol::Moment;
 use crate::text::human::count;
 
-/// A version is refused after it has lost so many Hits, and has served none.
+/// A version is refused once it has lost this many Hits without serving any.
 pub(super) const LOST_MAX: u32 = 3;
 
-/// If a version gets all Hits, its trouble counts only so many. Each new text is logged, and sent to the broker.
+/// When a version receives all Hits, its trouble message stops counting here, because each new text is logged and sent to the broker.
 const COUNTED_MAX: u32 = 10;
 
 /// What is left of the old version.
@@ -26,7 +26,7 @@ const COUNTED_MAX: u32 = 10;
 pub(super) enum Old {
     /// Its template, which can make more servers.
     Template,
-    /// Only servers that run already.
+    /// Only the servers that are already running.
     #[default]
     Servers,
     Gone,
@@ -37,7 +37,7 @@ pub(super) struct Trial {
     next_hit_at: Moment,
     /// Number of open Hits.
     open: u32,
-    /// Number of Hits that have got a reply, and count neither as failed nor as lost yet.
+    /// The number of Hits that received a reply and do not count as failed or lost yet.
     replied: u32,
     failed: u32,
     lost: u32,
@@ -45,13 +45,13 @@ pub(super) struct Trial {
     follows_refusal: bool,
     /// Whether this version or an earlier one could not start, and none has passed its trial since.
     pub(super) follows_failed_start: bool,
-    /// Whether the last version has got all Hits, and has only failed or lost them.
+    /// Whether the previous version received all Hits, and failed or lost every one.
     pub(super) follows_failure: bool,
     pub(super) old: Old,
 }
 
 impl Trial {
-    /// The trial of the next version. `last`: the trial that it interrupts.
+    /// Creates the next version's trial. `last` is the trial that it interrupts.
     pub(super) fn after(last: Option<Self>, old: Old) -> Self {
         Self {
             old,
@@ -63,7 +63,7 @@ impl Trial {
         }
     }
 
-    /// When the new version gets its next Hit; `None`: it is refused.
+    /// When the new version receives its next Hit, or `None` if it was refused.
     pub(super) fn next_hit_at(self) -> Option<Moment> {
         (!self.is_refused()).then_some(self.next_hit_at)
     }
@@ -86,12 +86,12 @@ impl Trial {
         self.old != Old::Gone && (self.follows_refusal || self.is_refused())
     }
 
-    /// Whether old servers run that nothing could replace, and the new version or its predecessor has failed.
+    /// Whether irreplaceable old servers are running, and the new version or its predecessor has failed.
     pub(super) fn needs_old_servers(self) -> bool {
         self.old == Old::Servers && (self.follows_refusal || !self.is_spotless())
     }
 
-    /// Whether the old servers get more than `--max-hits`. The limit 1 always holds, because it promises a new process for each Hit.
+    /// Whether the old servers may exceed `--max-hits`. A limit of 1 always applies, because it promises a fresh process for each Hit.
     pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
         self.old == Old::Servers && (self.has_refusal() || self.follows_failed_start) && policy.max_hits > Some(1)
     }
@@ -100,7 +100,7 @@ impl Trial {
         (self.next_hit_at, self.open) = (next_hit_at, self.open + 1);
     }
 
-    /// Something has happened to a server of the new version. The events of a Hit count even if its server has ended before.
+    /// Handles an event for a server of the new version. A Hit's events count even if its server has already exited.
     pub(super) fn on(&mut self, event: Event, is_news: bool) {
         match event {
             Event::Replied => self.replied += 1,
@@ -124,7 +124,7 @@ impl Trial {
         (self.lost, self.replied) = (self.lost.saturating_add(1), self.replied.saturating_sub(1));
     }
 
-    /// What the new version has done to its Hits, such as "lost 2 pages"; `None`: no harm.
+    /// Describes how many Hits the new version has lost or failed, or returns `None` if there were none.
     pub(super) fn harm(self) -> Option<String> {
         let hits = |hits: u32| match hits {
             COUNTED_MAX.. if self.old == Old::Gone => format!("at least {COUNTED_MAX} pages"),

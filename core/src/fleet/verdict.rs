@@ -11,7 +11,7 @@ const STAYS: &str = "the old server stays in use";
 const NONE_LEFT: &str = "no old server is left";
 const NONE_SERVES: &str = "no old server takes new Hits";
 
-/// How the latest version stands.
+/// The status of the latest version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Its servers are starting.
@@ -45,7 +45,7 @@ impl Fleet {
         }
     }
 
-    /// The same, for `zhit reload`. That command waits while the outcome is pending, and fails if it stays so.
+    /// The verdict as `zhit reload` sees it. That command waits while the outcome is pending, and fails if it remains pending.
     pub fn renewal(&self) -> Outcome {
         match self.standing() {
             Standing::Starting | Standing::Losing => Outcome::Pending,
@@ -71,7 +71,7 @@ impl Fleet {
         self.trial = Some(trial);
     }
 
-    /// What is wrong with the requests of a new version, for people; `None`: nothing so far.
+    /// Describes what is wrong with a new version's requests, or returns `None` if nothing has gone wrong so far.
     pub fn trouble(&self) -> Option<String> {
         let trial = self.trial?;
         let Some(harm) = trial.harm() else {
@@ -93,7 +93,7 @@ impl Fleet {
         Some(format!("the new server has {harm} and served none, {next}{old}"))
     }
 
-    /// Adds to the `problem` of a server what follows from it at this moment.
+    /// Appends the current consequences to a server's `problem`.
     pub fn with_consequences(&self, id: ServerId, problem: &str) -> String {
         let (position, is_new) = (self.position(id), self.renewed_as(id).is_some());
         let is_refusal = is_new && self.latest.number > 1 && self.standing() == Standing::CannotStart;
@@ -110,7 +110,7 @@ impl Fleet {
         parts.join("; ")
     }
 
-    /// Whether a problem that this server has had still matters.
+    /// Whether an earlier problem with this server still matters.
     pub fn is_unresolved(&self, id: ServerId) -> bool {
         let (position, is_vacated) = (self.position(id), self.canary.owns(id) && self.fallback.is_none());
         if is_vacated {
@@ -137,7 +137,7 @@ impl Fleet {
         }
     }
 
-    /// How long the old version will serve; `None`: it does not serve.
+    /// Describes how long the old version will keep serving, or returns `None` if it is not serving.
     fn fate_of_old_version(&self) -> Option<String> {
         if self.fallback.is_none() {
             return self
@@ -149,7 +149,7 @@ impl Fleet {
         serves.then(|| STAYS.to_owned())
     }
 
-    /// The same for the server of this position, whose successor does not work.
+    /// Describes how long this position's server will keep serving, given that its successor does not work.
     fn fate_of_server(&self, position: &Position) -> String {
         let policy = position.policy();
         let is_suspended = self.trial.is_some_and(|trial| trial.suspends_max_hits(policy));

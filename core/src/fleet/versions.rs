@@ -2,12 +2,12 @@
 //!
 //! | the new version comes from | it begins in | meanwhile, the old version |
 //! |---|---|---|
-//! | a reload, and the old version has a template | the twin of the first position | is the *fallback*: all positions go on with it |
+//! | a reload, and the old version has a template | the canary of the first position | is the *fallback*: all positions keep running it |
 //! | any other reload, or one with `--stop-first` | the first position | has only its running servers: a start would load the new files |
 //! | an edit ([`Fleet::restart`]) | all positions, without a trial | gets no more Hits |
 //!
-//! When a version passes its trial in the twin, the twin and the first position change places. In both kinds of reload, the other positions
-//! then follow one by one. If the fallback loses its template, the trial goes on as in the second row.
+//! When a version passes its trial in the canary, the canary and the first position swap places. In both kinds of reload, the other
+//! positions then follow one by one. If the fallback loses its template, the trial continues as in the second row.
 
 use super::trial::{Old, Trial};
 use super::{Action, Fleet, Policy, Position, ServerId};
@@ -19,23 +19,23 @@ pub(super) struct Version {
     /// Counts from 1.
     pub(super) number: u64,
     pub(super) policy: Policy,
-    /// Whether one of its servers has taken connections.
+    /// Whether any of its servers has accepted connections.
     pub(super) has_worked: bool,
 }
 
 /// What happens if the latest version does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempts {
-    /// It is started again and again.
+    /// The fleet keeps retrying.
     Unlimited,
     /// The fleet gives up.
     One,
-    /// This has happened.
+    /// The only attempt failed, and the fleet gave up.
     GivenUp,
 }
 
 impl Fleet {
-    /// Replaces the servers, because their program or address may be new.
+    /// Replaces the servers, because their program or address may have changed.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
         let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
         self.fallback = self.next_fallback(policy).filter(|_| has_predecessor);
@@ -86,7 +86,7 @@ impl Fleet {
             .is_none_or(|trial| trial.old == Old::Gone && trial.is_spotless());
         let is_in_use = self.latest.has_worked && !self.renewed.is_empty();
         let mut version = self.fallback.or((is_sound && is_in_use).then_some(self.latest))?;
-        // The whole fleet sleeps by one rule.
+        // One sleep policy applies to the whole fleet.
         version.policy.shrinking = policy.shrinking;
         self.templates
             .usable(version.number)
@@ -107,7 +107,7 @@ impl Fleet {
         }
     }
 
-    /// A request has succeeded on the latest version.
+    /// Ends the trial, because a request succeeded on the latest version.
     pub(super) fn pass_trial(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.trial = None;
         if let (Some(_), Some(first)) = (self.fallback.take(), self.candidate.take()) {
@@ -133,7 +133,7 @@ impl Fleet {
         self.go_on_renewing(now, out);
     }
 
-    /// The first server of the latest version in the position of this one, if this one has that version.
+    /// If this server runs the latest version, returns the first server of that version in its position.
     pub(super) fn renewed_as(&self, id: ServerId) -> Option<ServerId> {
         let first = *self.renewed.get(self.index_of(id))?;
         let first = if self.canary.owns(id) { self.candidate } else { first };
@@ -162,7 +162,7 @@ impl Fleet {
         self.fallback.is_some() && self.canary.owns(id)
     }
 
-    /// If a server takes Hits, or has done so and sleeps, the fleet no longer gives up. Returns whether that is so.
+    /// Disables giving up if a server takes Hits, or did so before it fell asleep. Returns whether that was the case.
     pub fn keep_trying(&mut self) -> bool {
         let is_serving = self.current().is_some() || (self.latest.policy.shrinking.is_some() && self.is_renewed());
         if is_serving {
@@ -177,7 +177,7 @@ impl Fleet {
         self.attempts == Attempts::One && self.renewed_as(id).is_some_and(is_unproven)
     }
 
-    /// Whether a server of the last [`restart`](Self::restart) has never worked. Then none starts until the next one.
+    /// Whether a server of the last [`restart`](Self::restart) failed without ever working. If so, none starts until the next restart.
     pub fn has_given_up(&self) -> bool {
         self.attempts == Attempts::GivenUp
     }
@@ -189,7 +189,7 @@ impl Fleet {
             && all.all(|(position, first)| first.is_some_and(|first| position.has_served_since(first)))
     }
 
-    /// Renews the positions whose turn has come, and tells them how the trial stands.
+    /// Renews the positions whose turn has come, and updates their view of the trial.
     pub(super) fn go_on_renewing(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.renewed.is_empty() {
             return;
@@ -205,7 +205,7 @@ impl Fleet {
         }
     }
 
-    /// Renews the next position if the last one serves. A position that starts a process anyway gets the new version at once.
+    /// Renews the next position once the previous one is serving. A position that is starting a process anyway switches immediately.
     fn renew_positions(&mut self, now: Moment, out: &mut Vec<Action>) {
         for (index, first) in self.renewed.iter_mut().enumerate().filter(|(_, first)| first.is_none()) {
             let is_starting = !self.positions[index].is_settled();

@@ -1,6 +1,6 @@
 use super::*;
 
-/// All frames of bytes that come in pieces of this size; pieces of a body are put together.
+/// Decodes bytes that arrive in pieces of this size, joining the pieces of each body.
 fn decode(bytes: &[u8], size: usize) -> Result<Vec<Frame>, String> {
     let (mut decoder, mut frames) = (Decoder::default(), Vec::<Frame>::new());
     for piece in bytes.chunks(size) {

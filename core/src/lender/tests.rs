@@ -1,4 +1,4 @@
-//! All orders of the steps of a client, the server's thread and the slot. The server can be killed or stopped at each step.
+//! Explores all interleavings of a client, the server's thread and the slot. The server can be killed or stopped at any step.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -40,7 +40,7 @@ enum Thread {
     Mark,
     Remove,
     Read,
-    /// Sends the frame in the phase `Write`, and then goes on with the phase and step.
+    /// Sends the frame in the `Write` phase, then continues with the given phase and step.
     Begin(Frame, Phase),
     Send(Frame, Phase),
     Sent(Frame, Phase),
@@ -48,7 +48,7 @@ enum Thread {
     Reply,
     /// The socket has no room for a frame.
     Full,
-    /// Returns the unused bytes, and then goes on over the line.
+    /// Returns the unused bytes, then continues over the line.
     Return(Phase, After),
     LineRead,
     LineRun,
@@ -201,7 +201,7 @@ impl State {
         next
     }
 
-    /// The thread changes the word, and goes on with this step. If the slot was faster, it uses the line or leaves.
+    /// The thread changes the word and continues with this step. If the slot was faster, the thread uses the line or leaves.
     fn step(&self, next: u64, phase: Phase, thread: Thread) -> Self {
         let wanted = Word {
             request: self.left.request + next,
@@ -715,7 +715,7 @@ fn a_client_is_idle_only_while_no_bytes_move() {
     assert_eq!(look_often(None, Some(300), rest), None);
 }
 
-/// Otherwise the log would call a finished page lost, because the server died while it freed the page's state.
+/// Otherwise the log would report a finished Hit as lost, because the server died while freeing the Hit's state.
 #[test]
 fn a_client_that_has_left_loses_nothing_when_the_server_dies() {
     let idle = View {

@@ -49,7 +49,7 @@ pub struct Roster {
     pub unfinished: Vec<Unfinished>,
 }
 
-/// A broadcast that runs or waits on one worker.
+/// A broadcast that is running or waiting on one worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Unfinished {
     /// Id of the broadcast.
@@ -78,15 +78,15 @@ pub struct ListedWorker {
     /// Whether the worker is about to leave.
     #[n(2)]
     pub draining: bool,
-    /// Whether its pool exists only on this host. Issuers of other hosts do not get such workers.
+    /// Whether the worker's pool exists only on this host. Such workers are hidden from issuers on other hosts.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub is_private: bool,
-    /// False if the worker or its broker has release 0.8.0 or older.
+    /// False if the worker or its broker runs release 0.8.0 or older.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub can_cancel: bool,
 }
 
-/// ASK: has each of these workers run a request once and answer.
+/// ASK: tells each of these workers to run a request once and answer.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Ask {
     /// Id of the broadcast.
@@ -95,7 +95,7 @@ pub struct Ask {
     /// Deadline of the request in milliseconds; 0: none.
     #[n(1)]
     pub timeout_ms: u32,
-    /// Most bytes in a reply, or [`Ask::UNLIMITED`].
+    /// The maximum size of a reply in bytes, or [`Ask::UNLIMITED`].
     #[n(2)]
     pub reply_max: u32,
     /// The return path to the issuer.
@@ -139,7 +139,7 @@ pub struct Pull {
     /// How many bytes of stdout and of stderr they contained, modulo 2³².
     #[n(1)]
     pub received: [u32; 2],
-    /// Most bytes of each in the next part; 0: only keep the output.
+    /// The maximum number of bytes per channel in the next part. With 0, the worker only retains the output.
     #[n(2)]
     pub room: u32,
 }
@@ -155,13 +155,13 @@ pub struct Part {
     pub stdout_bytes: u32,
 }
 
-/// How far a broadcast has come on a worker.
+/// A broadcast's progress on one worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Standing {
     /// Milliseconds since the worker received it.
     #[n(0)]
     pub age_ms: u32,
-    /// The running broadcast, if this one waits.
+    /// The broadcast that this one is queued behind, if any.
     #[n(1)]
     pub behind: Option<BroadcastId>,
     /// Whether it has ended, and only its output remains to be pulled.
@@ -188,14 +188,14 @@ pub struct Answer {
     /// [`Held`](WorkState::Held) that a debugger holds one.
     #[n(4)]
     pub state: WorkState,
-    /// Why the request failed, or a warning if it succeeded; for people.
+    /// A human-readable reason for the failure, or a warning if the request succeeded.
     #[cbor(n(5), with = "fields::note")]
     pub note: String,
     /// The server processes that have not succeeded; `None`: unknown. Release 0.4.0 names them only in `note`.
     /// Needed by: issuers that ask a worker of 0.4.0 or older.
     #[cbor(n(6), decode_with = "fields::optional_list::<LISTED_PROCESSES_MAX, _, _>")]
     pub failed_servers: Option<Vec<FailedServer>>,
-    /// How many servers slept, and got nothing; `None`: the worker has no `--min-processes`.
+    /// How many servers were asleep and missed the broadcast, or `None` if the worker has no `--min-processes`.
     #[n(7)]
     pub asleep: Option<u32>,
     /// In a report without a status; `None` up to release 0.8.0.
@@ -221,10 +221,11 @@ pub struct FailedServer {
     /// Its process id.
     #[n(0)]
     pub pid: u32,
-    /// [`Stalled`](WorkState::Stalled): it hangs. [`Held`](WorkState::Held): a debugger holds it. Otherwise it has failed.
+    /// [`Stalled`](WorkState::Stalled) if the server hangs, or [`Held`](WorkState::Held) if a debugger holds it. Any other state means that
+    /// it failed.
     #[n(1)]
     pub state: WorkState,
-    /// What has happened, for people.
+    /// A human-readable description of what happened.
     #[cbor(n(2), with = "fields::note")]
     pub note: String,
 }
@@ -252,10 +253,10 @@ pub struct Condition {
     /// Milliseconds since the worker's last heartbeat, or since the broker noticed its end.
     #[n(2)]
     pub silent_ms: u32,
-    /// Milliseconds since the worker's control loop last turned; 0: unknown.
+    /// Milliseconds since the worker's control loop last ran, or 0 if unknown.
     #[n(3)]
     pub loop_stopped_ms: u32,
-    /// How the worker ended; `None`: it is alive.
+    /// How the worker ended, or `None` if it is alive.
     #[n(4)]
     pub fate: Option<Fate>,
     /// Whether a worker that has ended ran the broadcast.
@@ -268,7 +269,7 @@ wire_enum! {
     pub enum Fate {
         /// Its process died.
         Died = 1,
-        /// It left in order.
+        /// It shut down cleanly.
         Left = 2,
         /// The broker does not know it.
         Unknown = 3,

@@ -3,9 +3,9 @@
 //! A message has a [`Head`], its fields as one CBOR value, and perhaps a body. A short body follows
 //! the fields in the same frame; a longer one is a second frame. Only short bodies are copied.
 //!
-//! Hosts of a cluster are upgraded one by one, so readers ignore fields that they do not know. Add a new field at the
-//! end of its struct, with the next number, and as an `Option` or with `skip_if = "fields::is_default"`, because older
-//! releases do not send it. Then a message without the field is as long as before.
+//! The hosts of a cluster are upgraded one by one, so readers ignore unknown fields. Add a new field at the end of its struct, with the
+//! next number. Make it an `Option` or use `skip_if = "fields::is_default"`, because older releases do not send it. A message that omits
+//! the field then keeps its old length.
 
 use std::convert::Infallible;
 
@@ -19,8 +19,8 @@ use super::limits::{FRAME_BYTES_MAX, INLINE_BYTES_MAX};
 /// Enough for the fields of most messages.
 const USUAL_BYTES: usize = 160;
 
-/// If a frame has more bytes of fields than this, and the body is shorter, the body is copied. Otherwise a small body
-/// would keep the whole frame in memory.
+/// If the fields are longer than the body by more than this, the body is copied. Otherwise a small body would keep the whole frame in
+/// memory.
 const LONG_FIELDS_BYTES: usize = 512;
 
 /// The body of a message: bytes outside its CBOR fields.
@@ -90,7 +90,7 @@ pub(super) fn inline_body(header: &Bytes, at: usize) -> Bytes {
     inline
 }
 
-/// Decodes the fields of a message. Returns them, and the position behind them.
+/// Decodes the fields of a message. Returns them and the position after them.
 pub(super) fn read<'a, T: Decode<'a, ()>>(command: Command, header: &'a [u8]) -> Result<(T, usize), MessageError> {
     let mut decoder = Decoder::new(header);
     decoder.set_position(HEAD_BYTES);
@@ -100,8 +100,8 @@ pub(super) fn read<'a, T: Decode<'a, ()>>(command: Command, header: &'a [u8]) ->
     Ok((fields, decoder.position()))
 }
 
-/// Defines [`Command`] and [`Message`](super::Message). A row of the table has the name of the message, the struct of
-/// its fields and its number; then, in braces, the fields that are in the head, and after `+` the body.
+/// Defines [`Command`] and [`Message`](super::Message). Each row gives the message's name, its struct and its number, then the fields
+/// stored in the head (in braces) and the body (after `+`).
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
@@ -164,7 +164,7 @@ macro_rules! messages {
             /// copied into the header frame. A longer body becomes the second frame, without a copy.
             ///
             /// # Panics
-            /// In debug builds, if the message exceeds a limit of the protocol. This is an error in zhit.
+            /// In debug builds, if the message exceeds a protocol limit, which is a bug in zhit.
             pub fn encode(&self) -> Encoded {
                 let head = self.head();
                 let frames = match self {

@@ -1,4 +1,4 @@
-//! Readers for fields that have a limit or a fixed form. `#[cbor(decode_with = "...")]` names them.
+//! Decoders for fields with a limit or a fixed format, for use with `#[cbor(decode_with = "...")]`.
 //!
 //! They check everything that a peer sends, and allocate no more memory than the frame can fill.
 
@@ -26,7 +26,7 @@ pub(super) fn text<const MAX: usize, C>(d: &mut Decoder<'_>, _: &mut C) -> Resul
     Ok(text.to_owned())
 }
 
-/// Such a text, or null.
+/// A text of at most `MAX` bytes, or null.
 pub(super) fn optional_text<const MAX: usize, C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Option<String>, Error> {
     match d.datatype()? {
         Type::Null => d.null().map(|()| None),
@@ -41,7 +41,7 @@ pub(super) fn name<C>(d: &mut Decoder<'_>, _: &mut C) -> Result<String, Error> {
     Ok(name.to_owned())
 }
 
-/// A value, or null. The library's own reader needs much longer to skip a null.
+/// A value, or null. The library's own decoder is much slower at skipping a null.
 pub(super) fn optional<'b, C, T: Decode<'b, C>>(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Option<T>, Error> {
     match d.datatype()? {
         Type::Null => d.null().map(|()| None),
@@ -56,7 +56,7 @@ pub(super) fn optional_name<C>(d: &mut Decoder<'_>, _: &mut C) -> Result<Option<
     Ok(name.map(str::to_owned))
 }
 
-/// An explanation for people. The writer removes secret keys, and cuts off what is too long.
+/// A human-readable explanation. The encoder removes secret keys and truncates overlong text.
 pub(super) mod note {
     use super::{Decoder, Encoder, Error, NOTE_BYTES_MAX, Write, Written};
 
@@ -86,7 +86,7 @@ pub(super) fn list<'b, const MAX: usize, C, T: Decode<'b, C>>(
     Ok(list)
 }
 
-/// Such a list, or null.
+/// A list of at most `MAX` entries, or null.
 pub(super) fn optional_list<'b, const MAX: usize, C, T: Decode<'b, C>>(
     d: &mut Decoder<'b>,
     ctx: &mut C,
@@ -112,7 +112,7 @@ pub(super) fn endpoints<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<Strin
     Ok(endpoints.into_iter().map(str::to_owned).collect())
 }
 
-/// The bytes of a return path. Only the broker that has made it can read them.
+/// The bytes of a return path, which only the broker that created it can interpret.
 pub(super) fn return_path<C>(d: &mut Decoder<'_>, _: &mut C) -> Result<Vec<u8>, Error> {
     let return_path = d.bytes()?;
     check(
@@ -173,9 +173,8 @@ fn check(good: bool, what: &'static str) -> Result<(), Error> {
 
 /// Defines enums that messages encode as a number.
 ///
-/// An unknown number makes the message invalid, or stands for the variant after `or`. So a Hit that has ended for a
-/// reason that only newer releases know still counts as ended. `#[cbor(index_only)]` would read an unknown number in an
-/// `Option` as `None`.
+/// An unknown number invalidates the message, or decodes as the variant after `or`. That way, a Hit that ended for a reason known only to
+/// newer releases still counts as ended. `#[cbor(index_only)]` would read an unknown number in an `Option` as `None`.
 macro_rules! wire_enum {
     ($(
         $(#[$meta:meta])*

@@ -12,8 +12,8 @@
 //!     28    4 attempt    attempt of an OPEN and of its answers (rule O1), or zero
 //! ```
 //!
-//! Numbers are in network byte order. Behind the head, the header frame has the other fields (`codec.rs`) and a short
-//! body. A longer body is a second frame.
+//! Numbers are in network byte order. After the head, the header frame contains the other fields (`codec.rs`) and a short body. A longer
+//! body is sent as a second frame.
 
 use bytes::Bytes;
 
@@ -99,7 +99,7 @@ impl Head {
     /// Reads the head of a header frame. The command may be unknown.
     ///
     /// # Errors
-    /// [`MessageError`] if the frame is too short or too long, or has another magic or version.
+    /// [`MessageError`] if the frame is too short or too long, or has the wrong magic or version.
     #[inline(never)] // Inlined, it needs a fifth more instructions.
     pub fn peek(frame: &[u8]) -> Result<Self, MessageError> {
         if frame.len() > FRAME_BYTES_MAX {
@@ -144,7 +144,7 @@ impl Head {
     }
 }
 
-/// A message as it travels.
+/// A message in its wire format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encoded {
     /// The head, the other fields, and a short body.

@@ -19,7 +19,7 @@ pub enum Direction {
     ToSlot = 1,
 }
 
-/// OPENED: the slot serves the Hit. It answers ATTACH and each OPEN.
+/// OPENED: the slot is serving the Hit. Sent in response to ATTACH and to every OPEN.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Opened {
     /// Key of the Hit.
@@ -62,15 +62,15 @@ pub struct Opened {
     /// Sockets to which the client can connect directly.
     #[cbor(n(9), decode_with = "fields::endpoints", default)]
     pub endpoints: Vec<String>,
-    /// The slot still takes the bytes that are on their way by the other route, in order.
+    /// Whether the slot still accepts, in order, the bytes that are in flight on the other route.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub takes_late: bool,
-    /// The slot starts the first request before its first byte, as OPEN has asked. Slots and brokers of older releases
-    /// ignore that.
+    /// Whether the slot starts the first request before its first byte arrives, as OPEN requested. Slots and brokers of older releases
+    /// ignore that flag.
     /// Needed by: clients with `--server-speaks-first`, to notice a slot or broker without it.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server_speaks_first: bool,
-    /// Nobody has asked for this Hit: the slot offers it to a listener, for its next client (rule O7).
+    /// Set if nobody asked for this Hit, and the slot is offering it to a listener for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
     /// A listener may pass a connection together with the origin of its client. Slots of older releases would misread that.
@@ -79,7 +79,7 @@ pub struct Opened {
     pub takes_origin: bool,
 }
 
-/// The clients to whom a slot offers a Hit.
+/// Describes which clients a slot's offer is for.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Offer {
     /// The pool of the slot.
@@ -88,26 +88,26 @@ pub struct Offer {
     /// Deadline of each request in milliseconds, from its start; 0: none.
     #[n(1)]
     pub timeout_ms: u32,
-    /// The Hit of the listener's last client, which has ended in order. This saves a RELEASED.
+    /// The Hit of the listener's previous client, which ended cleanly. This saves sending a RELEASED.
     #[n(2)]
     pub ended: Option<HitKey>,
     /// The listener may pass a connection together with the time that its client has waited. Slots of older releases would misread that.
     /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no wait without it.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub takes_wait: bool,
-    /// The same for the trace of its client.
+    /// Like `takes_wait`, but for the client's trace.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub takes_trace: bool,
 }
 
-/// The requests of earlier clients, when the last of them left the Hit (rule O8).
+/// The state of earlier clients' requests when the last of them left the Hit (rule O8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Left {
     /// The last request that the slot has started; 0: none.
     #[n(0)]
     pub started: u64,
-    /// The last request with a complete reply, even if no client has read it. If `started` is higher, that request goes
-    /// on without a reader. Requests between `started` and the new client's first one never run.
+    /// The last request with a complete reply, even if no client has read it. If `started` is higher, that request keeps running without a
+    /// reader. Requests between `started` and the new client's first one never run.
     #[n(1)]
     pub answered: u64,
     /// Whether the last started request was incomplete. The slot then stops its handler.
@@ -124,8 +124,8 @@ pub struct AckPoint {
     /// The offset of that byte.
     #[n(1)]
     pub offset: u64,
-    /// The sender may send up to this position. Positions count from the client's first request; each request and reply
-    /// takes its bytes and [`MESSAGE_COST_BYTES`](super::limits::MESSAGE_COST_BYTES) more (rule S2).
+    /// The sender may send up to this position. Positions count from the client's first request, and each request or reply costs its length
+    /// plus [`MESSAGE_COST_BYTES`](super::limits::MESSAGE_COST_BYTES) (rule S2).
     #[n(2)]
     pub limit: u64,
 }
@@ -139,7 +139,7 @@ pub struct Reattach {
     /// The attach number that the client asks for.
     #[cbor(skip)]
     pub attach: Attach,
-    /// Counts the questions of this client, as in OPEN.
+    /// Counts this client's attempts, as in OPEN.
     #[cbor(skip)]
     pub attempt: Attempt,
     /// A random number. OPENED repeats it, so the client knows that it has the Hit.
@@ -148,10 +148,10 @@ pub struct Reattach {
     /// Deadline of each request in milliseconds, from its start; 0: none.
     #[n(1)]
     pub timeout_ms: u32,
-    /// This client's name for the Hit; `None`: the Hit keeps its label.
+    /// This client's label for the Hit, or `None` to keep the current one.
     #[cbor(n(2), decode_with = "fields::optional_text::<LABEL_BYTES_MAX, _>")]
     pub label: Option<String>,
-    /// The trace of this client's page.
+    /// The trace that this client belongs to.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub trace: TraceId,
 }
@@ -173,7 +173,7 @@ pub struct Occupied {
     pub current: Attach,
 }
 
-/// DATA: bytes and an acknowledgement. Either may be alone.
+/// DATA: carries bytes, an acknowledgement, or both.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Data {
     /// Key of the Hit.
@@ -188,7 +188,7 @@ pub struct Data {
     /// The bytes and the acknowledgement.
     #[n(0)]
     pub packet: Packet,
-    /// Whether bytes are missing. The other side then sends again from the place that `packet` acknowledges.
+    /// Whether bytes are missing, in which case the other side resends from the place that `packet` acknowledges.
     #[n(1)]
     pub gap: bool,
 }
@@ -267,13 +267,13 @@ wire_enum! {
         Body = 0,
         /// Standard error of the handler (replies only).
         Stderr = 1,
-        /// An explanation from the worker for people, in UTF-8 (replies only). A successful reply has none. If it ends with an empty
-        /// segment of this kind, its program printed nothing, and the request lacked a final newline.
+        /// A human-readable explanation from the worker, in UTF-8 (replies only). A successful reply has none, but it ends with an empty
+        /// segment of this kind if its program printed nothing and the request lacked a final newline.
         Note = 2,
     }
 }
 
-/// KEEPALIVE: the client is alive and waits.
+/// KEEPALIVE: the client is alive and waiting.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct KeepAlive {
     /// Key of the Hit.
@@ -305,34 +305,34 @@ pub struct Working {
     /// The newest request that has started; 0: none.
     #[n(2)]
     pub seq: u64,
-    /// The handler's report of its progress.
+    /// The progress reported by the handler.
     #[n(3)]
     pub progress: Option<Progress>,
 }
 
 wire_enum! {
-    /// The activities of a slot for its Hit.
+    /// What a slot is doing for its Hit.
     #[derive(Default)]
     pub enum WorkState {
-        /// It waits for a request.
+        /// Waiting for a request.
         #[default]
         Idle = 0,
-        /// It runs a request.
+        /// Running a request.
         Running = 1,
         /// A signal has stopped the handler (rule A2 b).
         Stopped = 2,
-        /// It has asked the handler to exit, and waits until the grace is over.
+        /// The handler was asked to exit, and the slot is waiting out the grace period.
         Ending = 3,
         /// The handler has reported progress before, but not within the patience (rule A2 c).
         Stalled = 4,
-        /// A debugger has stopped the handler, so all times for the request stand still.
+        /// A debugger has stopped the handler, so all of the request's timers are suspended.
         Held = 5,
         /// Only in WORKING: the client has [stopped](CloseReason::StopRequest) the request.
         Killing = 6,
     } or Running
 }
 
-/// How far a handler is with its request, as it reports itself.
+/// A request's progress, as reported by its handler.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Progress {
     /// How much is done, in any unit.
@@ -341,7 +341,7 @@ pub struct Progress {
     /// How much there is to do; 0: unknown.
     #[n(1)]
     pub total: u64,
-    /// An explanation for people.
+    /// A human-readable explanation.
     #[cbor(n(2), with = "fields::note")]
     pub note: String,
 }
@@ -361,7 +361,7 @@ pub struct Close {
     /// The client's last acknowledgement.
     #[n(1)]
     pub ack: AckPoint,
-    /// From the broker: why the Hit ends, for its client.
+    /// Set by the broker to tell the client why its Hit is ending.
     #[cbor(n(2), with = "fields::note", skip_if = "fields::is_default")]
     pub note: String,
 }
@@ -369,7 +369,7 @@ pub struct Close {
 wire_enum! {
     /// Why a client sends CLOSE.
     pub enum CloseReason {
-        /// It needs the Hit no more.
+        /// The client no longer needs the Hit.
         Done = 1,
         /// It gives up. The slot kills the handler.
         Abandoned = 2,
@@ -377,8 +377,8 @@ wire_enum! {
         Detached = 3,
         /// It cancels the request whose reply `ack` names. The Hit continues.
         CancelRequest = 4,
-        /// The same, and the slot kills the server unless the request ends soon. The slot answers with WORKING. Releases up to 0.7.0
-        /// drop this message.
+        /// Like `CancelRequest`, but the slot also kills the server unless the request ends soon. The slot answers with WORKING. Releases
+        /// up to 0.7.0 drop this message.
         StopRequest = 5,
     }
 }
@@ -401,7 +401,7 @@ pub struct Closed {
     /// The last request with a complete reply; 0: none; `SEQ_UNKNOWN`: unknown.
     #[n(2)]
     pub answered: u64,
-    /// An explanation for people.
+    /// A human-readable explanation.
     #[cbor(n(3), with = "fields::note")]
     pub note: String,
 }

@@ -1,4 +1,4 @@
-//! Types for ids and numbers, so that the compiler finds a term where an attempt should be.
+//! Newtypes for ids and numbers, so that the compiler catches mix-ups such as passing a term for an attempt.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -20,7 +20,7 @@ impl HitKey {
         Self(bytes)
     }
 
-    /// The bytes, as messages have them.
+    /// The bytes in their wire format.
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
@@ -40,8 +40,8 @@ impl HitKey {
         self.0 == [0; 16]
     }
 
-    /// Chooses a number below `count`, or 0 if that is zero. Keys are random, so all numbers are equally likely. Each
-    /// `turn` gives another choice.
+    /// Picks a number below `count`, or 0 if `count` is zero. Keys are random, so all numbers are equally likely. Each `turn` makes a
+    /// different choice.
     pub fn choose(self, turn: usize, count: u64) -> u64 {
         // 2^64 divided by the golden ratio. Multiplying by it spreads all bits over the upper half of the product.
         let factor = 0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(2 * turn as u64 + 1);
@@ -61,7 +61,7 @@ impl fmt::Debug for HitKey {
     }
 }
 
-/// ID of the trace to which a page belongs, as in W3C Trace Context. Zero: none.
+/// The ID of the trace that a web request belongs to, as in W3C Trace Context. Zero means none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct TraceId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
@@ -89,8 +89,8 @@ impl fmt::Display for TraceId {
     }
 }
 
-/// Public id of a Hit: the first 64 bits of its key. So people can match both, and 64 bits of the key stay secret.
-/// Zero: none.
+/// The public id of a Hit: the first 64 bits of its key. People can match an id to its key, while the other 64 bits stay secret. Zero means
+/// none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct HitId(#[n(0)] pub u64);
@@ -184,7 +184,7 @@ impl fmt::Display for SlotId {
     }
 }
 
-/// Number of a broker. The next broker of the host has a higher one (rule L10). Zero: none.
+/// A broker's number. Each later broker on the host has a higher one (rule L10). Zero means none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Term(#[n(0)] pub u64);
@@ -195,8 +195,7 @@ impl fmt::Display for Term {
     }
 }
 
-/// Random id of a runtime directory. If the directory is deleted and created again, it has another id (rule O5). Zero:
-/// none.
+/// The random id of a runtime directory, which changes if the directory is deleted and recreated (rule O5). Zero means none.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct DirId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
@@ -253,8 +252,8 @@ impl Member {
     }
 }
 
-/// A return path: by it, a broker finds the process that has asked a question. Other processes only copy it into their
-/// answer. Empty: the connection on which the message arrived.
+/// A return path, which lets a broker find the process that asked a question. Other processes only copy it into their answer. An empty path
+/// means the connection on which the message arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct ReturnPath(
@@ -268,7 +267,7 @@ pub enum Side {
     Local,
     /// On another host, connected to this broker's public address.
     Public,
-    /// On another host, connected by the relay of this number.
+    /// On another host, connected through the relay with this number.
     Behind(Caller),
 }
 

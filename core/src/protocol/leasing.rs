@@ -1,4 +1,4 @@
-//! Messages by which a client gets its slot.
+//! Messages with which a client obtains a slot.
 
 use minicbor::{Decode, Encode};
 
@@ -8,8 +8,7 @@ use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term, TraceId};
 use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX, POOLS_COUNTED_MAX};
 use super::ping::{PoolTotals, Usage};
 
-/// OPEN: asks for a slot. It can carry the start of the first request. The broker forwards it to the slot, and so does
-/// it with repetitions.
+/// OPEN: asks for a slot, and may carry the start of the first request. The broker forwards it, and any repeats, to the slot.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct Open {
@@ -34,8 +33,8 @@ pub struct Open {
     /// Needed by: the clients of those releases, which still send this field.
     #[n(2)]
     pub close_after: bool,
-    /// Only resume the Hit, because a slot has served it before. A slot that does not serve it declines.
-    /// With `age_ms` and without `dir`: no slot has answered yet, but a broker that does not know the Hit must not lease one (rule N6).
+    /// Only resume the Hit, because a slot has served it before. A slot that is not serving it declines. If `age_ms` is set but `dir` is
+    /// not, no slot has answered yet, but a broker that does not know the Hit must not lease one (rule N6).
     #[n(3)]
     pub resume: bool,
     /// From the client: term in the last OPENED. From the broker: its own term (rule L17).
@@ -76,7 +75,7 @@ pub struct Open {
     /// slot repeats it to the next broker.
     #[cbor(n(15), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
-    /// To a slot's own socket: the client still takes the bytes that are on their way through the brokers, in order.
+    /// To a slot's own socket: the client still accepts, in order, the bytes that are in flight through the brokers.
     #[cbor(n(16), skip_if = "fields::is_default")]
     pub takes_late: bool,
     /// The first request starts before its first byte, because its server speaks first.
@@ -101,7 +100,7 @@ pub struct Open {
         decode_with = "fields::text::<LABEL_BYTES_MAX, _>"
     )]
     pub label: String,
-    /// Name of the host that the client wants to reach, if another one can have got its address; empty: any host.
+    /// The name of the host that the client wants to reach, in case another host has taken over its address. Empty means any host.
     #[cbor(
         n(21),
         skip_if = "fields::is_default",
@@ -111,21 +110,21 @@ pub struct Open {
     /// The client keeps the beginning of its requests. If no server takes them, it can start over in another slot (rule O3).
     #[cbor(n(22), skip_if = "fields::is_default")]
     pub starts_over: bool,
-    /// From a listener: who its TCP client is, such as `web1 at 10.0.0.5`; empty for other clients. That client cannot choose it.
+    /// From a listener: identifies its TCP client, such as `web1 at 10.0.0.5`. The client cannot choose this. Empty for other clients.
     #[cbor(
         n(23),
         skip_if = "fields::is_default",
         decode_with = "fields::text::<ORIGIN_BYTES_MAX, _>"
     )]
     pub origin: String,
-    /// From a listener, for a page that can take an offer: the random number of this listener; otherwise 0. The slot then offers itself
-    /// to this listener, and the broker may let it keep a backlog (rule O7).
+    /// The listener's random number if the caller can accept an offer, and 0 otherwise. The slot then offers itself to this listener, and
+    /// the broker may let the listener keep a backlog (rule O7).
     #[cbor(n(24), skip_if = "fields::is_default")]
     pub listener: u64,
     /// The client has been in the queue of a broker or a listener, so `waited_ms` counts as a wait.
     #[cbor(n(25), skip_if = "fields::is_default")]
     pub was_queued: bool,
-    /// The trace of the page, for the access log and crash reports.
+    /// The caller's trace, for the access log and crash reports.
     #[cbor(n(26), skip_if = "fields::is_default")]
     pub trace: TraceId,
     /// From the broker: the slot must decline this lease if it cannot start its program (rule Q4). Otherwise the request fails.
@@ -144,7 +143,7 @@ pub struct Open {
     pub cluster: String,
 }
 
-/// Identifies a process, even if its number is used again.
+/// Identifies a process even if its pid is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ProcessIdentity {
     /// Process id.
@@ -153,12 +152,12 @@ pub struct ProcessIdentity {
     /// Inode of the PID namespace in which the process has this id.
     #[n(1)]
     pub namespace: u32,
-    /// Start of the process, in clock ticks since the machine started.
+    /// The process's start time, in clock ticks since boot.
     #[n(2)]
     pub start_ticks: u64,
 }
 
-/// PLACEMENT: answers OPEN. Without `refusal` and `ahead`, the OPEN has a slot, which sends OPENED itself.
+/// PLACEMENT: answers OPEN. If neither `refusal` nor `ahead` is set, the OPEN was given a slot, which sends OPENED itself.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Placement {
     /// Key of the Hit.
@@ -167,7 +166,7 @@ pub struct Placement {
     /// The attempt that this message answers.
     #[cbor(skip)]
     pub attempt: Attempt,
-    /// Why the broker refuses this attempt. It leases no slot for it later.
+    /// Why the broker refused this attempt. It will not lease a slot for it later.
     #[n(0)]
     pub refusal: Option<RefusalReason>,
     /// How many clients are ahead in the queue.
@@ -182,14 +181,14 @@ pub struct Placement {
     /// Hosts with idle slots of the pool, the best one first.
     #[cbor(n(4), decode_with = "fields::list::<HINTS_MAX, _, _>")]
     pub hints: Vec<Hint>,
-    /// If the host is drained, or the servers of all workers of the pool have failed: the reason, for people.
+    /// A human-readable reason, if the host is drained or the servers of all the pool's workers have failed.
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
-    /// To a listener: only its pages wait for this pool, and no slot has room. It may keep a backlog until RECALL, for
-    /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) at most (rule O7).
+    /// To a listener: only its callers are waiting for this pool, and no slot has room. It may keep a backlog until RECALL, for at most
+    /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) (rule O7).
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub has_permit: bool,
-    /// No server of the pool runs on this host, and a sleeping one wakes.
+    /// Set if none of the pool's servers is running on this host and a sleeping one is waking up.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_waking: bool,
     /// The slot of the Hit, if its worker sends no heartbeats (rule N6). Such a PLACEMENT also answers ATTACH and a holder's KEEPALIVE.
@@ -237,8 +236,8 @@ pub struct Withdraw {
     /// The newest attempt.
     #[cbor(skip)]
     pub attempt: Attempt,
-    /// The client has got no slot of this pool, and asks no other host. It says so once, and the broker only counts it. To a broker of
-    /// release 0.2.0, this is one more WITHDRAW.
+    /// Set if the client got no slot in this pool and will not ask another host. The client reports this once, and the broker only counts
+    /// it. A broker of release 0.2.0 sees just another WITHDRAW.
     #[cbor(n(0), decode_with = "fields::optional_name")]
     pub turned_away: Option<String>,
     /// BACKLOG in the form of release 0.4.0, with the same key each time.
@@ -248,16 +247,16 @@ pub struct Withdraw {
     pub backlog: Option<Box<BacklogReport>>,
 }
 
-/// BACKLOG: the pages that wait in a listener (rule O7). The broker only counts them.
+/// BACKLOG: the callers that are waiting in a listener (rule O7). The broker only counts them.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct BacklogReport {
-    /// These pages, and the slots that serve the listener meanwhile.
+    /// The waiting callers, and the slots that are currently serving the listener.
     #[n(0)]
     pub usage: Usage,
     /// The waits that have ended since the last report.
     #[cbor(n(1), decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>")]
     pub waits: Vec<PoolTotals>,
-    /// The pools whose pages wait for a slot, and not because of a limit of the listener.
+    /// The pools whose callers are waiting for a slot, rather than because of a limit in the listener.
     #[cbor(n(2), decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>")]
     pub full: Vec<String>,
     /// The number of the listener, as in OPEN.
@@ -265,7 +264,7 @@ pub struct BacklogReport {
     pub listener: u64,
 }
 
-/// RECALL: the listener must let all its pages of this pool ask the broker. When they have, it returns this message.
+/// RECALL: the listener must send all of its callers for this pool to the broker, and then echo this message.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Recall {
     /// The pool.
@@ -310,7 +309,7 @@ wire_enum! {
 
 /// RELEASED: the broker has recorded the end of the Hit. The slot stops repeating CLOSED.
 ///
-/// From a slot to a listener: the Hit has ended in order. Slots of release 0.4.0 also send it with a key that names no Hit.
+/// From a slot to a listener: the Hit ended cleanly. Slots of release 0.4.0 also send it with a key that names no Hit.
 /// Needed by: listeners beside a worker of 0.4.0.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Released {

@@ -1,60 +1,59 @@
-//! Limits and defaults. Each name has the unit, and each comment the reason.
+//! Limits and defaults. Each name includes the unit, and each comment gives the reason.
 
 use std::time::Duration;
 
 /// Version of the protocol: the third byte of each message.
 pub const PROTOCOL_VERSION: u8 = 2;
 
-/// Most body bytes of one DATA. A heartbeat never waits behind more than this.
+/// The maximum body size of one DATA. A heartbeat never waits behind more than this.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 
 /// Up to this size, a body is copied into the header frame. A second frame would cost more than the copy.
 pub const INLINE_BYTES_MAX: usize = 8 * 1024;
 
-/// Most segments of one DATA.
+/// The maximum number of segments of one DATA.
 pub const SEGMENTS_MAX: usize = 4096;
 
-/// Largest frame. The longest list of segments fits in, together with a short body. libzmq refuses larger frames
-/// (`ZMQ_MAXMSGSIZE`).
+/// The maximum frame size, which fits the longest list of segments plus a short body. libzmq rejects larger frames (`ZMQ_MAXMSGSIZE`).
 pub const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Credit that each request and reply costs beyond its bytes, so that empty requests are limited, too (rule S2).
 pub const MESSAGE_COST_BYTES: u64 = 64;
 
-/// Credit for each stream of a Hit: the most that a process buffers of it. This is several times what the fastest local
-/// connection has under way.
+/// The credit for each of a Hit's streams, and thus the most that a process buffers of it. This is several times what the fastest local
+/// connection has in flight.
 pub const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 
 /// A client keeps this many acknowledged bytes until its first reply begins. If no server reads them, another slot gets them.
 pub const REPEATABLE_BYTES_MAX: u64 = 256 * 1024;
 
-/// How messages, frames and state files write that the number of a request is unknown, as during a loan. Any request may have run.
+/// Marks a request number as unknown in messages, frames and state files, for example during a loan. Any request may have run.
 pub const SEQ_UNKNOWN: u64 = u64::MAX;
 
-/// Credit of a client until its slot has answered. Every slot grants at least this much.
+/// A client's credit until its slot answers. Every slot grants at least this much.
 pub const FIRST_CREDIT_BYTES: u64 = 64 * 1024;
 
-/// The receiver acknowledges at once if the credit has grown by this much.
+/// The receiver acknowledges immediately once the credit has grown by this much.
 pub const ACK_EVERY_BYTES: u64 = WINDOW_BYTES / 4;
 
 /// Longest delay of an acknowledgement. Until then, DATA in the other direction can carry it.
 pub const ACK_DELAY: Duration = Duration::from_millis(20);
 
-/// At the start of a stream, the receiver acknowledges at once after this many bytes, then after twice as many, and so
-/// on. The sender needs these acknowledgements to measure the speed of the route.
+/// At the start of a stream, the receiver acknowledges immediately after this many bytes, then after twice as many, and so on. The sender
+/// needs these acknowledgements to measure the speed of the route.
 pub const ACK_SOON_BYTES: u64 = 32 * 1024;
 
 /// If the receiver answers, but has received nothing new for this long, the sender sends the data again. On a slow route it
 /// waits for two round trips. A connection that works loses nothing, so this rarely happens.
 pub const RESEND_AFTER: Duration = Duration::from_secs(1);
 
-/// On a slow route, a sender has as much data under way as the route carries in this time (rule S5).
+/// On a slow route, a sender keeps as much data in flight as the route carries in this time (rule S5).
 pub const UNDER_WAY: Duration = Duration::from_millis(500);
 
-/// Data under way before the first acknowledgement: a quarter of a second at 2 Mbit/s.
+/// The data in flight before the first acknowledgement: a quarter of a second at 2 Mbit/s.
 pub const UNDER_WAY_BYTES_FIRST: u64 = 64 * 1024;
 
-/// Least data under way. With smaller packets, the overhead would cost more than the bytes.
+/// The lowest limit on data in flight. With smaller packets, the overhead would outweigh the payload.
 pub const UNDER_WAY_BYTES_MIN: u64 = 16 * 1024;
 
 /// Period of heartbeats (`interval`).
@@ -76,16 +75,16 @@ pub const TTL: Duration = Duration::from_secs(15);
 /// the start of the next broker. A Hit must survive a silence of this length.
 pub const BROKER_REPLACED_WITHIN: u32 = 3;
 
-/// Leases in the broker's state file. With the shortest Hits, they cover several seconds.
+/// The number of leases kept in the broker's state file. Even with the shortest Hits, they cover several seconds.
 pub const LEASES_KEPT: usize = 32_768;
 
 /// Size of the last incident in a state file, in 64-bit numbers: a kilobyte of text.
 pub const INCIDENT_WORDS: usize = 129;
 
-/// How long a broker that a worker has started stays without workers and clients. The next command can use it.
+/// How long a broker that a worker started keeps running without workers or clients, so that the next command can use it.
 pub const UNUSED_BROKER_LIFETIME: Duration = Duration::from_secs(5);
 
-/// Longest ttl. If a message has a longer one, this value counts.
+/// The maximum ttl. Longer values in messages are clamped to this.
 pub const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// How long a client waits for a broker, and for a worker of its pool, if `--wait` is not given. It waits for a busy
@@ -98,27 +97,27 @@ pub const GRACE: Duration = Duration::from_secs(10);
 /// How long an exiting process waits until its sockets have sent their last bytes.
 pub const LINGER: Duration = Duration::from_millis(500);
 
-/// How long a client that gives up a Hit waits until the broker of another host has read its CLOSE. About half a second
-/// of a request can be on the way before that.
+/// How long a client that abandons a Hit waits for another host's broker to read its CLOSE. About half a second of request data can be in
+/// flight ahead of it.
 pub const CLOSE_READ_WITHIN: Duration = Duration::from_secs(2);
 
-/// Most bytes in the name of a host, pool or cluster.
+/// The maximum number of bytes in the name of a host, pool or cluster.
 pub const NAME_BYTES_MAX: usize = 64;
 
-/// Most bytes in an explanation for people, such as the note of CLOSED.
+/// The maximum size of a human-readable explanation, such as the note in CLOSED.
 pub const NOTE_BYTES_MAX: usize = 4096;
 
-/// Most bytes in a line that a handler writes to file descriptor 3. The rest of the line is cut off.
+/// The maximum number of bytes in a line that a handler writes to file descriptor 3. The rest of the line is cut off.
 pub const CONTROL_LINE_BYTES_MAX: usize = 1024;
 
-/// Most bytes in a request to a handler with `--framing`, unless the layout sets another limit. Such a handler gets
-/// each request complete (rule S4).
+/// The maximum size of a request to a handler with `--framing`, unless the layout sets another limit. Such a handler receives each request
+/// in one piece (rule S4).
 pub const COPROCESS_REQUEST_BYTES_DEFAULT: usize = 1024 * 1024;
 
-/// Highest limit that a layout can set for this. The slot keeps the whole request in memory.
+/// The highest request size limit that a layout can set. The slot keeps the whole request in memory.
 pub const COPROCESS_REQUEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Most spare processes of a slot (`--warm`).
+/// The maximum number of spare processes of a slot (`--warm`).
 pub const WARM_MAX: u32 = 64;
 
 /// Age of a Hit at which the client connects to its slot directly. Many Hits end earlier.
@@ -145,96 +144,95 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How many ports a slot tries to listen on for clients from other hosts. The slot's first Hit waits meanwhile.
 pub const DIRECT_PORTS_TRIED_MAX: usize = 64;
 
-/// Most endpoints in one OPENED.
+/// The maximum number of endpoints in one OPENED.
 pub const ENDPOINTS_MAX: usize = 8;
-/// Most bytes in one endpoint.
+/// The maximum number of bytes in one endpoint.
 pub const ENDPOINT_BYTES_MAX: usize = 256;
 
-/// Most hosts in one PLACEMENT.
+/// The maximum number of hosts in one PLACEMENT.
 pub const HINTS_MAX: usize = 256;
 
-/// Most bytes in the name of a method, such as `Doc.render`, or of its error. `zhit.h` and Python have the same limit.
+/// The maximum number of bytes in the name of a method, such as `Doc.render`, or of its error. `zhit.h` and Python have the same limit.
 pub const METHOD_BYTES_MAX: usize = 127;
 
-/// Most methods for which a worker has totals. Each one makes five time series.
+/// The maximum number of methods for which a worker keeps totals. Each produces five time series.
 pub const METHODS_COUNTED_MAX: usize = 200;
 
-/// Most totals of methods in one PONG. They take at most half of its frame.
+/// The maximum number of method totals in one PONG. They fill at most half of its frame.
 pub const PONG_METHODS_MAX: usize = 2800;
 
-/// Most server processes that a worker lists.
+/// The maximum number of server processes that a worker lists.
 pub const LISTED_PROCESSES_MAX: usize = 256;
 
 /// After a deadline, a process that belongs to its Hit has this long to end the call (`--kill-after`).
 pub const KILL_AFTER: Duration = Duration::from_millis(500);
 
-/// With `--min-processes`, a server ends after this time without a Hit (`--shrink-after`). A pause for coffee should not cost a start.
+/// With `--min-processes`, a server stops after this long without a Hit (`--shrink-after`). A short break should not cause a restart.
 pub const SHRINK_AFTER: Duration = Duration::from_secs(300);
 
-/// Most workers listed in one PONG. PONG has their total number, too.
+/// The maximum number of workers listed in one PONG. PONG has their total number, too.
 pub const PONG_WORKERS_MAX: usize = 4096;
 
-/// Most hosts listed in one PONG: more than a layout can have.
+/// The maximum number of hosts listed in one PONG: more than a layout can have.
 pub const PONG_HOSTS_MAX: usize = 4096;
 
-/// Most processes in one MANAGED. With the longest notes, they still fit into a frame.
+/// The maximum number of processes in one MANAGED. With the longest notes, they still fit into a frame.
 pub const RELOADED_LISTED_MAX: usize = 200;
 
-/// Most listeners that a broker remembers. A reload misses further ones.
+/// The maximum number of listeners that a broker remembers. A reload misses any beyond that.
 pub const LISTENERS_MAX: usize = 4096;
 
-/// How many orders to reload a process remembers. More operators hardly reload one host at the same time.
+/// How many reload orders a process remembers. It is unlikely that more operators reload one host at the same time.
 pub const RELOADS_KEPT: usize = 8;
 
 /// How many answers to ENDHIT a broker remembers. A command repeats its order only for a few seconds.
 pub const END_ORDERS_KEPT: usize = 1024;
 
-/// Most processes with an old layout in one PONG. If there are more, the advice is the same.
+/// The maximum number of processes with an old layout in one PONG. If there are more, the advice is the same.
 pub const REMARKS_MAX: usize = 32;
 
-/// Most busy slots in one USAGE: all that a broker registers.
+/// The maximum number of busy slots in one USAGE: all that a broker registers.
 pub const BUSY_LISTED_MAX: usize = REGISTERED_MAX;
 
-/// Most waiting clients in one USAGE. Nobody reads more. REGISTERED lists as many clients that have stopped waiting.
+/// The maximum number of waiting clients in one USAGE; nobody would read more. Also limits the departed clients listed in REGISTERED.
 pub const WAITING_LISTED_MAX: usize = 100;
 
-/// How many clients that have stopped waiting a broker remembers until a worker logs them. It forgets the oldest ones first.
+/// How many departed clients a broker remembers until a worker logs that they stopped waiting. The oldest are forgotten first.
 pub const GONE_MAX: usize = 1000;
 
-/// Most clients that wait for a slot at one broker, over all pools; further clients are refused. Each needs about a
+/// The maximum number of clients that wait for a slot at one broker, over all pools; further clients are refused. Each needs about a
 /// kilobyte and a file descriptor. A new broker may also postpone as many OPENs until the slots have registered.
 pub const WAITING_PER_BROKER_MAX: usize = 16_384;
 
-/// Most connections of slots and workers that one broker registers.
+/// The maximum number of connections of slots and workers that one broker registers.
 pub const REGISTERED_MAX: usize = 65_536;
 
-/// Most ended Hits whose keys a broker remembers. Otherwise a late repetition of an OPEN would run again.
+/// The maximum number of ended Hits whose keys a broker remembers, so that a late repeat of an OPEN does not run again.
 pub const ENDED_KEYS_MAX: usize = 65_536;
 
-/// Most bytes in a return path: two routing ids with their lengths, and some room.
+/// The maximum number of bytes in a return path: two routing ids with their lengths, and some room.
 pub const RETURN_PATH_BYTES_MAX: usize = 64;
 
-/// Most workers listed in one message of a broadcast. Each takes 81 bytes, so they fit into the header frame.
+/// The maximum number of workers listed in one message of a broadcast. Each takes 81 bytes, so they fit into the header frame.
 pub const MEMBERS_LISTED_MAX: usize = 8192;
 
-/// Most connections from other hosts that a broker remembers. A further one replaces the connection that has been
-/// silent longest.
+/// The maximum number of connections from other hosts that a broker remembers. Beyond that, it evicts the one that has been silent longest.
 pub const CALLERS_MAX: usize = 32_768;
 
-/// Most pools for which a broker counts clients. Clients can name any pool, and each needs 27 time series.
+/// The maximum number of pools for which a broker counts clients. Clients can name any pool, and each needs 27 time series.
 pub const POOLS_COUNTED_MAX: usize = 256;
 
-/// Most pools in one NEWS, and in a layout.
+/// The maximum number of pools in one NEWS, and in a layout.
 pub const POOLS_LISTED_MAX: usize = 1000;
 
-/// Most unfinished broadcasts of one worker. It refuses further ones.
+/// The maximum number of unfinished broadcasts per worker. Further ones are refused.
 pub const BROADCASTS_PENDING_MAX: usize = 256;
 
-/// Most unfinished broadcasts that a broker tracks for `zhit ping`, counted once per worker. They fit into the header frame.
+/// The maximum number of unfinished broadcasts that a broker tracks for `zhit ping`, counted once per worker. They fit into the header
+/// frame.
 pub const BROADCASTS_LISTED_MAX: usize = 16_384;
 
-/// Most broadcasts that a worker remembers, so that it runs none twice. A further one replaces the
-/// oldest one with an answer.
+/// The maximum number of broadcasts that a worker remembers, so that it runs none twice. Beyond that, it evicts the oldest answered one.
 pub const BROADCASTS_REMEMBERED_MAX: usize = 4096;
 
 /// How long a worker keeps an answer if the issuer does not confirm it: two ttls (rule B2).
@@ -248,20 +246,21 @@ pub const MESH_NEWS_PER_INTERVAL: u32 = 3;
 /// take turns.
 pub const DIALLED_HOSTS_MAX: usize = 64;
 
-/// Places for broadcasts in a worker's state file. One of them is always free.
+/// The number of broadcast entries in a worker's state file. One of them is always free.
 pub const BROADCASTS_IN_STATE_FILE: usize = 64;
 
-/// Places for servers of `--server` in a worker's state file. If there are more servers, the file omits some that serve
-/// a Hit, because the slot's own record names them, or some that are exiting.
+/// The number of entries for `--server` processes in a worker's state file. If there are more servers, the file omits some that are
+/// exiting, or that are serving a Hit and so already appear in the slot's own record.
 pub const SERVERS_IN_STATE_FILE: usize = 64;
 
-/// Most workers that have died or left whose end a broker remembers.
+/// The maximum number of dead or departed workers whose fate a broker remembers.
 pub const FATES_MAX: usize = 8192;
 
-/// Most bytes in the request of a broadcast, and in each reply: one frame. Larger ones need a Hit.
+/// The maximum number of bytes in the request of a broadcast, and in each reply: one frame. Larger ones need a Hit.
 pub const BROADCAST_BYTES_MAX: usize = FRAME_BYTES_MAX;
 
-/// Most unconfirmed bytes that a worker stores of each streamed channel (rule B9). Any output that fits into a reply never blocks.
+/// The maximum number of unconfirmed bytes that a worker buffers per streamed channel (rule B9). Output that would fit into a reply never
+/// blocks.
 pub const STREAM_UNREAD_BYTES_MAX: usize = BROADCAST_BYTES_MAX;
 
 /// The issuer splits longer streamed lines, because it holds each line until it is complete.
@@ -276,93 +275,96 @@ pub const ROUTING_ID_BYTES_MAX: usize = 15;
 /// Longest path of a Unix socket that Linux accepts, without the final zero.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// Most messages that a loop reads from a socket in one turn, so that other work does not wait long.
+/// The maximum number of messages that a loop reads from a socket in one turn, so that other work does not wait long.
 pub const MESSAGES_PER_TURN_MAX: usize = 1000;
 
-/// The same for each of the many connections to other hosts.
+/// The same limit per turn, for each of the many connections to other hosts.
 pub const HOST_MESSAGES_PER_TURN_MAX: usize = 64;
 
-/// Most workers about which an issuer asks at once, four times a second. If there are more, it asks about them in
-/// turns. Otherwise the brokers' answers would delay the workers' answers.
+/// The maximum number of workers that an issuer asks about at a time, four times a second. If there are more, they take turns. Otherwise
+/// the brokers' answers would delay those of the workers.
 pub const CHECKED_AT_ONCE_MAX: usize = 2048;
 
-/// Most unread messages that libzmq holds for one connection. Beyond this, TCP slows down that sender, and no other.
+/// The maximum number of unread messages that libzmq holds for one connection. Beyond this, TCP slows down that sender, and no other.
 pub const RECEIVE_MESSAGES_MAX: i32 = 1000;
 
 /// While a broker is starting, a worker checks for it after this pause. The pause doubles, up to a quarter of an
 /// interval.
 pub const BROKER_CHECK_PAUSE: Duration = Duration::from_millis(5);
 
-/// First pause before a worker starts another broker, if several in a row have ended soon. The pause doubles up to
-/// [`START_PAUSE_MAX`], so brokers that die each time cost one process per second.
+/// The initial pause before a worker starts another broker, after several in a row exited early. It doubles up to [`START_PAUSE_MAX`], so
+/// brokers that keep dying cost one process per second.
 pub const START_PAUSE: Duration = Duration::from_millis(15);
 
-/// Longest pause before a worker starts another broker. A broker that lived for so long is replaced at once.
+/// The longest pause before a worker starts another broker. A broker that lived this long is replaced immediately.
 pub const START_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The same if brokers do not even begin to serve, for example because the disk is full.
+/// The longest pause if brokers do not even begin to serve, for example because the disk is full.
 pub const START_FAILED_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// A worker kills a broker that it has started if the broker has not taken its role after this time.
+/// A worker kills a broker that it started if the broker has not assumed its role within this time.
 pub const START_WITHIN: Duration = Duration::from_secs(5);
 
-/// Most bytes in one `D` or `E` frame of a plain socket. So the length fits into a signed 32-bit number, as many
-/// languages have it.
+/// The maximum size of a `D` or `E` frame on a plain socket. The length fits into a signed 32-bit integer, which many languages use.
 pub const SOCKET_FRAME_BYTES_MAX: u32 = i32::MAX as u32;
 
-/// Most bytes in any other frame of a plain socket. Such a frame is read as a whole.
+/// The maximum number of bytes in any other frame of a plain socket. Such a frame is read as a whole.
 pub const SOCKET_TEXT_BYTES_MAX: u32 = 64 * 1024;
 
-/// Most bytes of a Hit's requests between the client's plain connection and the handler; the same for replies. Both
-/// sides can work at the same time, and hundreds of large bodies need little memory.
+/// The maximum number of request bytes buffered between a client's plain connection and the handler, and likewise for replies. This lets
+/// both sides work concurrently, while hundreds of large bodies still need little memory.
 pub const CALLER_BYTES_MAX: usize = 96 * 1024;
 
-/// The same for replies, if the slot's own thread has the connection. An image then passes in two turns instead of six. A slot has
-/// only one such page, whereas a listener has thousands.
+/// The limit for replies when the slot's own thread owns the connection. An image then takes two turns instead of six. A slot has only one
+/// such caller, whereas a listener has thousands.
 pub const SERVED_REPLY_BYTES_MAX: u64 = 256 * 1024;
 
 /// How long a TCP client may be silent until its first request is complete. Otherwise a single byte would hold a slot for ever.
 pub const FIRST_REQUEST_SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Most bytes of the text of a server's `F` frame that reach the page. `zhit.h` has the same limit. With its code, it fits into a note.
+/// The maximum size of the text in a server's `F` frame that reaches the caller. `zhit.h` has the same limit. The text and its code fit
+/// into a note.
 pub const FAILURE_TEXT_BYTES_MAX: usize = 4000;
 
 /// How long a slot waits for the next client of a listener. So an idle cluster stays quiet.
 pub const OFFER_MAX: Duration = Duration::from_secs(1);
 
-/// A listener may keep a backlog for so long after the broker has permitted it. No offer expires in this time, and the next answer of the
-/// broker repairs what a lost message has caused.
+/// How long a listener may keep a backlog after the broker permits it. No offer expires within this time, and the broker's next answer
+/// repairs the effects of a lost message.
 pub const PERMIT_LIFETIME: Duration = OFFER_MAX;
 
-/// A leased slot waits so long for the connection of a page. Then it serves others, and the page asks again when its listener goes on.
+/// How long a leased slot waits for a caller's connection. After that it serves others, and the caller asks again when its listener
+/// resumes.
 pub const PASSED_WITHIN: Duration = Duration::from_millis(500);
 
-/// A client goes to the queue of another host if it has waited longer than the next client there, by this part of an interval. Smaller
-/// differences are not worth a page that runs on another host.
+/// A client moves to another host's queue if it has waited longer than the next client there, by an interval divided by this number.
+/// Smaller differences are not worth running a Hit on another host.
 pub const LEADS_PER_INTERVAL: u32 = 4;
 
-/// A broker waits this part of an interval for the answer to RECALL. The listener may be stopped or dead.
+/// A broker waits for an interval divided by this number for the answer to RECALL. The listener may be stopped or dead.
 pub const RECALLS_PER_INTERVAL: u32 = 20;
 
-/// A broker sends WANT to so many hosts at a time, for each pool. So large clusters need no more messages for a host than small ones.
+/// The maximum number of hosts that a broker sends WANT to at a time, per pool. This keeps the messages per host from growing with the
+/// cluster.
 pub const WANTED_HOSTS_MAX: usize = 16;
 
-/// A broker remembers the WANT of so many hosts for each pool. The others learn of idle slots from NEWS.
+/// The maximum number of hosts whose WANT a broker remembers, per pool. The others learn of idle slots from NEWS.
 pub const WANTING_HOSTS_MAX: usize = 256;
 
-/// After ROOM, a broker expects a client for this part of an interval. Then it names the slot again.
+/// After ROOM, a broker expects a client for an interval divided by this number. Then it advertises the slot again.
 pub const PROMISES_PER_INTERVAL: u32 = 4;
 
-/// A broker counts the waiting pages of so many listeners.
+/// The maximum number of listeners whose waiting callers a broker counts.
 pub const BACKLOGS_MAX: usize = 256;
 
-/// Most bytes in the label that a client gives its Hit.
+/// The maximum number of bytes in the label that a client gives its Hit.
 pub const LABEL_BYTES_MAX: usize = 256;
 
-/// Most bytes in the origin of a TCP client: its name and address. The origin is also the label of a client that chooses none.
+/// The maximum number of bytes in the origin of a TCP client: its name and address. The origin is also the label of a client that chooses
+/// none.
 pub const ORIGIN_BYTES_MAX: usize = LABEL_BYTES_MAX;
 
-/// Requests are counted by their time: in 1, 2 and 5 steps from 100 µs to 1,000 s.
+/// The histogram buckets for request durations, in a 1-2-5 series from 100 µs to 1,000 s.
 #[rustfmt::skip]
 pub const REQUEST_MICROS: [u64; 22] = [
     100, 200, 500,
@@ -375,5 +377,5 @@ pub const REQUEST_MICROS: [u64; 22] = [
     1_000_000_000,
 ];
 
-/// Number of these steps, and one for longer requests.
+/// The number of histogram buckets, including one for longer requests.
 pub const REQUEST_TIMES: usize = REQUEST_MICROS.len() + 1;

@@ -23,7 +23,7 @@ pub struct Greeting {
     /// The broker's term.
     #[n(1)]
     pub term: Term,
-    /// Random number that the broker has chosen at its start.
+    /// A random number that the broker chose at startup.
     #[n(2)]
     pub incarnation: Incarnation,
     /// Hash of the broker's layout.
@@ -32,10 +32,10 @@ pub struct Greeting {
     /// Period of heartbeats in milliseconds.
     #[n(4)]
     pub interval_ms: u32,
-    /// How many heartbeats may be missing.
+    /// How many heartbeats may be missed.
     #[n(5)]
     pub liveness: u32,
-    /// Whether the sender cannot connect to the receiver, which has made this connection.
+    /// Whether the sender is unable to connect to the receiver, which opened this connection.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub cannot_connect: bool,
     /// Name of the broker's cluster; empty up to release 0.9.0.
@@ -74,7 +74,7 @@ pub struct Want {
     /// The pool.
     #[cbor(n(0), decode_with = "fields::name")]
     pub pool: String,
-    /// Whether clients wait. False answers a ROOM that has found too few of them.
+    /// Whether clients are waiting. False is the response to a ROOM for which there were too few of them.
     #[n(1)]
     pub waits: bool,
     /// How long the first of these clients has waited, in milliseconds.

@@ -1,9 +1,8 @@
 //! All messages in one table: who sends them to whom, and what they mean. The structs with their fields are in the
 //! files of their groups, such as `hit.rs`.
 //!
-//! src/README.md lists the steps to add a message. Numbers from 0x10 to 0x3f belong to Hits, so the head has a
-//! key. From 0x30 on, the Hit is open: a broker forwards such a message by its head alone, even if it does not know the
-//! command.
+//! src/README.md lists the steps for adding a message. Numbers from 0x10 to 0x3f belong to Hits, so their head contains a key. From 0x30
+//! up, the Hit is open, and a broker forwards the message by its head alone, even if it does not know the command.
 
 use bytes::Bytes;
 
@@ -32,7 +31,7 @@ messages! {
     Open(Open) = 0x10 { hit, attach, attempt } + packet;
     /// Broker to client: the OPEN has a slot, waits in the queue, or is refused.
     Placement(Placement) = 0x11 { hit, attempt };
-    /// Client to broker: cancels the OPEN, or reports that the client has got no slot.
+    /// Client to broker: cancels the OPEN, or reports that the client did not get a slot.
     Withdraw(Withdraw) = 0x13 { hit, attempt };
     /// Slot to broker: refuses a lease.
     Declined(Declined) = 0x21 { hit, attempt };
@@ -69,9 +68,9 @@ messages! {
     EndHit(EndHit) = 0x55;
     /// Broker to that process: whether the Hit ends.
     Ending(Ending) = 0x56;
-    /// Listener to broker: the pages that wait in the listener, and the slots that serve it.
+    /// Listener to broker: the callers that are waiting in the listener, and the slots that serve it.
     Backlog(BacklogReport) = 0x57;
-    /// Broker to listener: all pages of a pool must ask the broker. Listener to broker: they have asked.
+    /// Broker to listener: all callers for a pool must ask the broker. Listener to broker: they have done so.
     Recall(Recall) = 0x58;
     /// Operator to broker: reloads, drains or resumes its host. The broker forwards it to workers and listeners.
     Manage(Manage) = 0x59;
@@ -83,10 +82,10 @@ messages! {
     Roll(Roll) = 0x60;
     /// Broker to issuer: lists these workers.
     Roster(Roster) = 0x61;
-    /// Issuer to broker, and from there to workers: has them run a request once, or confirms their answers.
+    /// Issuer to broker, and from there to workers: tells them to run a request once, or confirms their answers.
     Ask(Ask) = 0x62 + body;
-    /// Worker to issuer: the result of the request. Until then, each interval: the request has arrived and is not
-    /// finished.
+    /// Worker to issuer: the result of the request. Until there is one, it is sent every interval to report that the request arrived and is
+    /// unfinished.
     Answer(Answer) = 0x65 + body;
     /// Issuer to broker: asks about workers that have not answered.
     Check(Check) = 0x67;

@@ -1,38 +1,38 @@
-//! The totals of a worker by the methods of its server.
+//! A worker's totals for each of its server's methods.
 
 use minicbor::{Decode, Encode};
 
 use super::fields;
 use super::limits::{METHOD_BYTES_MAX, METHODS_COUNTED_MAX};
 
-/// The name under which all further methods count. No method can have it.
+/// The name under which methods beyond the limit are counted. No real method can have it.
 const OTHER_METHODS: &str = "(other)";
 
-/// The calls of one method that have ended.
+/// Totals for the finished calls to one method.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct MethodWork {
-    /// The name that the server has given to it.
+    /// The method's name, as given by the server.
     #[cbor(n(0), decode_with = "fields::text::<METHOD_BYTES_MAX, _>")]
     pub name: String,
     /// Number of calls.
     #[n(1)]
     pub calls: u64,
-    /// The time that they took together, in microseconds.
+    /// The total duration of the calls, in microseconds.
     #[n(2)]
     pub micros: u64,
-    /// Number of calls that have raised an error.
+    /// The number of calls that raised an error.
     #[n(3)]
     pub raised: u64,
-    /// Number of calls that have passed their deadline.
+    /// The number of calls that missed their deadline.
     #[n(4)]
     pub deadlines: u64,
-    /// Number of calls during which the server has ended, or has closed the connection.
+    /// The number of calls during which the server exited or closed the connection.
     #[n(5)]
     pub crashes: u64,
 }
 
 impl MethodWork {
-    /// Adds these calls to totals that are sorted by their names.
+    /// Adds these calls to `all`, which is sorted by name.
     pub fn add_to(mut self, all: &mut Vec<Self>) {
         let find = |name: &str| all.binary_search_by(|known| known.name.as_str().cmp(name));
         if all.len() + 1 >= METHODS_COUNTED_MAX && find(&self.name).is_err() {

@@ -14,7 +14,7 @@ pub enum Rule {
     S1,
     /// Empty requests cost no credit.
     S2,
-    /// A sender has all of its credit under way at once, and sends these bytes again after a pause.
+    /// A sender puts its whole credit in flight at once, and resends those bytes after a pause.
     S5,
     /// The broker leases a slot without looking up the key.
     O1,
@@ -32,17 +32,17 @@ pub enum Rule {
     O7,
     /// O7: a slot offers itself before the broker has chosen its next client.
     Starving,
-    /// Q1: a listener goes on holding pages although a slot is idle that makes no offer.
+    /// Q1: a listener keeps holding callers although there is an idle slot that makes no offer.
     HoldsBesideRoom,
     /// Q1: a broker sends no ROOM.
     UntoldRoom,
-    /// Q2: a listener goes on holding pages although another client waits.
+    /// Q2: a listener keeps holding callers although another client is waiting.
     HoldsBesideOthers,
     /// Q2: the client that has waited longest is next, even if its host has had the last turn.
     NoTurns,
-    /// Q3: a broker does not report at once that a pool begins or ends.
+    /// Q3: a broker does not immediately report that a pool appeared or disappeared.
     UntoldEnd,
-    /// Q3: a page ignores what its listener knows about the hosts.
+    /// Q3: a caller ignores what its listener knows about the hosts.
     UnwatchedHosts,
     /// A worker that cannot start its program gets Hits like any other.
     Q4,
@@ -52,7 +52,7 @@ pub enum Rule {
     Q6,
     /// Q6: a client never takes the slot of such a worker while another host is healthy, even if that host is full.
     EndlessHold,
-    /// Messages with an old attach number count.
+    /// Messages with an old attach number are accepted.
     O8,
     /// A client that leaves a host keeps its attach number.
     N1,
@@ -62,7 +62,7 @@ pub enum Rule {
     N3,
     /// A client moves on after a refusal, although an earlier OPEN with its request can still get a slot.
     N4,
-    /// A broker follows a repeated ENDHIT like a new one.
+    /// A broker treats a repeated ENDHIT as a new one.
     N5,
     /// A broker does not tell a client that the worker of its slot is silent.
     N6,
@@ -78,11 +78,11 @@ pub enum Rule {
     IdleHold,
     /// A client takes over a Hit that another one is still using.
     H4,
-    /// A client of a shared Hit speaks as if there had been no earlier requests.
+    /// A client of a shared Hit acts as if there had been no earlier requests.
     H5,
     /// A long computation counts as hung.
     A2,
-    /// A process that was stopped itself judges others at once.
+    /// A process that was stopped itself immediately blames others for the silence.
     A3,
     /// A client stays on a dead direct route.
     R1,
@@ -108,11 +108,11 @@ pub enum Rule {
     EndlessBlock,
     /// B9: the answer does not mention dropped output.
     SilentGap,
-    /// A vote stays after a sign of life.
+    /// A vote remains valid after a sign of life.
     L12,
-    /// Workers that have not voted do not count, even if their loops turn.
+    /// Workers that have not voted are not counted, even if their loops are running.
     L13,
-    /// A worker kills the process that it has suspected, without checking it again.
+    /// A worker kills the process that it suspected, without checking it again.
     L14,
     /// A broker records a lease after sending it.
     L16,

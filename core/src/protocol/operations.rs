@@ -6,7 +6,7 @@ use super::fields::{self, wire_enum};
 use super::limits::{NAME_BYTES_MAX, PONG_HOSTS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, REMARKS_MAX};
 use super::mesh::LayoutDigest;
 
-/// MANAGE: an order of an operator. The sender repeats it until it has its answer, and a repetition changes nothing.
+/// MANAGE: an operator's command. The sender repeats it until it is answered, and repeats have no further effect.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Manage {
     /// Any number; the answer repeats it.
@@ -18,7 +18,7 @@ pub struct Manage {
     /// Random number of the command. A process reloads once for each number.
     #[n(2)]
     pub id: u64,
-    /// The host that the command wants to reach. Another host can have got its address.
+    /// The host that the command wants to reach. Another host may have taken over its address.
     #[cbor(n(3), decode_with = "fields::name")]
     pub host: String,
     /// The name of the operator, for the log. The broker adds the owner of the sender's key.
@@ -40,7 +40,7 @@ pub struct Manage {
 }
 
 wire_enum! {
-    /// The order of an operator.
+    /// What an operator asks a host to do.
     pub enum OperatorOrder {
         /// Broker, workers and listeners read the layout again.
         Reload = 1,
@@ -57,10 +57,10 @@ pub struct Managed {
     /// The number from MANAGE.
     #[n(0)]
     pub nonce: u64,
-    /// Why the broker has not followed the order, for people; empty: it has.
+    /// A human-readable reason why the broker refused the command, or empty if it complied.
     #[cbor(n(1), with = "fields::note")]
     pub refusal: String,
-    /// After a reload: how far each process has come. If there are too many, processes with [`Outcome::Done`] are missing.
+    /// After a reload, the progress of each process. If there are too many, those with [`Outcome::Done`] are omitted.
     #[cbor(n(2), decode_with = "fields::list::<RELOADED_LISTED_MAX, _, _>")]
     pub processes: Vec<Reloaded>,
 }
@@ -74,7 +74,7 @@ pub struct Reloaded {
     /// Its pool; empty for the broker.
     #[cbor(n(1), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub pool: String,
-    /// How far it has come.
+    /// The progress of its reload.
     #[n(2)]
     pub outcome: Outcome,
     /// The cause of a refusal, or the changes that need a restart; empty: none.
@@ -83,7 +83,7 @@ pub struct Reloaded {
 }
 
 wire_enum! {
-    /// How far a reload has come in a process.
+    /// The progress of a reload in one process.
     #[derive(Default, PartialOrd, Ord)]
     pub enum Outcome {
         /// The process keeps its old layout, program or server.
@@ -92,7 +92,7 @@ wire_enum! {
         Pending = 1,
         /// Its new servers run beside the old ones, until a request has succeeded there.
         OnTrial = 2,
-        /// It has an older release, which does not know this order.
+        /// It runs an older release that does not know this command.
         TooOld = 3,
         /// It has applied the changes that it can, and others need a restart.
         NeedsRestart = 4,
@@ -105,19 +105,19 @@ wire_enum! {
 /// The state of the layout in a broker, worker or listener.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct LayoutState {
-    /// Whether its file has changed since the process has read it.
+    /// Whether the file has changed since the process read it.
     #[n(0)]
     pub is_outdated: bool,
-    /// The changes that it has read, and applies only after a restart; empty: none.
+    /// The changes that the process has read but can only apply after a restart, or empty if there are none.
     #[cbor(n(1), with = "fields::note")]
     pub restart: String,
-    /// The ids of the last orders to reload.
+    /// The ids of the most recent reload orders.
     #[cbor(n(2), decode_with = "fields::list::<RELOADS_KEPT, _, _>")]
     pub reloads: Vec<u64>,
     /// The outcome of the last reload.
     #[n(3)]
     pub outcome: Outcome,
-    /// Why the reload was refused, or what has gone wrong in its trial; empty: nothing.
+    /// Why the reload was refused or what went wrong in its trial, or empty if all is well.
     #[cbor(n(4), with = "fields::note")]
     pub cause: String,
     /// Whether the process knows [`Manage::is_layout_only`].
@@ -129,7 +129,7 @@ pub struct LayoutState {
 }
 
 impl LayoutState {
-    /// Remembers an order to reload. Returns whether it is new.
+    /// Remembers a reload order. Returns whether it is new.
     pub fn accept(&mut self, id: u64) -> bool {
         if self.reloads.contains(&id) {
             return false;
@@ -148,7 +148,7 @@ pub struct Listens {
     /// The listener's process id.
     #[n(0)]
     pub pid: u32,
-    /// The pool of its pages, unless they choose another one.
+    /// The default pool for its callers.
     #[cbor(n(1), decode_with = "fields::name")]
     pub pool: String,
     /// Its layout.
@@ -159,7 +159,7 @@ pub struct Listens {
 /// The part of PONG about drains and layouts.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct HostState {
-    /// The operator who has drained this host; `None`: it is not drained.
+    /// The operator who drained this host, or `None` if it is not drained.
     #[cbor(n(0), decode_with = "fields::optional")]
     pub drain: Option<Drain>,
     /// Whether the host is drained, and its last Hit has ended. Private pools do not count.
@@ -185,10 +185,10 @@ pub struct HostState {
 /// The drain of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Drain {
-    /// The operator who has ordered it.
+    /// The operator who ordered the drain.
     #[cbor(n(0), with = "fields::note")]
     pub by: String,
-    /// Why the broker could not store it, so that the next broker will not know of it; empty: it is stored.
+    /// Why the broker could not store the drain, in which case the next broker will not know about it. Empty if it was stored.
     #[cbor(n(1), with = "fields::note", skip_if = "fields::is_default")]
     pub unstored: String,
 }
@@ -199,7 +199,7 @@ pub struct Remark {
     /// Such as `broker`, `w3` or `listener 4711`.
     #[cbor(n(0), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub process: String,
-    /// Whether its file has changed since the process has read it.
+    /// Whether the file has changed since the process read it.
     #[n(1)]
     pub is_outdated: bool,
     /// The changes that need a restart; empty: none.

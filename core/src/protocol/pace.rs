@@ -1,5 +1,4 @@
-//! Limits the data under way to what the route carries in half a second (rule S5). Acknowledgements show the speed of
-//! the route.
+//! Limits the data in flight to what the route carries in half a second (rule S5), using acknowledgements to measure the route's speed.
 //!
 //! Sockets accept more than a slow route can carry. Without this limit, a CLOSE or KEEPALIVE would wait behind up to 4
 //! MiB of data. This does not replace the congestion control of TCP.
@@ -14,7 +13,7 @@ use super::time::Moment;
 /// After one measurement, the limit grows at most by this factor.
 const GROWTH_MAX: u64 = 2;
 
-/// Bytes that were under way at the same time. Their acknowledgement shows the speed of the route.
+/// Bytes that were in flight at the same time. Their acknowledgement reveals the speed of the route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Flight {
     began_at: Moment,
@@ -63,18 +62,17 @@ impl Pace {
         self.flight = None;
     }
 
-    /// Most bytes under way.
+    /// The maximum number of bytes in flight.
     pub(super) const fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// Most bytes in a packet: half of the limit. So the next packet is on its way while the receiver acknowledges this
-    /// one.
+    /// The maximum packet size. It is half of the limit, so that the next packet is in flight while the receiver acknowledges this one.
     pub(super) fn packet_bytes_max(&self) -> usize {
         (self.bytes_max / 2).min(CHUNK_BYTES_MAX as u64) as usize
     }
 
-    /// A packet was sent. The bytes from position `acked` up to `sent` are under way.
+    /// Records that a packet was sent. The bytes from position `acked` up to `sent` are in flight.
     pub(super) fn on_sent(&mut self, now: Moment, acked: u64, sent: u64) {
         self.flight.get_or_insert(Flight {
             began_at: now,
@@ -83,19 +81,19 @@ impl Pace {
         });
     }
 
-    /// The bytes before position `acked` have arrived. Those up to `sent` are still under way.
+    /// Records that the bytes before position `acked` arrived. Those up to `sent` are still in flight.
     pub(super) fn on_acked(&mut self, now: Moment, acked: u64, sent: u64) {
         let Some(flight) = self.flight.filter(|flight| flight.until <= acked) else {
             return;
         };
         let took_micros = now.as_micros().saturating_sub(flight.began_at.as_micros()).max(1);
         self.round_trip_micros = took_micros.max(self.round_trip_micros * 7 / 8);
-        // If few bytes were under way, the result shows how often the program writes, and not the speed of the route. Then
-        // the limit can only grow.
+        // With few bytes in flight, the result reflects how often the program writes rather than the speed of the route. In that case the
+        // limit can only grow.
         let is_filled = (flight.until - flight.from) * 2 >= self.bytes_max;
         if is_filled || self.bytes_max < WINDOW_BYTES {
             let carried = (acked - flight.from) * UNDER_WAY.as_micros() as u64 / took_micros;
-            // A buffer on the way may have accepted these bytes at once, so the limit grows in steps.
+            // A buffer along the route may have absorbed these bytes instantly, so the limit grows gradually.
             let most = (self.bytes_max * GROWTH_MAX).min(WINDOW_BYTES);
             let least = if is_filled { UNDER_WAY_BYTES_MIN } else { self.bytes_max };
             self.bytes_max = carried.clamp(least, most);
@@ -112,12 +110,12 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Simulates a new stream on a route of this speed. Returns the data under way after `seconds`.
+    /// Simulates a new stream on a route of this speed. Returns the data in flight after `seconds`.
     fn under_way_after(seconds: u64, bytes_per_second: u64, delay: Duration, pace: &mut Pace) -> u64 {
         let (mut now, mut acked, mut sent) = (Moment::from_micros(1), 0, 0);
         pace.flight = None;
         let until = now + Duration::from_secs(seconds);
-        // The packets under way: when each is acknowledged, and its last position.
+        // The packets in flight: when each is acknowledged, and its last position.
         let mut packets = std::collections::VecDeque::new();
         let mut free_at = now;
         let mut most = 0;

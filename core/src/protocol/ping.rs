@@ -59,7 +59,7 @@ pub struct Pong {
     /// The broker's release of zhit.
     #[cbor(n(5), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub version: String,
-    /// A problem that limits the broker, for people; empty: none.
+    /// A human-readable description of a problem that limits the broker, or empty if there is none.
     #[cbor(n(6), with = "fields::note")]
     pub trouble: String,
     /// Number of clients in the queue.
@@ -71,7 +71,7 @@ pub struct Pong {
     /// The workers, sorted by id.
     #[cbor(n(9), decode_with = "fields::list::<PONG_WORKERS_MAX, _, _>")]
     pub workers: Vec<PongWorker>,
-    /// How clients have fared that asked this broker for a slot, sorted by pool; none if it has an older release.
+    /// Totals for the clients that asked this broker for a slot, sorted by pool. Older releases send none.
     #[cbor(
         n(10),
         skip_if = "fields::is_default",
@@ -106,25 +106,25 @@ pub struct PoolTotals {
     /// The pool; empty: all pools beyond [`POOLS_COUNTED_MAX`].
     #[cbor(n(0), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub pool: String,
-    /// Number of clients that have got no slot.
+    /// The number of clients that did not get a slot.
     #[n(1)]
     pub turned_away: u64,
-    /// The time that the clients in `waits` have waited together, in microseconds.
+    /// The total waiting time of the clients in `waits`, in microseconds.
     #[n(2)]
     pub micros: u64,
-    /// Number of clients that have got a slot after waiting for it, in the steps of [`Work::times`].
+    /// The number of clients that got a slot after waiting, in the same buckets as [`Work::times`].
     #[cbor(n(3), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub waits: Vec<u64>,
-    /// Number of Hits that have ended with their worker.
+    /// The number of Hits that ended because their worker did.
     #[n(4)]
     pub lost: u64,
-    /// Whether its last worker on this host has died, and no other one has come.
+    /// Whether the pool's last worker on this host died and has not been replaced.
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub is_dead: bool,
 }
 
 impl PoolTotals {
-    /// Counts the time of a client in the queue.
+    /// Records how long a client waited in the queue.
     pub fn add_wait(&mut self, waited: Duration) {
         let micros = waited.as_micros() as u64;
         self.micros = self.micros.saturating_add(micros);
@@ -135,7 +135,7 @@ impl PoolTotals {
     }
 }
 
-/// The step of a histogram that counts this time.
+/// The histogram bucket for this duration.
 fn step_of(micros: u64) -> usize {
     REQUEST_MICROS.partition_point(|most| *most < micros)
 }
@@ -165,7 +165,7 @@ pub struct PongWorker {
     /// Milliseconds since the last heartbeat.
     #[n(6)]
     pub silent_ms: u32,
-    /// Milliseconds since the worker's control loop last turned; 0: unknown.
+    /// Milliseconds since the worker's control loop last ran, or 0 if unknown.
     #[n(7)]
     pub loop_stopped_ms: u32,
     /// Whether the worker is about to leave. It then gets no new Hits.
@@ -180,10 +180,10 @@ pub struct PongWorker {
     /// Whether the worker's server works. Otherwise, the slots get no new Hits.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server: ServerState,
-    /// A problem with the worker's server, for people; empty: none.
+    /// A human-readable description of a problem with the worker's server, or empty if there is none.
     #[cbor(n(12), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
-    /// What the worker's slots have done since it started; `None`: an older release does not count.
+    /// What the worker's slots have done since it started, or `None` from older releases, which keep no totals.
     #[n(13)]
     pub work: Option<Work>,
     /// The processes of its server; none if the worker has an older release.
@@ -215,11 +215,11 @@ pub struct Work {
     /// Bytes of the replies.
     #[n(4)]
     pub bytes_out: u64,
-    /// The time that the requests in `times` took together, in microseconds.
+    /// The total duration of the requests in `times`, in microseconds.
     #[n(5)]
     pub micros: u64,
-    /// Number of requests that took at most each time of [`REQUEST_MICROS`], and more than the one before. The last number is for
-    /// longer requests. Workers of release 0.2.0 miss the times of many requests over lent connections.
+    /// A histogram of request durations. Each bucket counts those above the previous bound in [`REQUEST_MICROS`] and up to its own; the
+    /// last is for longer requests. Workers of release 0.2.0 miss the times of many requests over lent connections.
     #[cbor(n(6), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub times: Vec<u64>,
     /// Number of Hits that were lost, because their server or handler ended or hung.
@@ -228,7 +228,7 @@ pub struct Work {
     /// Number of requests that have passed their deadline.
     #[cbor(n(8), skip_if = "fields::is_default")]
     pub deadlines: u64,
-    /// The requests whose server has named their method.
+    /// Per-method totals for the requests whose method the server named.
     #[cbor(
         n(9),
         skip_if = "fields::is_default",
@@ -238,13 +238,13 @@ pub struct Work {
     /// Number of servers and handlers that were killed, because they exceeded `--kill-memory`.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub memory_kills: u64,
-    /// The largest peak of memory of its servers and handlers, in bytes; 0: unknown, or it has no `--kill-memory`.
+    /// The highest peak memory of its servers and handlers, in bytes. 0 if unknown, or without `--kill-memory`.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub peak_memory: u64,
 }
 
 impl Work {
-    /// Counts requests that have ended, without their times. `bytes`: of the requests, and of their replies.
+    /// Counts finished requests, but not their durations. `bytes` holds the size of the requests and the size of their replies.
     pub const fn add(&mut self, requests: u64, failed: u64, bytes: [u64; 2]) {
         self.requests += requests;
         self.failed += failed;
@@ -259,7 +259,7 @@ impl Work {
         self.add_times(&std::array::from_fn(|index| u64::from(index == step)), micros);
     }
 
-    /// Counts the times of several requests: their number in each step, and their sum in microseconds.
+    /// Adds the durations of several requests, given as a count per bucket and a total in microseconds.
     pub fn add_times(&mut self, counts: &[u64; REQUEST_TIMES], micros: u64) {
         self.micros = self.micros.saturating_add(micros);
         self.times.resize(REQUEST_TIMES, 0);
@@ -370,7 +370,7 @@ pub struct Usage {
     /// The slots that serve a Hit.
     #[cbor(n(1), decode_with = "fields::list::<BUSY_LISTED_MAX, _, _>")]
     pub busy: Vec<SlotId>,
-    /// The clients that have waited longest for a slot, the first one longest.
+    /// The clients that have waited longest for a slot, longest first.
     #[cbor(n(2), decode_with = "fields::list::<WAITING_LISTED_MAX, _, _>")]
     pub waiting: Vec<Waiting>,
     /// The pools that clients wait for.
@@ -410,7 +410,7 @@ pub struct Waiting {
     /// In REGISTERED: how long ago it stopped waiting, in milliseconds.
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub ago_ms: u32,
-    /// The trace of its page.
+    /// The client's trace.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub trace: TraceId,
 }
@@ -424,7 +424,7 @@ pub struct EndHit {
     /// Id of the Hit.
     #[n(1)]
     pub hit: HitId,
-    /// Who ends it, for its client.
+    /// Who is ending the Hit, for the message to its client.
     #[cbor(n(2), with = "fields::note")]
     pub by: String,
     /// From the broker: end it only if this guest has opened it; empty: the sender may end all Hits.
@@ -450,7 +450,7 @@ pub struct Ending {
 }
 
 wire_enum! {
-    /// What the broker does about a Hit that it must end.
+    /// How the broker responds when asked to end a Hit.
     pub enum EndResult {
         /// It has told the slot to end it.
         Ending = 1,

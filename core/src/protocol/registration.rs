@@ -9,8 +9,8 @@ use super::limits::{LISTED_PROCESSES_MAX, NAME_BYTES_MAX, WAITING_LISTED_MAX};
 use super::operations::LayoutState;
 use super::ping::{Waiting, Work};
 
-/// REGISTER: registers a slot, or the control thread of a worker. Each repeats it after a change of the broker. The
-/// control thread also sends it each interval.
+/// REGISTER: registers a slot or a worker's control thread. Both repeat it when the broker changes, and the control thread also sends it
+/// every interval.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct Register {
@@ -23,7 +23,7 @@ pub struct Register {
     /// The worker's process id, as the broker sees it; 0: unknown.
     #[n(2)]
     pub pid: u32,
-    /// Start of that process, in clock ticks since the machine started.
+    /// That process's start time, in clock ticks since boot.
     #[n(3)]
     pub start_ticks: u64,
     /// The pool that the worker serves.
@@ -51,13 +51,13 @@ pub struct Register {
     /// Whether the worker's server works. A slot's value holds only until the control thread registers.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server: ServerState,
-    /// From a control thread: a problem with the server, for people; empty: none.
+    /// From a control thread: a human-readable description of a problem with the server, or empty if there is none.
     #[cbor(n(12), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
     /// From a control thread: what the slots have done since the worker started.
     #[n(13)]
     pub work: Option<Box<Work>>,
-    /// From a control thread: whether the worker logs clients that have got no slot.
+    /// From a control thread: whether the worker logs clients that did not get a slot.
     #[cbor(n(14), skip_if = "fields::is_default")]
     pub logs: bool,
     /// From a control thread: the processes of its server.
@@ -86,19 +86,19 @@ pub struct Processes {
     /// How many of `--processes` have not worked since the worker started.
     #[n(1)]
     pub unstarted: u32,
-    /// What has happened to the processes since the worker started; `None`: an older release does not count.
+    /// What has happened to the processes since the worker started, or `None` from older releases, which keep no totals.
     #[n(2)]
     pub history: Option<Box<ServerHistory>>,
-    /// How many slots get no Hit, because the server at an address still runs one that was given up. They count as hung.
+    /// How many slots receive no Hits because the server at an address is still running an abandoned one. They count as hung.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub stuck: u32,
-    /// Whether `zhit serve` exits. Its worker still serves the pages that wait, but is not ready for new ones.
+    /// Whether `zhit serve` is exiting. Its worker still serves waiting callers, but is not ready for new ones.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub is_exiting: bool,
     /// Whether these processes, or the worker's handlers, run in a sandbox.
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub is_sandboxed: bool,
-    /// `None`: no server ever sleeps.
+    /// `None` if the servers never sleep.
     #[n(6)]
     pub demand: Option<Box<Demand>>,
     /// Set while the worker has only a failing version left: its grace period, in milliseconds. The worker then gets one Hit per grace
@@ -130,7 +130,7 @@ pub struct Demand {
     /// How many of them take Hits, or are being replaced.
     #[n(1)]
     pub running: u32,
-    /// How many start after their sleep, and have not failed.
+    /// How many are starting after a sleep and have not failed.
     #[n(2)]
     pub waking: u32,
     /// How many sleep.
@@ -145,10 +145,10 @@ pub struct Demand {
     /// The slots of each server.
     #[n(6)]
     pub share: u32,
-    /// How many Hits the worker can have at a time without a wake.
+    /// How many concurrent Hits the worker can handle without a wake.
     #[n(7)]
     pub places: u32,
-    /// The highest [`Registered::wakes`] that it has got.
+    /// The highest [`Registered::wakes`] that the worker has received.
     #[n(8)]
     pub wakes: u32,
 }
@@ -159,7 +159,7 @@ pub struct ServerHistory {
     /// Number of processes that have started.
     #[n(0)]
     pub starts: u64,
-    /// Number of processes that have crashed, or have ended although zhit did not ask for it.
+    /// The number of processes that crashed or exited without zhit asking them to.
     #[n(1)]
     pub crashes: u64,
     /// Number of servers that have hung.
@@ -176,7 +176,7 @@ pub struct Crash {
     /// Milliseconds between it and the worker's last heartbeat.
     #[n(0)]
     pub ago_ms: u64,
-    /// How the server has ended, such as `SIGSEGV` or `exit 1`; or `hang` or `memory`.
+    /// How the server ended, such as `SIGSEGV`, `exit 1`, `hang` or `memory`.
     #[cbor(n(1), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub how: String,
     /// Path of the report on the worker's host; empty: none.
@@ -184,19 +184,19 @@ pub struct Crash {
     pub report: String,
 }
 
-/// One of them.
+/// One of a worker's server processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct ServerProcess {
     /// Its `$ZHIT_PROCESS`. While a process is replaced, two have the same number.
     #[n(0)]
     pub number: u32,
-    /// Process id; 0: it does not run.
+    /// The process id, or 0 if it is not running.
     #[n(1)]
     pub pid: u32,
     /// Whether it gets Hits.
     #[n(2)]
     pub state: ProcessState,
-    /// Number of Hits that it has now.
+    /// The number of Hits in progress.
     #[n(3)]
     pub busy: u32,
     /// Number of Hits since its start.
@@ -214,12 +214,12 @@ wire_enum! {
     /// Whether a server process gets Hits.
     #[derive(Default)]
     pub enum ProcessState {
-        /// It does.
+        /// It receives Hits.
         #[default]
         Serving = 0,
-        /// It waits for its start, after a failure or for the end of the old process.
+        /// It is waiting to start, either after a failure or until the old process exits.
         Waiting = 1,
-        /// It has started, and takes no connections yet.
+        /// It has started but does not accept connections yet.
         Starting = 2,
         /// It gets single Hits, until a reply proves that it works.
         OnTrial = 3,
@@ -231,7 +231,7 @@ wire_enum! {
 }
 
 impl ProcessState {
-    /// Its name for people, and in JSON.
+    /// The name used in messages and in JSON.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Serving => "serving",
@@ -248,7 +248,7 @@ wire_enum! {
     /// Whether the server of a worker (`--server`, `--connect`) works, or whether its program can start.
     #[derive(Default)]
     pub enum ServerState {
-        /// It does, or the worker needs no server.
+        /// The server works, or the worker needs none.
         #[default]
         Working = 0,
         /// It is starting. The slots get no Hits yet.
@@ -294,7 +294,7 @@ pub struct LastHit {
     /// The listener to which the slot offers itself after this Hit, as in OPEN.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub listener: u64,
-    /// If its handler has ended it: the note of CLOSED.
+    /// The note for CLOSED, if the handler ended the Hit.
     #[cbor(n(8), skip_if = "fields::is_default", decode_with = "fields::note::decode")]
     pub cause: String,
 }
@@ -318,7 +318,7 @@ pub struct Registered {
     /// Period of heartbeats in milliseconds.
     #[n(4)]
     pub interval_ms: u32,
-    /// How many heartbeats may be missing.
+    /// How many heartbeats may be missed.
     #[n(5)]
     pub liveness: u32,
     /// To a control thread that logs them: clients that have stopped waiting for a slot of the worker's pool.

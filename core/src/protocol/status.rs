@@ -66,7 +66,7 @@ impl Status {
         }
     }
 
-    /// The result of a request that a server has failed with this code. Codes above 2^31 - 1 become 2^31 - 1.
+    /// The status of a request that a server failed with this code. Codes are clamped to 2^31 - 1.
     pub const fn of_code(code: u32) -> Self {
         match code {
             0 => Self::Exit(1),
@@ -76,7 +76,7 @@ impl Status {
         }
     }
 
-    /// The status and the note for the `F` frame of a server. A status has 31 bits for a code, so the note begins with a higher one.
+    /// The status and note for a server's `F` frame. A status has only 31 bits for the code, so a larger code is prefixed to the note.
     pub fn of_failure(code: u32, text: &str) -> (Self, String) {
         let text = &text[..text.floor_char_boundary(FAILURE_TEXT_BYTES_MAX)];
         let text = if text.is_empty() {
@@ -135,7 +135,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// An explanation for people, as messages carry it: without secret keys, and not too long.
+/// Prepares a human-readable explanation for a message by removing secret keys and truncating it.
 pub fn note(text: &str) -> String {
     // Each reply and each CLOSED has a note, and most of them are empty.
     if text.is_empty() {

@@ -3,8 +3,8 @@
 //! [`Sender`] keeps all bytes until they are acknowledged, and sends them again after a loss. [`Receiver`] delivers
 //! each byte once and in order. It gives credit as its reader takes the bytes.
 //!
-//! There is no timer for repetitions. The sender notices a loss only from a message of the receiver, so it sends
-//! nothing to a silent one. `core/src/slot/README.md` explains this, and the rules S1 to S5, under "The stream".
+//! There is no retransmission timer. The sender only learns of a loss from the receiver's messages, so it sends nothing to a silent
+//! receiver. `core/src/slot/README.md` explains this and rules S1 to S5 under "The stream".
 //!
 //! A *position* is a number of bytes from the start of the stream, plus [`MESSAGE_COST_BYTES`] for each request or
 //! reply (rule S2). In this file, a *message* is one request or reply.
@@ -34,12 +34,12 @@ pub enum Violation {
     /// It acknowledged this byte of this request, which was not sent yet.
     #[error("acknowledged request {0}, byte {1}, which was not sent")]
     AckAhead(u64, u64),
-    /// A request had other bytes than its body, or ended with an error.
+    /// A request contained bytes other than its body, or ended with an error.
     #[error("sent bytes that are not the body of a request")]
     Channel,
 }
 
-/// Up to this length, small pieces of a message are joined. A piece alone takes more memory than its credit allows.
+/// Small pieces of a message are joined up to this length, because a piece on its own uses more memory than its credit covers.
 const SMALL_PIECE_BYTES: usize = 1024;
 
 /// Credit that a message costs beyond its bytes.
@@ -87,7 +87,7 @@ impl Piece {
     }
 }
 
-/// The place behind `length` bytes from this place. `ends`: the message ends with them.
+/// The place that follows `length` bytes from the given place. `ends` means that the message ends with those bytes.
 const fn after((seq, offset): Place, length: usize, ends: bool) -> Place {
     if ends {
         (seq + 1, 0)
@@ -96,8 +96,7 @@ const fn after((seq, offset): Place, length: usize, ends: bool) -> Place {
     }
 }
 
-/// The next DATA of a client or slot, which sends one stream and receives the other: bytes, or an acknowledgement that is
-/// due.
+/// The next DATA for a client or slot, each of which sends one stream and receives the other. It carries bytes or a due acknowledgement.
 pub fn next_data(
     now: Moment,
     (hit, attach, direction): (HitKey, Attach, Direction),
@@ -122,33 +121,33 @@ pub fn next_data(
 /// The sending side of a stream.
 #[derive(Clone, Debug, Default)]
 pub struct Sender {
-    /// Pieces without an acknowledgement, the oldest one first.
+    /// Unacknowledged pieces, oldest first.
     kept: VecDeque<Piece>,
     /// The part of `kept` that was sent since the last rewind: the number of whole pieces, and the bytes of the next one.
     sent: (usize, usize),
-    /// Position behind the sent bytes.
+    /// The position after the sent bytes.
     sent_position: u64,
     /// Place of the next byte that the program writes.
     next: Place,
     /// Position of that byte.
     position: u64,
-    /// Place behind the last byte that was ever sent.
+    /// The place after the last byte that was ever sent.
     furthest: Place,
     acked: Place,
-    /// Position of the first byte without an acknowledgement.
+    /// The position of the first unacknowledged byte.
     acked_position: u64,
     limit: u64,
     pace: Pace,
-    /// When the receiver last made progress. Counts only while data is under way.
+    /// When the receiver last made progress. Only meaningful while data is in flight.
     stalled_since: Moment,
-    /// Place and time of the last gap that caused a rewind. So one loss causes only one rewind.
+    /// The place and time of the last gap that caused a rewind, so that one loss causes only one rewind.
     gap_at: Option<(Place, Moment)>,
-    /// The route changes: what is under way must arrive before more is sent.
+    /// Set during a route change, when the data in flight must arrive before more is sent.
     drains: bool,
-    /// Set after a rewind: the place behind the last byte sent before it. If the receiver acknowledges more than was
-    /// sent since the rewind, nothing was lost. Then the sender continues from this place.
+    /// Set by a rewind to the place after the last byte sent before it. If the receiver acknowledges more than was sent since the rewind,
+    /// nothing was lost, and the sender continues from this place.
     sent_before_rewind: Option<Place>,
-    /// The acknowledged pieces, for a [restart](Self::restart). `None`: they are not wanted, or too long.
+    /// The acknowledged pieces, kept for a [restart](Self::restart). `None` if they are not wanted or grew too long.
     beginning: Option<Vec<Piece>>,
 }
 
@@ -165,7 +164,7 @@ impl Sender {
         }
     }
 
-    /// How many bytes [`write`](Self::write) accepts now; `None`: not even an empty message.
+    /// How many bytes [`write`](Self::write) accepts now, or `None` if not even an empty message fits.
     pub fn room(&self) -> Option<usize> {
         if is_off(Rule::Credit) {
             return Some(usize::MAX);
@@ -230,8 +229,7 @@ impl Sender {
         self.beginning.is_some()
     }
 
-    /// Returns the next packet to send, with `ack` for the other direction. `None`: all data was sent, or enough is
-    /// under way.
+    /// Returns the next packet to send, with `ack` for the other direction. Returns `None` if everything was sent or enough is in flight.
     pub fn next_packet(&mut self, now: Moment, ack: AckPoint) -> Option<Packet> {
         let from = self.sent;
         let first = self.kept.get(from.0)?;
@@ -291,7 +289,7 @@ impl Sender {
         })
     }
 
-    /// The place behind the bytes sent since the last rewind.
+    /// The place after the bytes sent since the last rewind.
     fn place_sent(&self) -> Place {
         let (index, part) = self.sent;
         match (
@@ -321,7 +319,7 @@ impl Sender {
         body.freeze()
     }
 
-    /// Processes an acknowledgement. `gap`: the receiver reports missing bytes.
+    /// Processes an acknowledgement. `has_gap` means that the receiver reports missing bytes.
     ///
     /// # Errors
     /// [`Violation::AckAhead`] if it acknowledges bytes that were never sent.
@@ -357,7 +355,7 @@ impl Sender {
         if has_gap && !self.gap_at.is_some_and(known) {
             self.gap_at = Some((point, now));
             self.rewind();
-            // The receiver has dropped everything behind the gap, so it must be sent again.
+            // The receiver dropped everything after the gap, so it must be resent.
             self.sent_before_rewind = None;
         } else if self.is_under_way() && now.since(self.stalled_since) >= self.pace.resend_after() {
             self.rewind();
@@ -429,7 +427,7 @@ impl Sender {
         self.sent_position = self.acked_position + cost + part_cost;
     }
 
-    /// Sends all bytes without an acknowledgement again, because the route has changed or may have lost some.
+    /// Resends all unacknowledged bytes, because the route changed or may have lost some.
     pub fn rewind(&mut self) {
         self.drains = false;
         self.sent_before_rewind = Some(self.furthest);
@@ -437,8 +435,8 @@ impl Sender {
         self.pace.restart();
     }
 
-    /// Begins again with a receiver that knows nothing of the stream. Returns `false` if the earlier receiver has
-    /// acknowledged bytes that are no longer here.
+    /// Starts over with a receiver that knows nothing of the stream. Returns `false` if the previous receiver acknowledged bytes that have
+    /// since been discarded.
     pub fn restart(&mut self) -> bool {
         for piece in self.beginning.iter_mut().flat_map(|pieces| pieces.drain(..).rev()) {
             (self.acked, self.acked_position) = ((piece.seq, piece.offset), 0);
@@ -452,8 +450,8 @@ impl Sender {
         is_whole
     }
 
-    /// Continues on a new route. `ack` is the receiver's answer there: it needs only the bytes after it. If the old route still
-    /// works, the bytes under way arrive there before more are sent on the new one.
+    /// Continues on a new route. `ack` is the receiver's answer on that route, and only the bytes after it are needed. If the old route
+    /// still works, the bytes in flight arrive there before more are sent on the new one.
     ///
     /// # Errors
     /// Like [`on_ack`](Self::on_ack).
@@ -471,7 +469,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Whether sent bytes are not acknowledged yet.
+    /// Whether any sent bytes are still unacknowledged.
     pub fn is_under_way(&self) -> bool {
         self.sent != (0, 0)
     }
@@ -507,7 +505,7 @@ pub struct Receiver {
     next: Place,
     /// Position of that byte.
     position: u64,
-    /// Position behind the last byte that the reader has taken.
+    /// The position after the last byte that the reader has taken.
     consumed: u64,
     window: u64,
     /// The last acknowledgement, and the position of the next byte at that time.
@@ -542,13 +540,13 @@ impl Receiver {
         self.ack_within(now, Duration::ZERO);
     }
 
-    /// Whether this packet has the next bytes. If a packet arrives late on an old route and has not, drop it: it is no sign of a
+    /// Whether this packet contains the next bytes. If a late packet on an old route does not, drop it, because it does not indicate a
     /// loss.
     pub fn continues_with(&self, packet: &Packet) -> bool {
         (packet.seq, packet.offset) <= self.next
     }
 
-    /// Processes a packet, and drops bytes that have arrived before.
+    /// Processes a packet, dropping any bytes that were already received.
     ///
     /// # Errors
     /// [`Violation`] if the packet exceeds the credit, or has bytes that are not allowed in a request. The segments
@@ -576,8 +574,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// Processes a segment that starts at `at`, and returns the place behind it. Copies the new bytes of a repeated
-    /// packet. Otherwise a few bytes would keep the whole packet in memory.
+    /// Processes a segment that starts at `at`, and returns the place after it. The new bytes of a repeated packet are copied, so that a
+    /// few bytes do not keep the whole packet in memory.
     fn on_segment(
         &mut self,
         at: Place,
@@ -637,7 +635,7 @@ impl Receiver {
         self.inbox.pop_front_if(|piece| fits(piece))
     }
 
-    /// The reader has finished with these bytes. `ended`: also with the end of a message.
+    /// Records that the reader has finished with these bytes and, if `ended` is set, with the end of a message.
     pub fn consumed(&mut self, bytes: u64, ended: bool) {
         let cost = bytes + if ended { message_cost() } else { 0 };
         self.consumed = (self.consumed + cost).min(self.position);
@@ -655,7 +653,7 @@ impl Receiver {
         self.last_ack
     }
 
-    /// Whether to send an acknowledgement now; `Some(true)`: it reports missing bytes.
+    /// Returns `Some` if an acknowledgement is due now, with `true` if it reports missing bytes.
     pub fn ack_due(&mut self, now: Moment) -> Option<bool> {
         if std::mem::take(&mut self.has_gap) {
             return Some(true);
@@ -667,7 +665,7 @@ impl Receiver {
         (opened || late || soon).then_some(false)
     }
 
-    /// Whether the sender does not know of all its credit.
+    /// Whether there is credit that the sender has not been told about.
     pub const fn has_unsent_credit(&self) -> bool {
         self.consumed + self.window > self.last_ack.limit
     }

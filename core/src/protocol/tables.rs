@@ -33,7 +33,7 @@ impl Table {
         let _ = writeln!(self.text, "| {event} | {} |", cells.join(" | "));
     }
 
-    /// Fails if `tables.md` has another table of this name.
+    /// Fails if the table of this name in `tables.md` differs.
     pub(crate) fn check(&self) {
         let marker = format!("<!-- table: {} -->\n", self.name);
         let documented = TEXT.split_once(&marker).map_or("", |(_, rest)| rest);
@@ -46,7 +46,7 @@ impl Table {
     }
 }
 
-/// A cell: the change of the state, then each action once, in order. `is_same`: the machine is unchanged.
+/// Formats a cell: the state change, then each distinct action in order. `is_same` means that the machine is unchanged.
 pub(crate) fn cell(change: Option<String>, done: Vec<String>, is_same: bool) -> String {
     let mut parts: Vec<String> = Vec::new();
     for part in done {

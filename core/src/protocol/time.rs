@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use super::limits;
 
-/// A point in time, in microseconds. Outside tests it counts from the start of the machine, including the time that the
-/// machine was suspended (rule O5).
+/// A point in time, in microseconds. Outside tests it counts from boot, including any time that the machine was suspended (rule O5).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Moment(u64);
 
@@ -37,7 +36,7 @@ impl Moment {
     }
 }
 
-/// A span in milliseconds, as messages have it.
+/// Converts a duration to the milliseconds used in messages.
 pub fn milliseconds(span: Duration) -> u32 {
     u32::try_from(span.as_millis()).unwrap_or(u32::MAX)
 }
@@ -66,7 +65,7 @@ impl fmt::Debug for Moment {
     }
 }
 
-/// The earlier one of two optional deadlines.
+/// The earlier of two optional deadlines.
 pub fn earliest(a: Option<Moment>, b: Option<Moment>) -> Option<Moment> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
@@ -74,7 +73,7 @@ pub fn earliest(a: Option<Moment>, b: Option<Moment>) -> Option<Moment> {
     }
 }
 
-/// When silence means something. `patience` is at least `interval`.
+/// The settings that decide when silence indicates a problem. `patience` is at least `interval`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// Period of heartbeats.

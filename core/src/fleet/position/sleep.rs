@@ -8,12 +8,12 @@ use crate::fleet::{Action, ServerId};
 use crate::protocol::Moment;
 
 impl Position {
-    /// Whether it sleeps. Its last server may still be exiting.
+    /// Whether the position is asleep. Its last server may still be exiting.
     pub const fn is_asleep(&self) -> bool {
         self.is_asleep
     }
 
-    /// How long its last start has taken.
+    /// How long the last start took.
     pub const fn start_time(&self) -> Duration {
         self.start_time
     }
@@ -23,7 +23,7 @@ impl Position {
         !self.is_wanted && self.servers.is_empty()
     }
 
-    /// The caller must [renew](Self::renew) it next.
+    /// Must be followed by a call to [`renew`](Self::renew).
     pub(in crate::fleet) const fn begin_waking(&mut self, now: Moment) {
         (self.is_asleep, self.is_waking, self.awake_until) = (false, true, now);
     }
@@ -33,14 +33,14 @@ impl Position {
         self.awake_until = self.awake_until.max(now + FIRST_HIT_WITHIN);
     }
 
-    /// `--shrink-after` begins anew.
+    /// Restarts the `--shrink-after` timer.
     pub(super) fn stay_awake(&mut self, now: Moment) {
         if let Some(shrinking) = self.policy.shrinking {
             self.awake_until = self.awake_until.max(now + shrinking.after);
         }
     }
 
-    /// Ends its servers in order.
+    /// Shuts the position's servers down cleanly.
     pub(in crate::fleet) fn sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
         (self.is_asleep, self.is_waking, self.is_wanted) = (true, false, false);
         (self.served, self.doubted, self.failures) = (Some(self.newest), None, 0);
@@ -59,13 +59,13 @@ impl Position {
         (self.servers.values()).all(|server| server.open == 0 && server.broadcasts == 0)
     }
 
-    /// Whether a server waits for Hits, and nothing else happens.
+    /// Whether a server is ready for Hits and nothing else is going on.
     pub(in crate::fleet) fn is_idle(&self) -> bool {
         let current = self.current().and_then(|id| self.servers.get(&id));
         current.is_some_and(|server| server.unended == 0) && self.is_unclaimed() && !self.awaits_server()
     }
 
-    /// Whether it has no server for new Hits, because the last one has failed too soon.
+    /// Whether there is no server for new Hits because the last one failed too soon.
     pub(in crate::fleet) fn is_failing(&self) -> bool {
         self.failures > 0 && self.awaits_server() && self.current().is_none()
     }
@@ -76,7 +76,7 @@ impl Position {
         is_in_order || self.current().is_some()
     }
 
-    /// How many Hits it can have at a time without a wake, including the Hits that old servers finish.
+    /// How many concurrent Hits the position can handle without a wake, including those that old servers are finishing.
     pub(in crate::fleet) fn hits_without_waking(&self) -> u32 {
         let current = self.current();
         let old = self.servers.iter().filter(|(id, _)| Some(**id) != current);

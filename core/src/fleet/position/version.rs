@@ -4,7 +4,7 @@ use super::{Position, State, Step};
 use crate::fleet::{Action, Event, Policy, ServerId, Trial, Version};
 use crate::protocol::Moment;
 
-/// The ids of a twin begin here, which no other position ever reaches.
+/// A canary's ids start here, far above those of any other position.
 const CANARY_IDS: ServerId = 1 << 63;
 
 /// Why a server has not started.
@@ -22,7 +22,7 @@ impl Position {
         Self::new(CANARY_IDS.next_multiple_of(count), count)
     }
 
-    /// Whether this is the id of one of its servers, even of a removed one.
+    /// Whether this id belongs to one of the position's servers, including removed ones.
     pub const fn owns(&self, id: ServerId) -> bool {
         (id >= CANARY_IDS) == (self.newest >= CANARY_IDS) && id % self.stride == self.newest % self.stride
     }
@@ -31,13 +31,13 @@ impl Position {
         self.policy
     }
 
-    /// Its next servers get this version.
+    /// Sets the version for future servers.
     pub(in crate::fleet) const fn set_version(&mut self, version: Version) {
         (self.version, self.policy) = (version.number, version.policy);
     }
 
-    /// Adds a server for new Hits, because its program or address may be new. Returns its id. A sleeping position only
-    /// skips an id.
+    /// Adds a server for new Hits, because the program or address may have changed, and returns its id. A sleeping position only skips an
+    /// id.
     pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
         self.set_version(version);
         (self.is_wanted, self.failures, self.obstacle) = (!self.is_asleep, 0, None);
@@ -47,14 +47,14 @@ impl Position {
             self.served = Some(self.newest);
             return self.newest;
         }
-        // The new policy may have a shorter time.
+        // The new policy may have a shorter `--shrink-after`.
         self.awake_until = now;
         self.stay_awake(now);
         self.add(now, out);
         self.newest
     }
 
-    /// Replaces all servers now, by one that starts at `start_at` and needs no trial. Returns its id.
+    /// Replaces all servers immediately with one that starts at `start_at` and needs no trial. Returns its id.
     pub(in crate::fleet) fn restart(
         &mut self,
         now: Moment,
@@ -70,18 +70,18 @@ impl Position {
         id
     }
 
-    /// Whether an older server than this one gets all new Hits.
+    /// Whether a server older than this one receives all new Hits.
     pub(in crate::fleet) fn serves_before(&self, id: ServerId) -> bool {
         let mut older = self.servers.range(..id);
         older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
     }
 
-    /// Whether this server or a newer one has got all new Hits, or has passed its trial.
+    /// Whether this server or a newer one has taken over all new Hits or passed its trial.
     pub(in crate::fleet) fn has_served_since(&self, first: ServerId) -> bool {
         self.served >= Some(first)
     }
 
-    /// Learns for which of its servers the trial holds, and how it stands.
+    /// Updates the state of the trial, and which servers it applies to.
     pub(in crate::fleet) fn follow_trial(
         &mut self,
         now: Moment,
@@ -105,13 +105,13 @@ impl Position {
         }
     }
 
-    /// Whether its newest server takes connections, and must still prove itself.
+    /// Whether the newest server accepts connections but has yet to prove itself.
     pub(in crate::fleet) fn is_on_trial(&self) -> bool {
         let newest = self.servers.get(&self.newest).filter(|server| !server.is_spare);
         newest.is_some_and(|server| matches!(server.state, State::Resting { .. } | State::Trying))
     }
 
-    /// The version whose template makes the process of this server.
+    /// The version of the template from which this server is forked.
     pub(in crate::fleet) fn copy_of(&self, id: ServerId) -> Option<u64> {
         let server = self.servers.get(&id)?;
         server.is_copy.then_some(server.version)
@@ -134,7 +134,7 @@ impl Position {
         self.servers.get(&id).is_some_and(|server| server.begun > 0)
     }
 
-    /// Call this before the event takes effect. A server that fails after a Hit has begun did start.
+    /// Call this before the event takes effect. A server that fails after beginning a Hit counts as having started.
     pub(super) fn note_obstacle(&mut self, now: Moment, id: ServerId, event: Event) {
         let Some(server) = self.servers.get(&id).filter(|_| id == self.newest) else {
             return;

@@ -13,7 +13,7 @@ const fn shrinking(minimum: u32) -> Policy {
 }
 
 impl Bench {
-    /// The only server has the id 3, and works since 0 ms.
+    /// The only server has id 3, and has been working since 0 ms.
     fn one_of_three(policy: Policy) -> Self {
         let mut bench = Self {
             fleet: Fleet::new(3),

@@ -5,7 +5,7 @@ use super::positions::OWN;
 use super::world::{Release, World};
 use super::*;
 
-/// Milliseconds between two requests, until a client gives up, of a trial, and of its repair.
+/// In milliseconds: the time between requests, a client's wait before it gives up, a trial, and its repair.
 const PACE: u64 = 200;
 const WAIT: u64 = 3000;
 const TRIAL: u64 = 8000;

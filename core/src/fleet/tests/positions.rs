@@ -8,7 +8,7 @@ pub(super) const OWN: Policy = Policy {
     ..POLICY
 };
 
-/// Both processes work since 0 ms.
+/// Both processes have been working since 0 ms.
 pub(super) fn two(policy: Policy) -> Bench {
     let mut bench = Bench {
         fleet: Fleet::new(2),

@@ -6,7 +6,7 @@ use super::*;
 
 const SEEDS: u64 = 300;
 
-/// Milliseconds of the time with load and faults, and of the quiet time after it.
+/// The duration of the period with load and faults, and of the quiet period after it, in milliseconds.
 const STORM: u64 = 12_000;
 const QUIET: u64 = 120_000;
 
@@ -51,7 +51,7 @@ fn simulate(seed: u64) {
     assert_eq!(world.waiting.len(), 0, "pages still wait");
     let demand = world.fleet.demand().unwrap();
     assert_eq!((demand.running, demand.asleep), (minimum, positions as u32 - minimum));
-    // Only a version that no page has tried has a second server.
+    // Only a version that no Hit has tried has a second server.
     let most = minimum as usize + usize::from(world.fleet.renewal() == Outcome::OnTrial) * minimum as usize;
     assert!(
         (minimum as usize..=most).contains(&world.processes.len()),

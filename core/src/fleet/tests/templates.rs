@@ -10,7 +10,7 @@ const FRESH: Policy = Policy {
     ..OWN
 };
 
-/// The first template has got its first order at 0 ms.
+/// The first template received its first order at 0 ms.
 fn ordered() -> (Bench, TemplateId) {
     let mut bench = Bench {
         fleet: Fleet::new(1),
@@ -35,7 +35,7 @@ fn reloaded(release: Release, policy: Policy) -> World {
     world
 }
 
-/// Sends so many requests, and returns the releases that answer.
+/// Sends this many requests, and returns the releases that answer.
 fn answers(world: &mut World, requests: usize) -> Vec<usize> {
     world.request(requests);
     world.run(5000);

@@ -72,7 +72,7 @@ pub(super) struct World {
     pub(super) ordered: u32,
     /// Whether some starts fail at random.
     pub(super) has_faults: bool,
-    /// Most steps that a stage takes.
+    /// The maximum number of steps per stage.
     pub(super) slowness: u64,
 }
 

@@ -138,7 +138,7 @@ fn data_without_progress_is_sent_again() {
     assert!(sender.has_unsent());
 }
 
-/// A sender and its receiver, with as many packets of a long body under way as possible.
+/// A sender and its receiver, with as many packets of a long body in flight as possible.
 fn under_way() -> (Sender, Receiver, Vec<Packet>) {
     let (mut sender, receiver) = pair();
     sender.write(Channel::Body, Bytes::from(vec![7; 1 << 20]), Some(Status::Ok));
