@@ -166,7 +166,8 @@ pub fn name(address: Option<impl std::fmt::Display>, pid: u32) -> String {
 /// Decides what to do about a symptom.
 pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
     let Timing { interval, patience, .. } = facts.timing;
-    let (is_process, position) = (facts.address.is_none(), fleet.position(facts.id));
+    let is_process = facts.address.is_none();
+    let position = fleet.position(facts.id);
     let has_keeper = fleet.policy().has_keeper;
     // Omits the pid, so that a recurring problem is logged only once.
     let any_process = name(facts.address.as_ref(), 0);
@@ -261,7 +262,8 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
 
 /// Decides what to do about a server that is late with a Hit.
 fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
-    let (name, is_process) = (name(facts.address.as_ref(), facts.pid), facts.address.is_none());
+    let name = name(facts.address.as_ref(), facts.pid);
+    let is_process = facts.address.is_none();
     let belongs_to_hit = fleet.policy().belongs_to_hit && is_process;
     match *symptom {
         Symptom::HitNotEnded { .. } | Symptom::HitNotClosed if belongs_to_hit => {

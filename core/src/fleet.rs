@@ -243,7 +243,7 @@ impl Fleet {
         if is_tried && event == Event::Succeeded {
             self.pass_trial(now, out);
         }
-        if let Some(trial) = self.trial.as_mut().filter(|_| is_tried) {
+        if is_tried && let Some(trial) = &mut self.trial {
             trial.on(event, is_news);
         }
         if self.trial.is_some() || is_tried || matches!(event, Event::Works | Event::Failed) {
@@ -255,13 +255,16 @@ impl Fleet {
     /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.renewed.clear();
-        (self.fallback, self.templates.wanted) = (None, None);
+        self.fallback = None;
+        self.templates.wanted = None;
         self.all_mut().for_each(|position| position.drain(now, out));
     }
 
     /// Stops each server after its last Hit.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
-        (self.fallback, self.templates.wanted, self.is_failing) = (None, None, false);
+        self.fallback = None;
+        self.templates.wanted = None;
+        self.is_failing = false;
         self.end_servers(now, out);
     }
 

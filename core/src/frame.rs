@@ -178,7 +178,8 @@ impl Decoder {
                 State::Passing { kind, left } => {
                     let bytes = input.split_to(input.len().min(*left));
                     *left -= bytes.len();
-                    let (is_over, is_body) = (*left == 0, matches!(*kind, BODY | LAST));
+                    let is_over = *left == 0;
+                    let is_body = matches!(*kind, BODY | LAST);
                     let last = is_over && *kind == LAST;
                     if is_over {
                         *self = Self::default();
@@ -265,7 +266,8 @@ pub fn compare_with_request(first: &[u8], count: usize) -> Ordering {
 pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
     let mut rest = payload;
     let short = |_| {
-        let (kind, length) = (char::from(kind), payload.len());
+        let kind = char::from(kind);
+        let length = payload.len();
         format!("a frame {kind:?} has {length} bytes, too few for its numbers")
     };
     let text = |rest: &[u8]| String::from_utf8_lossy(rest).into_owned();

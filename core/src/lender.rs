@@ -301,7 +301,8 @@ impl Lender {
 
     /// Records that the client's first request, of this size, arrived before the loan.
     pub const fn on_first_request(&mut self, bytes: usize) {
-        (self.moved, self.stuck_since) = ((bytes as u64, 0), Some(self.looked_at));
+        self.moved = (bytes as u64, 0);
+        self.stuck_since = Some(self.looked_at);
     }
 
     /// When the server last sent something, if it has done so since the previous call.
@@ -327,7 +328,11 @@ impl Lender {
 
     /// When the client sent its first request, if the thread has not taken the connection yet.
     pub fn asked_at(&self) -> Option<Moment> {
-        self.stuck_since.filter(|_| self.word.phase == Phase::Lent)
+        if self.word.phase == Phase::Lent {
+            self.stuck_since
+        } else {
+            None
+        }
     }
 
     /// When bytes last moved.
@@ -358,11 +363,13 @@ impl Lender {
             let Requests { answered, begun } = word.requests();
             (answered, begun.is_some())
         };
-        let (before, after) = (state(std::mem::replace(&mut self.word, word)), state(word));
+        let before = state(std::mem::replace(&mut self.word, word));
+        let after = state(word);
         if before != after {
             let (began, ended) = times;
             let time = if after.1 { began } else { ended };
-            (self.since, self.stuck_since) = (time.clamp(self.looked_at, now), None);
+            self.since = time.clamp(self.looked_at, now);
+            self.stuck_since = None;
             self.active_at = self.since;
         }
         before != after
@@ -370,7 +377,8 @@ impl Lender {
 
     /// Checks the loan. If the slot must end it, returns the cause.
     pub fn look(&mut self, now: Moment, view: &View) -> Option<Cause> {
-        let (word, last_look) = (view.word, self.looked_at);
+        let word = view.word;
+        let last_look = self.looked_at;
         // If this process was paused itself, it checks once more before blaming anyone else.
         self.has_paused = !self.has_paused && now.since(last_look) > self.look_every() * 2;
         let moved = std::mem::replace(&mut self.moved, view.moved);
@@ -447,7 +455,11 @@ impl Lender {
         if is_writing && self.is_late(self.looked_at, self.since) && !self.stuck_since.is_some_and(is_stuck) {
             return self.looked_at + LOOK_AGAIN;
         }
-        let late_at = self.timeout.filter(|_| is_asked).map(|limit| self.since + limit);
+        let late_at = if is_asked {
+            self.timeout.map(|limit| self.since + limit)
+        } else {
+            None
+        };
         let idle_at = self.idle_max().map(|limit| self.active_at + limit);
         let due = [late_at, idle_at]
             .into_iter()

@@ -103,7 +103,8 @@ impl FirstRequest {
     /// Decides the next step after the server exited without receiving anything. `is_last` returns true if no other server will work.
     pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
         if let Self::Kept(sent) = self {
-            let (sent, retry) = (std::mem::take(sent), Retry::within(now, SEARCH_MAX));
+            let sent = std::mem::take(sent);
+            let retry = Retry::within(now, SEARCH_MAX);
             *self = Self::Seeking {
                 sent,
                 retry,

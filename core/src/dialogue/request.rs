@@ -99,7 +99,7 @@ impl Dialogue {
 
     /// When to kill the server because of this request. This overrides the grace period, unless the worker is exiting immediately.
     pub(super) fn kill_at(&self, request: &Request) -> Option<Moment> {
-        request.kill_at.filter(|_| !self.is_cut_off)
+        if self.is_cut_off { None } else { request.kill_at }
     }
 
     /// Ends a stopped request and its Hit. The client asked for this, so the Hit does not count as lost.
@@ -109,7 +109,9 @@ impl Dialogue {
             line.describe("was killed, because the client has stopped the request"),
         );
         line.notify(News::MustDie);
-        (self.phase, self.late, self.give_up_at) = (Phase::Finished, None, None);
+        self.phase = Phase::Finished;
+        self.late = None;
+        self.give_up_at = None;
         replied((Status::Cancelled, note), Next::Done)
     }
 

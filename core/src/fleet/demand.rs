@@ -54,9 +54,11 @@ pub(super) struct Orders {
 impl Fleet {
     /// How many positions stay awake.
     pub(super) fn minimum(&self) -> usize {
-        let shrinking = self.latest.policy.shrinking.filter(|_| !self.orders.is_broker_old);
         let all = self.positions.len();
-        shrinking.map_or(all, |shrinking| all.min(shrinking.minimum as usize))
+        match self.latest.policy.shrinking {
+            Some(shrinking) if !self.orders.is_broker_old => all.min(shrinking.minimum as usize),
+            _ => all,
+        }
     }
 
     fn count(&self, fits: impl Fn(&Position) -> bool) -> usize {
@@ -95,10 +97,8 @@ impl Fleet {
     /// Wakes the first sleeping position. Returns whether it could.
     fn wake(&mut self, now: Moment, out: &mut Vec<Action>) -> bool {
         let may_wake = self.may_wake();
-        let (canary, version) = (
-            self.fallback.and(Some((&mut self.canary, self.latest))),
-            self.fallback.unwrap_or(self.latest),
-        );
+        let canary = self.fallback.and(Some((&mut self.canary, self.latest)));
+        let version = self.fallback.unwrap_or(self.latest);
         let mut all = canary
             .into_iter()
             .chain(self.positions.iter_mut().map(|position| (position, version)));
@@ -138,9 +138,12 @@ impl Fleet {
 
     /// Keeps the minimum awake, and lets idle positions fall asleep, the last one first.
     pub(super) fn follow_demand(&mut self, now: Moment, out: &mut Vec<Action>) {
-        let Some(Shrinking { after, .. }) = self.latest.policy.shrinking.filter(|_| !self.renewed.is_empty()) else {
-            self.orders.look_at = None;
-            return;
+        let after = match self.latest.policy.shrinking {
+            Some(shrinking) if !self.renewed.is_empty() => shrinking.after,
+            _ => {
+                self.orders.look_at = None;
+                return;
+            }
         };
         self.wake_minimum(now, out);
         let cannot_start = |trial: Trial| trial.old == Old::Servers && self.standing() == Standing::CannotStart;
@@ -159,12 +162,14 @@ impl Fleet {
     }
 
     fn shrink(&mut self, now: Moment, out: &mut Vec<Action>) {
-        let (minimum, mut working) = (self.minimum(), self.count(|position| position.current().is_some()));
+        let minimum = self.minimum();
+        let mut working = self.count(|position| position.current().is_some());
         let mut has_shrunk = false;
         for position in self.positions.iter_mut().rev() {
             if working > minimum && position.awake_until <= now && position.is_idle() {
                 position.sleep(now, out);
-                (working, has_shrunk) = (working - 1, true);
+                working -= 1;
+                has_shrunk = true;
             }
         }
         for position in self

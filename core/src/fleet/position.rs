@@ -182,8 +182,11 @@ impl Position {
     /// Handles an event. Returns whether it is news.
     pub(super) fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
         self.note_obstacle(now, id, event);
-        let (is_in_use, has_started, is_sure) = (self.is_in_use(id), self.has_started(id), self.is_sure());
-        let (policy, is_newest) = (self.policy, self.is_wanted && id == self.newest);
+        let is_in_use = self.is_in_use(id);
+        let has_started = self.has_started(id);
+        let is_sure = self.is_sure();
+        let policy = self.policy;
+        let is_newest = self.is_wanted && id == self.newest;
         let Some(server) = self.servers.get_mut(&id) else {
             return false;
         };
@@ -194,7 +197,8 @@ impl Position {
                 self.step(now, id, Step::Works, out);
             }
             Event::Replied => {
-                (server.replied, server.has_run) = (server.replied.saturating_add(1), true);
+                server.replied = server.replied.saturating_add(1);
+                server.has_run = true;
                 if self.trial_of(id).is_none() {
                     self.on(now, id, Event::Succeeded, out);
                 }
@@ -206,20 +210,21 @@ impl Position {
             }
             // The worker may or may not have noticed the process's exit yet.
             Event::LostRequest | Event::KilledRequest if policy.belongs_to_hit && is_sure => match &mut server.state {
-                State::Waiting { start_at } => (*start_at, self.failures) = (now, 0),
+                State::Waiting { start_at } => {
+                    *start_at = now;
+                    self.failures = 0;
+                }
                 State::Starting => self.failures = 0,
                 _ => server.has_run = true,
             },
             Event::LostRequest | Event::KilledRequest => {}
-            Event::Released | Event::BroadcastEnded => {
-                *(if event == Event::Released {
-                    &mut server.open
-                } else {
-                    &mut server.broadcasts
-                }) -= 1;
-                if event == Event::Released {
-                    self.stay_awake(now);
-                }
+            Event::Released => {
+                server.open -= 1;
+                self.stay_awake(now);
+                self.stop_if_idle(now, id, out);
+            }
+            Event::BroadcastEnded => {
+                server.broadcasts -= 1;
                 self.stop_if_idle(now, id, out);
             }
             Event::PlaceKept => server.unended += 1,
@@ -347,13 +352,11 @@ impl Position {
             return out.push(Action::Remove(id));
         };
         if next == Starting {
-            (
-                server.begun,
-                server.replied,
-                server.unended,
-                server.has_run,
-                server.since,
-            ) = (0, 0, 0, false, now);
+            server.begun = 0;
+            server.replied = 0;
+            server.unended = 0;
+            server.has_run = false;
+            server.since = now;
         }
         server.is_spare &=
             matches!(next, Waiting { .. } | Starting) || (step == Works && matches!(next, Resting { .. }));
@@ -455,13 +458,16 @@ impl Position {
 
     /// Begins a Hit on this server. If `is_kept` is set, `--max-hits` does not apply.
     pub(super) fn claim(&mut self, now: Moment, id: ServerId, is_kept: bool, out: &mut Vec<Action>) {
-        let (policy, hits_max) = (self.policy, self.hits_max(id));
+        let policy = self.policy;
+        let hits_max = self.hits_max(id);
         let Some(server) = self.servers.get_mut(&id) else {
             return;
         };
-        (server.begun, server.open) = (server.begun.saturating_add(1), server.open + 1);
+        server.begun = server.begun.saturating_add(1);
+        server.open += 1;
         self.awake_until = now;
-        let (left, measured) = (hits_max.saturating_sub(server.begun), (hits_max / PACES).max(1));
+        let left = hits_max.saturating_sub(server.begun);
+        let measured = (hits_max / PACES).max(1);
         if (server.begun - 1) % measured == 0 {
             let span = now.since(std::mem::replace(&mut server.since, now));
             self.pace = (server.begun > 1).then(|| span / measured).or(self.pace);

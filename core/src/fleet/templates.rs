@@ -153,7 +153,8 @@ impl Templates {
             }
         }
         for order in self.orders.values_mut().filter(|order| order.step_ends_at <= now) {
-            (order.steps, order.step_ends_at) = ((order.steps + 1) % PATIENCE_STEPS, now + order.step);
+            order.steps = (order.steps + 1) % PATIENCE_STEPS;
+            order.step_ends_at = now + order.step;
             if order.steps == 0 {
                 out.push(Action::Template(TemplateAction::Inspect(order.template)));
             }
@@ -202,7 +203,8 @@ impl Fleet {
     pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
         let templates = &mut self.templates;
         templates.newest.0 += 1;
-        let (version, state) = (templates.loading.remove(&id).unwrap_or(0), State::Loaded);
+        let version = templates.loading.remove(&id).unwrap_or(0);
+        let state = State::Loaded;
         templates.loaded.insert(templates.newest, Template { version, state });
         if !is_fit {
             templates.end(now, templates.newest, out);
@@ -244,10 +246,12 @@ impl Fleet {
 
     fn lose_template(&mut self, now: Moment, id: TemplateId, template: Template, out: &mut Vec<Action>) -> Loss {
         let void = self.templates.orders.extract_if(.., |_, order| order.template == id);
-        let failed = void
-            .filter(|_| template.state == State::Loaded)
-            .map(|(id, _)| id)
-            .collect();
+        let void: Vec<ServerId> = void.map(|(id, _)| id).collect();
+        let failed = if template.state == State::Loaded {
+            void
+        } else {
+            Vec::new()
+        };
         if self
             .fallback
             .is_some_and(|fallback| fallback.number == template.version)
@@ -286,7 +290,8 @@ impl Fleet {
             self.templates.end(now, id, out);
         }
         for (id, version) in self.templates.waiting.clone() {
-            let (position, is_latest) = (self.position(id), version == self.latest.number);
+            let position = self.position(id);
+            let is_latest = version == self.latest.number;
             let policy = position.policy();
             match self.templates.usable(version).zip(policy.preload) {
                 _ if !position.is_starting(id) => {}

@@ -97,7 +97,8 @@ impl Trial {
     }
 
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
-        (self.next_hit_at, self.open) = (next_hit_at, self.open + 1);
+        self.next_hit_at = next_hit_at;
+        self.open += 1;
     }
 
     /// Handles an event for a server of the new version. A Hit's events count even if its server has already exited.
@@ -108,12 +109,14 @@ impl Trial {
                 self.open = self.open.saturating_sub(1);
                 // Otherwise all replies may belong to open Hits, which can still succeed.
                 if self.replied > self.open {
-                    (self.replied, self.failed) = (self.open, self.failed.saturating_add(1));
+                    self.replied = self.open;
+                    self.failed = self.failed.saturating_add(1);
                 }
             }
             Event::LostRequest => self.on_lost(),
             Event::KilledRequest => {
-                (self.failed, self.replied) = (self.failed.saturating_add(1), self.replied.saturating_sub(1));
+                self.failed = self.failed.saturating_add(1);
+                self.replied = self.replied.saturating_sub(1);
             }
             Event::Overdue | Event::Hung | Event::StuckHit if is_news => self.on_lost(),
             _ => {}
@@ -121,7 +124,8 @@ impl Trial {
     }
 
     const fn on_lost(&mut self) {
-        (self.lost, self.replied) = (self.lost.saturating_add(1), self.replied.saturating_sub(1));
+        self.lost = self.lost.saturating_add(1);
+        self.replied = self.replied.saturating_sub(1);
     }
 
     /// Describes how many Hits the new version has lost or failed, or returns `None` if there were none.

@@ -95,14 +95,17 @@ impl Fleet {
 
     /// Appends the current consequences to a server's `problem`.
     pub fn with_consequences(&self, id: ServerId, problem: &str) -> String {
-        let (position, is_new) = (self.position(id), self.renewed_as(id).is_some());
+        let position = self.position(id);
+        let is_new = self.renewed_as(id).is_some();
         let is_refusal = is_new && self.latest.number > 1 && self.standing() == Standing::CannotStart;
-        let old = match self.trial.filter(|_| is_new) {
+        let trial = if is_new { self.trial } else { None };
+        let old = match trial {
             Some(trial) if trial.old == Old::Gone => is_refusal.then(|| self.end_of_old_version().to_owned()),
             Some(_) => self.fate_of_old_version(),
             None => position.current().map(|_| self.fate_of_server(position)),
         };
-        let next = position.obstacle.filter(|_| is_refusal).map(|obstacle| match obstacle {
+        let obstacle = if is_refusal { position.obstacle } else { None };
+        let next = obstacle.map(|obstacle| match obstacle {
             Obstacle::Failure => "zhit will retry the new one",
             Obstacle::Stall => "zhit keeps waiting for the new one",
         });
@@ -112,7 +115,8 @@ impl Fleet {
 
     /// Whether an earlier problem with this server still matters.
     pub fn is_unresolved(&self, id: ServerId) -> bool {
-        let (position, is_vacated) = (self.position(id), self.canary.owns(id) && self.fallback.is_none());
+        let position = self.position(id);
+        let is_vacated = self.canary.owns(id) && self.fallback.is_none();
         if is_vacated {
             return self.renewed_as(id).is_some() && self.standing() == Standing::CannotStart;
         }
@@ -155,7 +159,12 @@ impl Fleet {
         let is_suspended = self.trial.is_some_and(|trial| trial.suspends_max_hits(policy));
         let limit = if policy.has_keeper { "max_hits" } else { "--max-hits" };
         // A process with several slots serves until its successor works.
-        match policy.max_hits.filter(|_| policy.belongs_to_hit || policy.stops_first) {
+        let max_hits = if policy.belongs_to_hit || policy.stops_first {
+            policy.max_hits
+        } else {
+            None
+        };
+        match max_hits {
             _ if is_suspended && !policy.has_keeper => format!("{STAYS}, and {limit} does not retire it"),
             Some(_) if !is_suspended => format!("the old server serves only until {limit} retires it"),
             _ => STAYS.to_owned(),

@@ -38,7 +38,11 @@ impl Fleet {
     /// Replaces the servers, because their program or address may have changed.
     pub fn renew(&mut self, now: Moment, policy: Policy, out: &mut Vec<Action>) {
         let has_predecessor = self.positions.iter().any(|position| position.has_served_since(0));
-        self.fallback = self.next_fallback(policy).filter(|_| has_predecessor);
+        self.fallback = if has_predecessor {
+            self.next_fallback(policy)
+        } else {
+            None
+        };
         self.complete_fallback(now, out);
         let old = self.fallback.map_or(Old::Servers, |_| Old::Template);
         self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
@@ -48,7 +52,8 @@ impl Fleet {
             self.positions
                 .iter_mut()
                 .for_each(|position| position.set_version(fallback));
-            (self.canary.is_asleep, self.canary.is_waking) = (false, false);
+            self.canary.is_asleep = false;
+            self.canary.is_waking = false;
             self.candidate = Some(self.canary.renew(now, self.latest, out));
             self.wake_minimum(now, out);
             self.orders.look_at = Some(now);
@@ -61,7 +66,9 @@ impl Fleet {
     /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`. If one of
     /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
     pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
-        (self.fallback, self.trial, self.is_failing) = (None, None, false);
+        self.fallback = None;
+        self.trial = None;
+        self.is_failing = false;
         self.begin_version(now, policy, Attempts::One, out);
         self.wake_for_version(now);
         let restart = |position: &mut Position| Some(position.restart(now, self.latest, start_at, out));
@@ -75,7 +82,9 @@ impl Fleet {
             has_worked: false,
         };
         self.templates.wanted = Some(self.latest.number);
-        (self.turn, self.candidate, self.attempts) = (None, None, attempts);
+        self.turn = None;
+        self.candidate = None;
+        self.attempts = attempts;
         self.canary.leave(now, out);
     }
 
@@ -88,10 +97,8 @@ impl Fleet {
         let mut version = self.fallback.or((is_sound && is_in_use).then_some(self.latest))?;
         // One sleep policy applies to the whole fleet.
         version.policy.shrinking = policy.shrinking;
-        self.templates
-            .usable(version.number)
-            .filter(|_| !policy.stops_first)
-            .and(Some(version))
+        let has_template = self.templates.usable(version.number).is_some();
+        (has_template && !policy.stops_first).then_some(version)
     }
 
     /// If the latest version becomes the fallback, renews the positions that still await their turn. Otherwise they would run an even
@@ -112,7 +119,8 @@ impl Fleet {
         self.trial = None;
         if let (Some(_), Some(first)) = (self.fallback.take(), self.candidate.take()) {
             std::mem::swap(&mut self.positions[0], &mut self.canary);
-            (self.renewed[0], self.turn) = (Some(first), Some((0, first)));
+            self.renewed[0] = Some(first);
+            self.turn = Some((0, first));
             self.canary.leave(now, out);
         }
     }
@@ -128,7 +136,11 @@ impl Fleet {
         self.renew_positions(now, out);
         // The verdict on the new version stays as it is.
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.obstacle = first.and(self.canary.obstacle).filter(|_| !position.is_asleep);
+            position.obstacle = if first.is_some() && !position.is_asleep {
+                self.canary.obstacle
+            } else {
+                None
+            };
         }
         self.go_on_renewing(now, out);
     }

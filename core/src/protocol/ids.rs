@@ -73,7 +73,10 @@ impl TraceId {
     /// Parses 32 hexadecimal digits.
     pub fn parse(text: &str) -> Option<Self> {
         let is_id = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
-        let number = u128::from_str_radix(text, 16).ok().filter(|_| is_id)?;
+        if !is_id {
+            return None;
+        }
+        let number = u128::from_str_radix(text, 16).ok()?;
         Some(Self(number.to_be_bytes()))
     }
 
@@ -99,7 +102,10 @@ impl HitId {
     /// Parses 16 hexadecimal digits, not all zero.
     pub fn parse(text: &str) -> Option<Self> {
         let is_id = text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit());
-        let id = Self(u64::from_str_radix(text, 16).ok().filter(|_| is_id)?);
+        if !is_id {
+            return None;
+        }
+        let id = Self(u64::from_str_radix(text, 16).ok()?);
         (!id.is_none()).then_some(id)
     }
 
@@ -303,7 +309,7 @@ impl Peer {
     /// The peer of this host with this routing id; `None` if the id is empty or too long.
     pub fn from_routing_id(id: &[u8]) -> Option<Self> {
         let fits = (1..=ROUTING_ID_BYTES_MAX).contains(&id.len());
-        Self::new(Side::Local, id).filter(|_| fits)
+        if fits { Self::new(Side::Local, id) } else { None }
     }
 
     /// A client whose connection was passed to the slot. It runs in the slot's own thread, and has no routing id.

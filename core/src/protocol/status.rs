@@ -94,7 +94,10 @@ impl Status {
 
     /// The code and the text of an `F` frame. This reverses [`of_failure`](Self::of_failure).
     pub fn to_failure(self, note: &str) -> (u32, &str) {
-        let high = note.strip_prefix("code ").filter(|_| self == Self::Failed(FAILED - 1));
+        if self != Self::Failed(FAILED - 1) {
+            return (self.code(), note);
+        }
+        let high = note.strip_prefix("code ");
         let high = high.and_then(|rest| rest.split_once(": "));
         high.and_then(|(code, text)| Some((code.parse().ok()?, text)))
             .unwrap_or((self.code(), note))

@@ -235,7 +235,8 @@ impl Sender {
         let first = self.kept.get(from.0)?;
         let (seq, offset) = (first.seq, first.offset + from.1 as u64);
         let under_way = self.sent_position - self.acked_position;
-        let (mut bytes_max, is_paced) = (self.pace.packet_bytes_max(), !is_off(Rule::S5));
+        let mut bytes_max = self.pace.packet_bytes_max();
+        let is_paced = !is_off(Rule::S5);
         self.drains &= self.is_under_way();
         if self.drains || is_paced && under_way + bytes_max as u64 / 2 > self.pace.bytes_max() {
             return None;
@@ -244,7 +245,9 @@ impl Sender {
             bytes_max = CHUNK_BYTES_MAX;
         }
         // Most packets have one segment.
-        let (mut segments, mut bytes, mut behind) = (Vec::with_capacity(1), 0, self.acked);
+        let mut segments = Vec::with_capacity(1);
+        let mut bytes = 0;
+        let mut behind = self.acked;
         while let Some(piece) = self.kept.get(self.sent.0) {
             let part = self.sent.1;
             let left = piece.bytes.len() - part;
@@ -261,7 +264,7 @@ impl Sender {
             segments.push(Segment {
                 channel: piece.channel,
                 length: length as u32,
-                end: piece.end.filter(|_| ends && !loses_end),
+                end: if ends && !loses_end { piece.end } else { None },
             });
             self.sent_position += if part == 0 {
                 piece.cost_of(length)
@@ -308,7 +311,8 @@ impl Sender {
         if let Some(first) = self.kept.get(index).filter(|first| part + bytes <= first.bytes.len()) {
             return first.bytes.slice(part..part + bytes);
         }
-        let (mut body, mut skipped) = (BytesMut::with_capacity(bytes), part);
+        let mut body = BytesMut::with_capacity(bytes);
+        let mut skipped = part;
         for piece in self.kept.range(index..) {
             let end = piece.bytes.len().min(skipped + bytes - body.len());
             body.extend_from_slice(piece.bytes.get(std::mem::take(&mut skipped)..end).unwrap_or_default());
@@ -431,7 +435,8 @@ impl Sender {
     pub fn rewind(&mut self) {
         self.drains = false;
         self.sent_before_rewind = Some(self.furthest);
-        (self.sent, self.sent_position) = ((0, 0), self.acked_position);
+        self.sent = (0, 0);
+        self.sent_position = self.acked_position;
         self.pace.restart();
     }
 
@@ -439,13 +444,16 @@ impl Sender {
     /// since been discarded.
     pub fn restart(&mut self) -> bool {
         for piece in self.beginning.iter_mut().flat_map(|pieces| pieces.drain(..).rev()) {
-            (self.acked, self.acked_position) = ((piece.seq, piece.offset), 0);
+            self.acked = (piece.seq, piece.offset);
+            self.acked_position = 0;
             self.kept.push_front(piece);
         }
         let is_whole = self.acked_position == 0;
         if is_whole {
             self.rewind();
-            (self.furthest, self.sent_before_rewind, self.gap_at) = (self.acked, None, None);
+            self.furthest = self.acked;
+            self.sent_before_rewind = None;
+            self.gap_at = None;
         }
         is_whole
     }
@@ -565,7 +573,8 @@ impl Receiver {
             self.next = start;
         }
         let is_repeated = start < self.next;
-        let (mut at, mut from) = (start, 0);
+        let mut at = start;
+        let mut from = 0;
         for segment in &packet.segments {
             let until = packet.body.len().min(from + segment.length as usize);
             at = self.on_segment(at, *segment, packet.body.slice(from..until), is_repeated)?;
@@ -607,7 +616,8 @@ impl Receiver {
         if position > self.last_ack.limit && !is_off(Rule::Credit) {
             return Err(Violation::Credit(position - self.last_ack.limit));
         }
-        (self.position, self.next) = (position, after);
+        self.position = position;
+        self.next = after;
         match self.inbox.back_mut() {
             Some(last) if last.may_grow_by(&piece) => {
                 if !piece.bytes.is_empty() {

@@ -25,7 +25,9 @@ impl Position {
 
     /// Must be followed by a call to [`renew`](Self::renew).
     pub(in crate::fleet) const fn begin_waking(&mut self, now: Moment) {
-        (self.is_asleep, self.is_waking, self.awake_until) = (false, true, now);
+        self.is_asleep = false;
+        self.is_waking = true;
+        self.awake_until = now;
     }
 
     pub(super) fn end_waking(&mut self, now: Moment) {
@@ -42,8 +44,12 @@ impl Position {
 
     /// Shuts the position's servers down cleanly.
     pub(in crate::fleet) fn sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
-        (self.is_asleep, self.is_waking, self.is_wanted) = (true, false, false);
-        (self.served, self.doubted, self.failures) = (Some(self.newest), None, 0);
+        self.is_asleep = true;
+        self.is_waking = false;
+        self.is_wanted = false;
+        self.served = Some(self.newest);
+        self.doubted = None;
+        self.failures = 0;
         self.obstacle = None;
         self.replace_older(now, ServerId::MAX, out);
     }

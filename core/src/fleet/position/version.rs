@@ -33,15 +33,19 @@ impl Position {
 
     /// Sets the version for future servers.
     pub(in crate::fleet) const fn set_version(&mut self, version: Version) {
-        (self.version, self.policy) = (version.number, version.policy);
+        self.version = version.number;
+        self.policy = version.policy;
     }
 
     /// Adds a server for new Hits, because the program or address may have changed, and returns its id. A sleeping position only skips an
     /// id.
     pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
         self.set_version(version);
-        (self.is_wanted, self.failures, self.obstacle) = (!self.is_asleep, 0, None);
-        (self.trial, self.doubted) = (None, None);
+        self.is_wanted = !self.is_asleep;
+        self.failures = 0;
+        self.obstacle = None;
+        self.trial = None;
+        self.doubted = None;
         if self.is_asleep {
             self.newest += self.stride;
             self.served = Some(self.newest);
@@ -94,7 +98,10 @@ impl Position {
             self.step(now, id, Step::Replaced, out);
         }
         let before = std::mem::replace(&mut self.trial, trial);
-        let Some((first, _)) = before.filter(|_| before != trial) else {
+        if before == trial {
+            return;
+        }
+        let Some((first, _)) = before else {
             return;
         };
         for (_, server) in self.servers.range_mut(first..) {
@@ -136,7 +143,10 @@ impl Position {
 
     /// Call this before the event takes effect. A server that fails after beginning a Hit counts as having started.
     pub(super) fn note_obstacle(&mut self, now: Moment, id: ServerId, event: Event) {
-        let Some(server) = self.servers.get(&id).filter(|_| id == self.newest) else {
+        if id != self.newest {
+            return;
+        }
+        let Some(server) = self.servers.get(&id) else {
             return;
         };
         self.obstacle = match event {
