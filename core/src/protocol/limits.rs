@@ -242,7 +242,7 @@ pub const ANSWER_KEPT_FOR: Duration = Duration::from_secs(30);
 /// cluster gets NEWS less often.
 pub const MESH_NEWS_PER_INTERVAL: u32 = 3;
 
-/// Most unreachable hosts that a broker keeps trying at the same time, which takes about 1 % of a core. If more are down, they
+/// The maximum number of unreachable hosts that a broker retries at a time, which takes about 1 % of a core. If more are down, they
 /// take turns.
 pub const DIALLED_HOSTS_MAX: usize = 64;
 
