@@ -179,7 +179,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
         Symptom::Exited(status) if fleet.is_only_attempt(facts.id) => Remedy::if_news(
             Event::Failed,
             FAILED,
-            format!("the server exited at its start ({status})"),
+            format!("the server exited during startup ({status})"),
         ),
         Symptom::Exited(status) => {
             let mut text =
@@ -221,7 +221,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             Remedy::always(event, level, slow_start(facts, must_close, is_held, has_keeper))
         }
         Symptom::Closes => {
-            let text = format!("{any_process} closes each connection at once; look into its output or log");
+            let text = format!("{any_process} closes each connection at once; check its output or log");
             Remedy::always(unusable, FAILED, text)
         }
         // The patience starts over when a debugger releases the server.
@@ -242,7 +242,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             held_for,
             is_tool: false,
         } if !facts.has_no_deadlines && held_for >= interval * HELD_INTERVALS => {
-            let text = format!("a debugger holds {name}; new Hits get another one as soon as that works");
+            let text = format!("a debugger holds {name}; new Hits will go to another server as soon as one is ready");
             Remedy::if_news(Event::Held, Level::Warning, text)
         }
         symptom @ (Symptom::HitNotEnded { .. } | Symptom::HitNotClosed | Symptom::Late { .. }) => {
@@ -273,13 +273,13 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
         Symptom::HitNotEnded { grace, is_silent } => {
             let what = format!("has not ended a Hit for {}", format_duration(grace));
             let verdict = if is_silent {
-                let text = format!("{name} counts as hung: it {what}; look into its log");
+                let text = format!("{name} counts as hung: it {what}; check its log");
                 Remedy {
-                    otherwise: Some((Level::Repeated, format!("{name} {what}; look into its log"))),
+                    otherwise: Some((Level::Repeated, format!("{name} {what}; check its log"))),
                     ..Remedy::if_news(Event::Hung, FAILED, text)
                 }
             } else {
-                let text = format!("{name} {what}, but may answer others; look into its log");
+                let text = format!("{name} {what}, but may answer others; check its log");
                 Remedy::always(is_process.then_some(Event::StuckHit), Level::Warning, text)
             };
             verdict.with_stacks(facts)
@@ -291,7 +291,7 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
         // One slow request proves nothing while the server answers others.
         Symptom::Late { grace, is_silent: true } if !belongs_to_hit => {
             let span = format_duration(grace);
-            let text = format!("{name} counts as hung: it has answered no request for {span}; look into its log");
+            let text = format!("{name} counts as hung: it has answered no request for {span}; check its log");
             Remedy::if_news(Event::Silent, FAILED, text).with_stacks(facts)
         }
         _ => Remedy::default(),
@@ -308,9 +308,11 @@ fn slow_start(facts: &Facts, must_close: bool, is_held: bool, has_keeper: bool) 
     let span = format_duration(facts.timing.patience);
     match facts.pid {
         pid if is_held => format!("a debugger holds the server (pid {pid}), so it gets no Hits yet; let it continue"),
-        0 => format!("the server has {what} for {span}; look into its log, or start it again"),
+        0 => format!("the server has {what} for {span}; check its log, or start it again"),
         pid if facts.has_library && !must_close => {
-            format!("the server (pid {pid}) is still in its setup after {span}; it gets Hits when that has ended")
+            format!(
+                "the server (pid {pid}) is still in its setup after {span}; it will receive Hits once the setup finishes"
+            )
         }
         pid if has_keeper => format!("the server has {what} for {span} (pid {pid}); it may still be starting"),
         pid => format!(

@@ -419,7 +419,7 @@ impl Dialogue {
             return None;
         }
         if self.is_cut_off {
-            return Some("the worker has exited at once".to_owned());
+            return Some("the worker exited without waiting for the Hit".to_owned());
         }
         if !line.is_being_read()
             && let Some(later) = self.delay(now, self.grace, line)

@@ -268,7 +268,7 @@ pub fn whole(kind: u8, payload: &[u8]) -> Result<Frame, String> {
     let short = |_| {
         let kind = char::from(kind);
         let length = payload.len();
-        format!("a frame {kind:?} has {length} bytes, too few for its numbers")
+        format!("a frame {kind:?} has {length} bytes, too few for its numeric fields")
     };
     let text = |rest: &[u8]| String::from_utf8_lossy(rest).into_owned();
     Ok(match kind {

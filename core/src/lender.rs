@@ -206,10 +206,10 @@ impl LoanEnd {
     pub fn why_lost(self) -> Option<&'static str> {
         match self.cause {
             _ if self.goes_on() || self.has_caller_left() => None,
-            Cause::Damage => Some("has damaged the memory that it shares with the worker"),
+            Cause::Damage => Some("corrupted the memory that it shares with the worker"),
             // An incomplete request first fails at its deadline, and that ends the Hit.
-            Cause::Late if self.phase != Phase::Read => Some("did not go on with the Hit before its deadline"),
-            Cause::Needed => Some("has used the connection until the worker ended the Hit"),
+            Cause::Late if self.phase != Phase::Read => Some("did not continue the Hit before its deadline"),
+            Cause::Needed => Some("was still using the connection when the worker ended the Hit"),
             _ => None,
         }
     }

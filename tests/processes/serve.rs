@@ -115,7 +115,7 @@ fn a_server_that_cannot_start_at_first_ends_the_command_with_its_output() {
         let log = command(&host, "a", flags)
             .run()
             .code(2)
-            .says("exited at its start (exit 3)")
+            .says("exited during startup (exit 3)")
             .stderr;
         assert_eq!(log.matches("no licence").count(), 1, "{log}");
         assert!(!host.room().join("a/app.sock").exists());

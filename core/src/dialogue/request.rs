@@ -106,7 +106,7 @@ impl Dialogue {
     fn kill(&mut self, line: &mut impl Line) -> End {
         let note = during(
             &line.method(),
-            line.describe("was killed, because the client has stopped the request"),
+            line.describe("was killed because the client stopped the request"),
         );
         line.notify(News::MustDie);
         self.phase = Phase::Finished;
@@ -183,7 +183,7 @@ impl Dialogue {
             if request.cancel != Cancel::Sent && line.find_other_server(now, request.is_complete) {
                 return None;
             }
-            let next = Next::NotBegun(line.describe("has ended before it got the request"));
+            let next = Next::NotBegun(line.describe("ended before it received the request"));
             return Some(End { reply: None, next });
         }
         if self.framing == SocketFraming::Raw && (request.has_reply_begun || !line.is_broken()) {
@@ -192,7 +192,7 @@ impl Dialogue {
         let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
         if (is_cut || self.has_caller_left) && !line.has_process_ended() {
             // The server was right to end the Hit.
-            return Some(lost("a client has disconnected in the middle of a request".to_owned()));
+            return Some(lost("a client disconnected in the middle of a request".to_owned()));
         }
         line.notify(News::LostRequest);
         let how = line.error().map_or_else(String::new, |error| format!(" ({error})"));

@@ -332,7 +332,10 @@ fn a_retired_server_must_close_the_line() {
 fn a_worker_that_exits_at_once_does_not_blame_the_server() {
     let mut bench = Bench::asked(true);
     bench.dialogue.cut_off(at(0), &mut bench.line);
-    assert_eq!(bench.turn(0), Some((None, nothing("the worker has exited at once"))));
+    assert_eq!(
+        bench.turn(0),
+        Some((None, nothing("the worker exited without waiting for the Hit")))
+    );
     assert_eq!(
         (bench.line.hangs, bench.dialogue.busy_until(at(0), &bench.line)),
         (0, None)

@@ -131,8 +131,8 @@ impl Trial {
     /// Describes how many Hits the new version has lost or failed, or returns `None` if there were none.
     pub(super) fn harm(self) -> Option<String> {
         let hits = |hits: u32| match hits {
-            COUNTED_MAX.. if self.old == Old::Gone => format!("at least {COUNTED_MAX} pages"),
-            _ => count(hits.into(), "page"),
+            COUNTED_MAX.. if self.old == Old::Gone => format!("at least {COUNTED_MAX} Hits"),
+            _ => count(hits.into(), "Hit"),
         };
         match (self.lost, self.failed) {
             (0, 0) => None,

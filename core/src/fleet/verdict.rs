@@ -75,16 +75,13 @@ impl Fleet {
     pub fn trouble(&self) -> Option<String> {
         let trial = self.trial?;
         let Some(harm) = trial.harm() else {
-            let text = "the last version has served no page, and the new one has not served one yet";
+            let text = "the last version has served no Hit, and the new one has not served one yet";
             return trial.follows_failure.then(|| text.to_owned());
         };
         let next = match self.standing() {
             _ if trial.old == Old::Gone => format!("and {}", self.end_of_old_version()),
             Standing::Refused => "so it is refused until the next reload".to_owned(),
-            _ => format!(
-                "so it gets one page every {}",
-                format_duration(self.latest.policy.grace)
-            ),
+            _ => format!("so it gets one Hit every {}", format_duration(self.latest.policy.grace)),
         };
         let old = self
             .fate_of_old_version()

@@ -168,7 +168,7 @@ fn bombs_never_get_a_release_refused() {
             Some(site.host.client(&["n"]).run().stderr).filter(|error| error.contains("was lost"))
         });
         assert!(lost.contains(EXCEEDED), "{lost}");
-        site.host.worker().wait_for_stderr(&format!("has failed {bombs} page"));
+        site.host.worker().wait_for_stderr(&format!("has failed {bombs} Hit"));
     }
     eventually("the new version", || {
         (text(site.connect().ask(b"i")) != old).then_some(())

@@ -210,7 +210,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
         });
         assert_eq!(caller(&site).1, old);
         let screen = eventually("the trouble", || {
-            Some(site.host.zhit(&["ping"]).run().text()).filter(|screen| screen.contains("has failed 1 page"))
+            Some(site.host.zhit(&["ping"]).run().text()).filter(|screen| screen.contains("has failed 1 Hit"))
         });
         assert!(screen.contains("a new server is on trial"), "{screen}");
         site.host.zhit(&["ping"]).run().code(3);

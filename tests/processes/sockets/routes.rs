@@ -107,7 +107,7 @@ fn a_caller_that_leaves_in_a_request_is_not_blamed_on_the_server() {
     assert!(caller.next().is_some(), "the server has begun the request");
     drop(caller);
     let worker = site.host.worker();
-    worker.wait_for_stderr("the Hit has ended: a client has disconnected in the middle of a request");
+    worker.wait_for_stderr("the Hit has ended: a client disconnected in the middle of a request");
     site.host.wait_for_slots(1);
     site.stop();
 }

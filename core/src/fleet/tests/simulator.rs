@@ -48,7 +48,7 @@ fn simulate(seed: u64) {
         // Idle time passes in larger steps.
         world.now += if world.waiting.is_empty() { 500 } else { 0 };
     }
-    assert_eq!(world.waiting.len(), 0, "pages still wait");
+    assert_eq!(world.waiting.len(), 0, "callers are still waiting");
     let demand = world.fleet.demand().unwrap();
     assert_eq!((demand.running, demand.asleep), (minimum, positions as u32 - minimum));
     // Only a version that no Hit has tried has a second server.
@@ -65,7 +65,7 @@ fn simulate(seed: u64) {
     assert_eq!(
         (world.waiting.len(), world.ordered - before),
         (0, u32::from(minimum == 0)),
-        "one page wakes one server"
+        "one Hit wakes one server"
     );
 }
 

@@ -79,7 +79,7 @@ fn kills_for_memory_never_get_a_version_refused() {
     }
     let trouble = bench.trouble();
     assert!(
-        trouble.contains("failed 5 pages and served none, so it gets one page every"),
+        trouble.contains("failed 5 Hits and served none, so it gets one Hit every"),
         "{trouble}"
     );
     bench.tries(51_020, SUCCEEDS);
@@ -97,7 +97,7 @@ fn a_version_that_crashes_gets_one_hit_in_each_grace_and_is_refused_after_three(
     assert!(
         bench
             .trouble()
-            .contains("lost 3 pages and served none, so it is refused")
+            .contains("lost 3 Hits and served none, so it is refused")
     );
     assert_eq!(bench.fleet.next_deadline(), None);
     bench.renews(50_000, OWN);
@@ -121,7 +121,7 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
     assert!(
         bench
             .trouble()
-            .contains("lost 3 pages and served none, and no old server is left")
+            .contains("lost 3 Hits and served none, and no old server is left")
     );
     bench.works(31_500, 4);
     assert_eq!(bench.claim(31_500), Some(4));
@@ -142,7 +142,7 @@ fn failed_hits_keep_the_trial_and_are_a_trouble_until_one_succeeds() {
     assert!(
         bench
             .trouble()
-            .contains("failed 5 pages and served none, so it gets one page every 10s")
+            .contains("failed 5 Hits and served none, so it gets one Hit every 10s")
     );
     bench.tries(61_020, &[Event::Replied, Event::Succeeded, Event::Released]);
     assert_eq!((bench.trouble(), bench.fleet.vacant(None)), (String::new(), Some(4)));
@@ -171,13 +171,13 @@ fn a_failing_version_stays_a_trouble_whatever_ends_the_old_servers() {
             assert!(bench.run_hit(2000, FAILS) > 3, "{end:?}");
         }
         if end != Event::Failed {
-            let expected = "the new server has failed 2 pages and served none, and no old server takes new Hits";
+            let expected = "the new server has failed 2 Hits and served none, and no old server takes new Hits";
             assert_eq!(bench.trouble(), expected, "{end:?}");
             for id in old {
                 bench.does(|fleet, out| fleet.on(at(2000), id, Event::Failed, out));
             }
         }
-        let expected = "the new server has failed 2 pages and served none, and no old server is left";
+        let expected = "the new server has failed 2 Hits and served none, and no old server is left";
         assert_eq!(bench.trouble(), expected, "{end:?}");
         bench.run_hit(2001, SUCCEEDS);
         bench.run_hit(2002, FAILS);
@@ -206,7 +206,7 @@ fn the_trouble_of_a_version_that_gets_all_hits_stops_changing() {
         .collect();
     texts.dedup();
     assert_eq!(texts.len(), 10);
-    assert!(bench.trouble().contains("failed at least 10 pages and served none"));
+    assert!(bench.trouble().contains("failed at least 10 Hits and served none"));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn the_reply_of_an_open_hit_is_no_failure() {
     assert_eq!(bench.trouble(), "");
     bench.run_hit(22, FAILS);
     bench.releases(23, 2);
-    assert!(bench.trouble().contains("failed 2 pages"));
+    assert!(bench.trouble().contains("failed 2 Hits"));
 }
 
 #[test]
@@ -263,9 +263,9 @@ fn one_hit_for_each_process_holds_also_while_a_version_is_refused() {
     assert_eq!([30_000, 30_001].map(|now| bench.run_hit(now, SUCCEEDS)), [2, 3]);
     bench.starts(30_002);
     assert!(bench.run_hit(30_002, CRASHES) > 3);
-    assert!(bench.trouble().contains("lost 4 pages and served none, and no old"));
+    assert!(bench.trouble().contains("lost 4 Hits and served none, and no old"));
     bench.renews(40_000, with_max_hits(1));
-    assert!(bench.trouble().starts_with("the last version has served no page"));
+    assert!(bench.trouble().starts_with("the last version has served no Hit"));
     assert!(bench.fleet.is_failing(), "a reload proves nothing");
     bench.starts(40_000);
     bench.run_hit(40_001, SUCCEEDS);

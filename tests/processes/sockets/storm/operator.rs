@@ -13,7 +13,7 @@ const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// `zhit ping` prints this if a trial has failed, and must wait a grace for its next Hit.
-const TRIAL_WAITS: &str = "and served none, so it gets one page every";
+const TRIAL_WAITS: &str = "and served none, so it gets one Hit every";
 
 pub(super) struct Operator {
     /// The names of the hosts.
