@@ -1,4 +1,4 @@
-//! Runs broadcasts on the control thread, one after the other. So busy slots do not delay the answers.
+//! Runs broadcasts one at a time on the control thread, so that busy slots do not delay the answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,17 +24,17 @@ use crate::os::{clock, fault};
 use crate::sandbox::explain;
 use crate::sockets::keep_tail;
 
-/// How much of a handler's standard error the answer contains, from the end.
+/// How many bytes from the end of a handler's stderr the answer includes.
 const STDERR_SHOWN_BYTES: usize = 1000;
 
 const SIGKILL: u8 = 9;
 
-/// The warning of a worker that answers another request than `stats` with statistics.
+/// The warning that a worker sends when it answers a request other than `stats` with statistics.
 const NOT_HANDLED: &str =
     "did not run the request, and sent statistics: the worker has neither --on-broadcast nor --broadcast-to-server";
 
-/// Runs the worker's program for broadcasts (`--on-broadcast`), or asks its servers. Otherwise the answer is the builtin
-/// `stats`.
+/// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured, the builtin `stats`
+/// answers.
 pub(super) struct BroadcastRunner {
     worker: Arc<Worker>,
     started_at: Moment,
@@ -45,7 +45,7 @@ pub(super) struct BroadcastRunner {
 
 type Output = Vec<(BroadcastId, Channel, Bytes)>;
 
-/// The broadcast that runs.
+/// The broadcast in progress.
 struct Running {
     id: BroadcastId,
     handler: Box<dyn RunningHandler>,
@@ -57,7 +57,7 @@ struct Running {
     stderr: BytesMut,
     stall: Stall,
     state: WorkState,
-    /// How many servers slept when it began.
+    /// How many servers were asleep when the broadcast started.
     asleep: Option<u32>,
 }
 
@@ -71,7 +71,7 @@ impl BroadcastRunner {
         }
     }
 
-    /// Starts a broadcast; no other may run. Returns the answer if that is ready at once.
+    /// Starts a broadcast; no other may be running. Returns the answer if it is available immediately.
     pub(super) fn run(&mut self, now: Moment, ask: Ask, room: Option<usize>) -> Option<Answer> {
         let (worker, id) = (&self.worker, ask.id);
         let (file, asleep) = (worker.presence.file(), worker.servers.asleep());
@@ -125,8 +125,8 @@ impl BroadcastRunner {
         self.turn(now, room)
     }
 
-    /// Does what is possible now. Returns the answer when the broadcast has ended. `room`: how much output a stream without a limit takes
-    /// now; `None`: the limit of a reply applies.
+    /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited stream can accept now;
+    /// with `None`, the reply limit applies.
     pub(super) fn turn(&mut self, now: Moment, room: Option<usize>) -> Option<Answer> {
         let ended = self
             .running
@@ -134,7 +134,7 @@ impl BroadcastRunner {
             .turn(now, room, self.worker.options.grace, &mut self.output)?;
         let mut running = self.running.take()?;
         if room.is_some() && running.is_streamed && running.reply.len() > running.reply_max {
-            // The stream has all of it.
+            // The whole reply was already streamed.
             running.reply = Vec::new();
         }
         let advice = match self.worker.options.on_broadcast {
@@ -146,17 +146,17 @@ impl BroadcastRunner {
         };
         let is_cut = running.stderr.len() >= STDERR_SHOWN_BYTES;
         let stderr = if is_cut { "…" } else { "" }.to_owned() + &String::from_utf8_lossy(&running.stderr);
-        // If a server has not answered in time, this says that it hangs.
+        // If a server did not answer in time, the state reports it as hung.
         let state = running.handler.state();
         let may_have_missed_request = running.handler.may_have_missed_request();
         let mut failed_servers = running.handler.failed_servers();
         // A reply that is too long is a failure of the whole worker.
         failed_servers.retain(|_| running.reply.len() <= running.reply_max);
-        // Rule O9: the answer may leave only when all processes of the handler have ended.
+        // Rule O9: do not send the answer until all of the handler's processes have exited.
         drop(running.handler);
         self.worker.presence.file().end_broadcast();
         fault::at(Point::BroadcastOver);
-        // The note about the memory limit says more than the status. Other notes about a signal do not.
+        // A note about the memory limit adds something to the status; other notes about a signal do not.
         let has_limit = self.worker.latest_options().kill_memory.is_some();
         let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
         let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
@@ -175,7 +175,7 @@ impl BroadcastRunner {
         })
     }
 
-    /// Ends the command of this broadcast: with SIGTERM, and with SIGKILL after the grace period.
+    /// Stops this broadcast's command with SIGTERM, followed by SIGKILL after the grace period.
     pub(super) fn stop(&mut self, now: Moment, id: BroadcastId) {
         if let Some(running) = self.running.as_mut().filter(|running| running.id == id) {
             running.handler.stop(now, Status::Cancelled, self.worker.options.grace);
@@ -209,7 +209,7 @@ impl Running {
         }
     }
 
-    /// Does what is possible now. Returns the end of the reply when the handler has ended.
+    /// Advances the handler. Returns the reply's status and note once the handler has finished.
     fn turn(&mut self, now: Moment, room: Option<usize>, grace: Duration, streamed: &mut Output) -> Option<Reply> {
         let mut done = TurnResult::default();
         let readable = self.readable(room);
@@ -233,7 +233,7 @@ impl Running {
         if self.reply.len() > self.reply_max && !is_unlimited {
             self.handler.stop(now, Status::Refused, grace);
         }
-        // The handler has its whole input, so only the reader can delay its progress.
+        // The handler already received all its input, so only the reader can hold it up.
         let is_blocked = read >= readable;
         let (state, progress) = (self.handler.state(), self.handler.progress());
         self.state = self.stall.update(now, state, progress, is_blocked);
@@ -241,8 +241,7 @@ impl Running {
     }
 }
 
-/// The answer's status, note and body after the handler has ended. A reply that is too long is refused, even if the
-/// handler has succeeded.
+/// Builds the answer's status, note and body after the handler has finished. An oversized reply is refused even if the handler succeeded.
 fn conclude(
     (status, note): Reply,
     (reply, reply_max): (Vec<u8>, usize),
@@ -260,7 +259,7 @@ fn conclude(
         return (Status::Refused, note, Bytes::new());
     }
     let note = match status {
-        // `exit 3` is in the status already.
+        // The status already says `exit 3`.
         Status::Ok | Status::Exit(_) | Status::Signal(_) | Status::Cancelled => stderr.to_owned(),
         _ if stderr.is_empty() => note,
         _ if note.is_empty() => stderr.to_owned(),

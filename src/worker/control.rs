@@ -1,5 +1,5 @@
-//! The control thread of a worker: registers the worker with its broker each interval, runs broadcasts, starts servers,
-//! watches the broker, and ends the slots when the worker exits.
+//! A worker's control thread. It registers the worker with its broker every interval, runs broadcasts, starts servers, watches the broker,
+//! and shuts the slots down when the worker exits.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,18 +26,17 @@ use crate::os::{Waker, WatchedProcess, WatchedThread, clock, flood, notify};
 use crate::term::shell;
 use crate::worker::{OnBroadcast, WorkerOptions};
 
-/// How long an exiting worker waits for the broker to confirm that it has deregistered. A running broker answers at
-/// once.
+/// How long an exiting worker waits for the broker to confirm its deregistration. A running broker answers immediately.
 const DEREGISTER_WAIT: Duration = Duration::from_millis(250);
 
-/// When the worker registers, and which broker has answered.
+/// Tracks when the worker must register next, and which broker answered.
 struct Heartbeats {
     /// The worker's own values, until a broker sends others.
     interval: Duration,
     liveness: u32,
-    /// Term of the broker that has registered this worker, and the time of its last answer.
+    /// The term of the broker that registered this worker, and the time of its last answer.
     broker: Option<(Term, Moment)>,
-    /// The last term in which a broker has registered this worker. A broker can answer several first REGISTERs.
+    /// The last term in which a broker registered this worker. Needed because a broker can answer several initial REGISTERs.
     logged_term: Option<Term>,
     /// When to send the next REGISTER, which is also the heartbeat.
     register_at: Moment,
@@ -78,7 +77,7 @@ impl Heartbeats {
     }
 }
 
-/// If one of these facts changes, the broker must learn it at once.
+/// The state that must be reported to the broker as soon as it changes.
 #[derive(Default, PartialEq, Eq)]
 struct Report {
     server: ServerState,
@@ -89,7 +88,7 @@ struct Report {
     layout: LayoutState,
     is_quiet: bool,
     demand: Option<Demand>,
-    /// Otherwise `zhit ping` would show a server that has fallen asleep as an old one that still runs.
+    /// Included so that `zhit ping` does not show a server that went to sleep as an old one that is still running.
     existing: usize,
 }
 
@@ -104,7 +103,7 @@ pub(super) struct Control {
     heartbeats: Heartbeats,
     /// Number of turns so far.
     turns: u64,
-    /// Whether the log already says if the host has a broker.
+    /// Set once the log says whether the host has a broker.
     has_logged_broker: bool,
     /// `None`: this worker neither starts brokers nor votes on them.
     watch: Option<BrokerWatcher>,
@@ -115,18 +114,18 @@ pub(super) struct Control {
     actions: Vec<answers::Action>,
     servers: Supervisor,
     pub(super) reloads: Reloads,
-    /// An order to reload. Its sender repeats it, so it can be dropped.
+    /// A pending reload order. Its sender repeats it, so dropping it is safe.
     reload_order: Option<Manage>,
     /// The state at the last turn.
     report: Report,
-    /// How many Hits the servers could have at the last turn.
+    /// How many Hits the servers had capacity for in the last turn.
     places: u32,
 }
 
 impl Control {
-    /// The control thread of a worker whose slots are not started yet.
+    /// Creates the control state for a worker whose slots have not started yet.
     pub(super) fn new(worker: Arc<Worker>, waker: Waker, watch: Option<BrokerWatcher>) -> Result<Self, NetError> {
-        // Without a program, a broadcast is answered at once.
+        // Without a program, a broadcast is answered immediately.
         let is_prompt = worker.options.on_broadcast == OnBroadcast::Stats;
         let Timing { interval, liveness, .. } = worker.options.timing;
         Ok(Self {
@@ -158,8 +157,8 @@ impl Control {
         })
     }
 
-    /// One turn of the loop: receives messages, sends what is due, and waits for the next event. It waits for `longest`
-    /// or a quarter of an interval, whichever is shorter (rule A1).
+    /// Runs one turn of the loop: receives messages, sends what is due, and waits for the next event. The wait lasts at most `longest` or a
+    /// quarter of an interval, whichever is shorter (rule A1).
     pub(super) fn turn(&mut self, longest: Duration) -> Result<(), NetError> {
         let had_broadcasts = !self.broadcasts.is_idle();
         self.receive()?;
@@ -210,7 +209,7 @@ impl Control {
         Ok(())
     }
 
-    /// Collects the answer of the broadcast that runs, starts the next one, and sends all answers that are due.
+    /// Collects the running broadcast's answer, starts the next broadcast, and sends all answers that are due.
     fn turn_broadcasts(&mut self) -> Result<(), NetError> {
         let now = clock::now();
         let done = self.runner.turn(now, self.broadcasts.output_room(now));
@@ -233,7 +232,7 @@ impl Control {
         Ok(())
     }
 
-    /// Passes on what the running broadcast has written, and then its answer.
+    /// Forwards the running broadcast's output, followed by its answer.
     fn on_broadcast_turn(&mut self, now: Moment, done: Option<Answer>) {
         for (id, channel, bytes) in self.runner.output.drain(..) {
             self.broadcasts.on_output(id, channel, &bytes, &mut self.actions);
@@ -243,7 +242,7 @@ impl Control {
         }
     }
 
-    /// Whether `zhit reload` has asked for a new reload. The caller must do it before the next turn.
+    /// Whether `zhit reload` requested a new reload. The caller must perform it before the next turn.
     pub(super) fn take_reload(&mut self) -> bool {
         let order = self.reload_order.take();
         order.is_some_and(|order| self.reloads.layout.accept(&order))
@@ -259,14 +258,14 @@ impl Control {
 
     fn on_message(&mut self, now: Moment, message: Message) {
         if let Some(watch) = &mut self.watch {
-            // Only the broker itself sends on this connection, so each message proves that it works.
+            // Only the broker sends on this connection, so any message proves that it is working.
             watch.on_answer();
         }
         match message {
             Message::Registered(registered) => self.on_registered(now, &registered),
             Message::Ask(ask) => self.broadcasts.on_ask(now, ask, &mut self.actions),
             Message::Manage(manage) => {
-                // After a drain or its end, the answer to this heartbeat has the new state.
+                // When a drain starts or ends, the answer to this heartbeat carries the new state.
                 self.heartbeats.register_at = Moment::ZERO;
                 if manage.order == zhit_core::protocol::message::OperatorOrder::Reload {
                     self.reload_order = Some(manage);
@@ -333,7 +332,7 @@ impl Control {
         Ok(())
     }
 
-    /// Tells the broker at once if the worker's state has changed, so that new Hits go to slots that can serve them.
+    /// Notifies the broker as soon as the worker's state changes, so that new Hits go to slots that can serve them.
     fn check_state(&mut self) {
         let servers = self.worker.servers.readiness();
         let lacks_program = self.worker.program.is_missing(clock::now());
@@ -357,7 +356,7 @@ impl Control {
             self.heartbeats.register_at = Moment::ZERO;
         }
         if is_news || servers.places > self.places {
-            // Slots that have declined a Hit register again.
+            // Slots that declined a Hit must register again.
             self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
         (self.report, self.places) = (report, servers.places);
@@ -392,13 +391,12 @@ impl Control {
         Ok(has_route)
     }
 
-    /// Stops watching the broker, because the worker's newer entry does so. Returns the brokers that this worker has
-    /// started.
+    /// Stops watching the broker, because the worker's newer entry takes over. Returns the brokers that this worker started.
     pub(super) fn stop_watching_broker(&mut self) -> Vec<WatchedProcess> {
         self.watch.take().map_or_else(Vec::new, BrokerWatcher::into_started)
     }
 
-    /// Takes no new Hits, and tells the slots and the broker.
+    /// Stops accepting new Hits, and notifies the slots and the broker.
     pub(super) fn drain(&mut self) -> Result<(), NetError> {
         self.order(ShutdownOrder::Drain);
         self.send(&Message::Register(self.heartbeat()))?;
@@ -412,8 +410,8 @@ impl Control {
         self.slots.iter().for_each(|(waker, _)| waker.wake());
     }
 
-    /// Waits for a connection to the broker, at most for an interval. A slot may have connected, and registered this worker, before
-    /// this thread.
+    /// Waits up to one interval for a connection to the broker. A slot may have connected and registered this worker before this thread
+    /// did.
     pub(super) fn wait_for_broker(&mut self) -> Result<(), NetError> {
         if !self.link.check_connected() {
             let mut poll = Poll::new();

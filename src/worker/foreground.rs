@@ -1,4 +1,4 @@
-//! What `zhit serve` asks of its worker, beyond the options.
+//! The extra requirements that `zhit serve` places on its worker, beyond the options.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
@@ -13,16 +13,16 @@ use crate::os::watched::WatchedFiles;
 use crate::os::{clock, notify};
 use crate::term::log::FOREGROUND;
 
-/// A worker with this is ready only when all its processes work, and it fails if one of them cannot start before that. With a
-/// keeper, it fails only until the first one works, and running Hits have no grace: the keeper limits their time.
+/// A foreground worker is ready only once all its processes work, and fails if one of them cannot start before then. With a keeper, it can
+/// fail only until the first process works, and no grace period applies to running Hits, because the keeper limits their time.
 #[derive(Debug)]
 pub struct Foreground {
-    /// Where pages connect, for people.
+    /// The address that callers connect to, for display.
     address: String,
     pub(super) is_private: bool,
-    /// After a change of these, the servers restart.
+    /// The servers restart when one of these files changes.
     pub(super) files: Option<Mutex<WatchedFiles>>,
-    /// With a keeper: the message that tells it that a server works.
+    /// If there is a keeper, the message that tells it that a server works.
     for_keeper: Option<String>,
     is_serving: AtomicBool,
     is_ready: AtomicBool,
@@ -30,7 +30,7 @@ pub struct Foreground {
 }
 
 impl Foreground {
-    /// A worker that is not ready yet. `is_private`: it serves only its own host.
+    /// Creates the state of a worker that is not ready yet. If `is_private`, the worker serves only its own host.
     pub fn new(address: String, is_private: bool, files: Option<WatchedFiles>, for_keeper: Option<String>) -> Self {
         Self {
             address,
@@ -43,12 +43,12 @@ impl Foreground {
         }
     }
 
-    /// The command exits. Its listener and its worker share this grace.
+    /// Starts the command's shutdown. Its listener and its worker share this grace period.
     pub fn end_within(&self, grace: Duration) {
         self.ends_at.get_or_init(|| clock::now() + grace);
     }
 
-    /// When this grace is over; `None`: the command goes on.
+    /// When that grace period expires; `None` until the shutdown starts.
     pub(super) fn ends_at(&self) -> Option<Moment> {
         self.ends_at.get().copied()
     }
@@ -57,7 +57,7 @@ impl Foreground {
         self.for_keeper.is_some()
     }
 
-    /// Tells the keeper, once, that pages can come.
+    /// Tells the keeper, once, that callers can connect.
     pub(super) fn report_serving(&self) {
         if let Some(message) = &self.for_keeper
             && !self.is_serving.swap(true, Ordering::AcqRel)
@@ -66,15 +66,15 @@ impl Foreground {
         }
     }
 
-    /// Whether the worker has been ready.
+    /// Whether the worker has ever been ready.
     pub(super) fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Acquire)
     }
 
-    /// Tells the user and the service manager that pages can come.
+    /// Tells the user and the service manager that callers can connect.
     pub(super) fn report_ready(&self, options: &WorkerOptions) {
         self.is_ready.store(true, Ordering::Release);
-        // A keeper passes the log on to an application, whose user has not chosen this address.
+        // A keeper forwards the log to an application, whose user did not choose this address.
         if !self.is_kept() {
             info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options), options.pool);
         }

@@ -1,7 +1,7 @@
-//! Handlers: the processes, servers and builtins that serve requests. They never wait longer than a turn
-//! of a slot's loop may take (rule A1).
+//! Handlers: the processes, servers and builtins that serve requests. They never block for longer than one turn of a slot's loop may take
+//! (rule A1).
 //!
-//! `running` has the trait that all of them implement.
+//! `running` defines the trait that all of them implement.
 
 mod builtin;
 mod control;

@@ -1,8 +1,8 @@
-//! How messages, reports and records differ if this process serves a Python `zhit.Pool` (`zhit serve --kept`).
+//! How messages, reports and recordings differ when this process serves a Python `zhit.Pool` (`zhit serve --kept`).
 
 use std::sync::OnceLock;
 
-/// Set if this process has a keeper. It has the command that replays a record, if the pool keeps records.
+/// Set if this process has a keeper. Contains the command that replays a recording, if the pool keeps recordings.
 static REPLAY: OnceLock<Option<String>> = OnceLock::new();
 
 /// Call this before the worker starts.
@@ -14,12 +14,12 @@ pub(super) fn is_kept() -> bool {
     REPLAY.get().is_some()
 }
 
-/// Chooses a part of a message. The user of a `zhit.Pool` has arguments instead of flags, and none for some flags.
+/// Chooses the wording for part of a message. Users of `zhit.Pool` pass arguments instead of flags, and some flags have no equivalent.
 pub(super) fn wording(for_shell: &'static str, for_pool: &'static str) -> &'static str {
     if is_kept() { for_pool } else { for_shell }
 }
 
-/// The command that takes the path of a record.
+/// The replay command, which takes the path of a recording.
 pub(super) fn replay_command() -> Option<&'static str> {
     REPLAY.get()?.as_deref()
 }
@@ -36,7 +36,7 @@ pub(super) fn hide_key(request: &mut [u8]) {
     }
 }
 
-/// The bytes after the quote that ends a string of JSON.
+/// Returns the bytes after a JSON string's closing quote.
 const fn after_string(mut text: &[u8]) -> Option<&[u8]> {
     loop {
         match text {

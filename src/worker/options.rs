@@ -15,21 +15,22 @@ use crate::layout::{Allowed, DEFAULT_POOL, Handler, Place, Recording, Settings};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 
-/// Open files of a worker besides those of its slots.
+/// Open files that a worker needs in addition to those of its slots.
 const WORKER_FILES: usize = 40;
 
-/// Most programs of `--reuse` that a slot lets exit in the background. Further ones exit during their Hit, and so occupy the slot.
+/// The maximum number of `--reuse` programs that a slot lets exit in the background. Any others exit as part of their Hit, and so occupy
+/// the slot.
 pub(super) const EXITING_PROGRAMS_MAX: usize = 3;
 
 fn files_of_slot(handler: &Handler) -> usize {
     match handler {
-        // Only the connection to the broker. Without room for more, clients reach the slot through the broker.
+        // Only the connection to the broker. If no more files are available, clients reach the slot through the broker.
         Handler::Builtin(_) => 3,
-        // Also the socket, the pipe and the probe of a process, and of its successor.
+        // Plus the socket, pipe and probe of a process and of its successor.
         Handler::Server(server) if server.upkeep().processes.is_some() => 20,
-        // Also sockets for clients and the server.
+        // Plus sockets for clients and the server.
         Handler::Server(_) => 12,
-        // Also pipes. While the process starts, both ends are open.
+        // Plus pipes, both ends of which are open while the process starts.
         Handler::Command(_) | Handler::Shell(_) => 20,
         Handler::Coprocess { warm, lifecycle, .. } => {
             let exiting = if lifecycle.reuse.is_some() {
@@ -48,7 +49,7 @@ pub fn slots_max(handler: &Handler, files: usize) -> u32 {
     u32::try_from(slots).unwrap_or(u32::MAX).max(1)
 }
 
-/// `zhit worker`.
+/// The options of `zhit worker`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerOptions {
     /// Keys that may connect to its slots from other hosts.
@@ -63,36 +64,37 @@ pub struct WorkerOptions {
     pub settings: Settings,
     /// Number of slots, 1 to [`SLOTS_MAX`](crate::layout::SLOTS_MAX).
     pub slots: u32,
-    /// Further slots, for which the limit of open files has [no room](slots_max).
+    /// Additional slots that [do not fit](slots_max) within the open file limit.
     pub unused_slots: u32,
-    /// How long running Hits may go on after the worker is asked to exit, and how long a handler may run after SIGTERM.
+    /// How long running Hits may continue after the worker is asked to exit, and how long a handler may run after SIGTERM.
     pub grace: Duration,
     /// Whether its servers have unlimited time (`--no-deadlines`).
     pub has_no_deadlines: bool,
     /// The program, server or builtin that serves requests.
     pub handler: Handler,
-    /// Whether neither a flag nor the layout names a handler, so that the default builtin serves.
+    /// Set if neither a flag nor the layout names a handler, so the default builtin is used.
     pub lacks_handler: bool,
-    /// The rights of its programs' sandbox; `None`: they have none.
+    /// What the sandbox of its programs allows; `None` if they run without one.
     pub sandbox: Option<Allowed>,
-    /// Longest time for a request, even if its client allows more or sets no deadline.
+    /// The maximum duration of a request, even if its client allows more or sets no deadline.
     pub timeout_max: Option<Duration>,
-    /// How long its clients wait for a sleeping server, as far as the worker knows; `None`: long enough.
+    /// How long its clients wait for a sleeping server, as far as the worker knows; `None` means long enough.
     pub client_wait: Option<Duration>,
-    /// A server or handler is killed if it allocates more bytes. The [`Upkeep`](crate::layout::Upkeep) of a server has the same value.
+    /// A server or handler that allocates more than this many bytes is killed. A server's [`Upkeep`](crate::layout::Upkeep) contains the
+    /// same value.
     pub kill_memory: Option<u64>,
     /// The Hits to record.
     pub record: Option<Recording>,
-    /// File for a line about each request; `-`: stdout.
+    /// The access log, with one line per request; `-` means stdout.
     pub access_log: Option<PathBuf>,
-    /// Directory for reports about servers that crash or hang; `None`: in the runtime directory.
+    /// The directory for reports about servers that crash or hang; by default they go into the runtime directory.
     pub crashes: Option<PathBuf>,
     /// What answers broadcasts.
     pub on_broadcast: OnBroadcast,
     /// Whether it starts a broker if the host has none, and votes on a broker that hangs.
     pub elects: bool,
-    /// Address of this host, and the ports at which slots listen for clients of other hosts. `None`: such clients reach
-    /// the slots only through the broker.
+    /// This host's address, and the ports on which slots listen for clients on other hosts. With `None`, those clients reach the slots only
+    /// through the broker.
     pub direct: Option<(Remote, RangeInclusive<u16>)>,
 }
 
@@ -119,7 +121,8 @@ impl WorkerOptions {
         WORKER_FILES + self.slots as usize * files_of_slot(&self.handler)
     }
 
-    /// Logs if the builtin `hello` serves. In a named pool, this is probably a mistake, and other workers may serve that pool properly.
+    /// Logs a message if the builtin `hello` is the handler. In a named pool this is probably a mistake, and other workers may be serving
+    /// that pool properly.
     pub(super) fn log_default_handler(&self) {
         if self.lacks_handler && self.pool != DEFAULT_POOL {
             warn!(
@@ -132,7 +135,7 @@ impl WorkerOptions {
         }
     }
 
-    /// Logs if another limit comes before `--kill-memory`, or if it comes before `--max-memory`.
+    /// Warns if another limit would be reached before `--kill-memory`, or if `--kill-memory` would be reached before `--max-memory`.
     pub(super) fn warn_of_memory_limit(&self) {
         let Some(limit) = self.kill_memory else { return };
         let name = format!("--kill-memory ({})", size(limit));
@@ -152,7 +155,7 @@ impl WorkerOptions {
         }
     }
 
-    /// Why the worker has fewer slots than it was given, for people; empty: it has all of them.
+    /// Explains to the user why the worker has fewer slots than requested; empty if it has all of them.
     pub fn trouble(&self) -> String {
         if self.unused_slots == 0 {
             return String::new();

@@ -1,8 +1,8 @@
 //! Whether a worker without a server can start its program (rule Q4).
 //!
-//! The file shows most causes, so slots look at it before they accept a Hit, and the control thread looks each interval. Other causes,
-//! such as a missing dynamic loader, show only in a failed start. If that start lacked a resource, such as disk space, the control thread
-//! probes for it every interval. A program's exit status never counts.
+//! Most problems are visible in the program file, so slots check it before accepting a Hit, and the control thread checks it every
+//! interval. Others, such as a missing dynamic loader, show up only when a start fails. If that start lacked a resource, such as disk
+//! space, the control thread probes for it every interval. A program's exit status never counts.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,10 +12,10 @@ use zhit_core::protocol::Moment;
 
 use crate::os::Waker;
 
-/// After a failed start whose cause the file does not show, the worker takes a request again after this time.
+/// How long the worker waits before accepting another request after a start failed for a reason that is not visible in the file.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// The state of the program. All threads of the worker share it.
+/// The state of the program, shared by all of the worker's threads.
 #[derive(Debug)]
 pub struct Program {
     /// Wakes the control thread, which tells the broker.
@@ -25,9 +25,9 @@ pub struct Program {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Why the file cannot be started, at the last look.
+    /// Why the file could not be started when it was last checked.
     missing: Option<String>,
-    /// Why the last start has failed although the file looked right, and when to try again.
+    /// Why the last start failed although the file looked fine, and when to retry.
     failed: Option<(String, Moment)>,
     /// Why a start failed for lack of a resource. Only a probe clears this, so the state changes at most twice per interval even if some
     /// starts succeed.
@@ -54,7 +54,7 @@ impl Program {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records why the file cannot be started; `None`: it looks right. Returns whether the program can start.
+    /// Records why the file cannot be started, or `None` if it looks fine. Returns whether the program can start.
     pub(super) fn on_look(&self, now: Moment, missing: Option<String>) -> bool {
         let mut state = self.lock();
         if missing != state.missing {
@@ -70,14 +70,14 @@ impl Program {
         state.cause(now).is_none()
     }
 
-    /// A start has succeeded, or the worker has another program.
+    /// Call this when a start succeeded or the worker switched to another program.
     pub(super) fn forget_failure(&self) {
         if self.lock().failed.take().is_some() {
             self.waker.wake();
         }
     }
 
-    /// A start failed because the host lacks a resource.
+    /// Records that a start failed because the host lacks a resource.
     pub(super) fn on_shortage(&self, cause: &str) {
         let mut state = self.lock();
         if state.shortage.is_none() {
@@ -103,7 +103,7 @@ impl Program {
         }
     }
 
-    /// A start has failed through the program's own fault.
+    /// Records that a start failed because of the program itself.
     pub(super) fn on_own_failure(&self, now: Moment, cause: &str) {
         self.lock().failed = Some((cause.to_owned(), now + TRY_AGAIN_AFTER));
         self.waker.wake();
@@ -114,7 +114,7 @@ impl Program {
         self.lock().cause(now).is_some()
     }
 
-    /// The problem, for people. It stays until a start or a probe has succeeded.
+    /// Describes the problem for the user. It remains until a start or a probe succeeds.
     pub(super) fn trouble(&self) -> Option<String> {
         self.lock().cause(Moment::ZERO)
     }

@@ -1,4 +1,4 @@
-//! Gives a running worker the options of a new layout, and reports how far that has come.
+//! Applies the options from a new layout to a running worker, and reports the progress.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::layout::{Kept, Recording, Tracker};
 pub(super) struct Reloads {
     worker: Arc<Worker>,
     pub(super) layout: Tracker,
-    /// New options whose program cannot start, with the cause. The worker takes them when the program is there.
+    /// New options whose program cannot start, and the reason. The worker applies them once the program is available.
     waiting: Option<(WorkerOptions, String)>,
-    /// Whether the latest servers are the first ones with their settings. Then even `--layout-only` waits for their trial. Otherwise
-    /// repeating that command would carry refused settings to the next host.
+    /// Whether the latest servers are the first to use their settings. If so, even `--layout-only` waits for their trial; otherwise,
+    /// repeating that command would spread refused settings to the next host.
     has_new_settings: bool,
 }
 
@@ -33,7 +33,7 @@ impl Reloads {
         }
     }
 
-    /// Reads the options again, for the next Hits. Running Hits keep theirs.
+    /// Rereads the options for future Hits. Running Hits keep their current options.
     pub(super) fn reload(&mut self, read: impl FnOnce() -> Result<WorkerOptions, String>) {
         let is_layout_only = self.layout.take_layout_only();
         let had_handler = !self.worker.latest_options().lacks_handler;
@@ -89,7 +89,7 @@ impl Reloads {
         cannot_start_handler(options).filter(|_| cannot_start_handler(&self.worker.latest_options()).is_none())
     }
 
-    /// Takes these options, or keeps them until their program can start.
+    /// Applies these options, or holds them until their program can start.
     fn offer(&mut self, options: WorkerOptions, is_layout_only: bool) {
         self.waiting = None;
         match self.obstacle(&options) {
@@ -118,7 +118,7 @@ impl Reloads {
             && !before.settings.needs_reload(&options.settings);
         worker.set_options(options);
         worker.program.forget_failure();
-        // Log only now, because a script that reads the log may send its next request at once.
+        // Log last, because a script that reads the log may send its next request immediately.
         if !has_layout {
             info!("reloading pool {pool}; there is no layout to read again");
         } else if is_same {
@@ -129,13 +129,13 @@ impl Reloads {
         worker.check_program(&worker.latest_options());
     }
 
-    /// Why the worker does not run the program of its layout; `None`: it does.
+    /// Why the worker is not running the program from its layout, if it is not.
     pub(super) fn trouble(&self) -> Option<String> {
         let waiting = self.waiting.as_ref().map(|(_, cause)| cause.clone());
         self.worker.program.trouble().or(waiting)
     }
 
-    /// The state, for the broker.
+    /// The layout state to report to the broker.
     pub(super) fn state(&self) -> LayoutState {
         let state = self.layout.state();
         let is_applied = self.waiting.is_none() && !self.has_new_settings;

@@ -1,5 +1,5 @@
-//! The scratch directory of a Hit or broadcast (`ZHIT_DIR`). The first handler process creates it. When the Hit and its
-//! handlers have ended, it is removed with its content.
+//! The scratch directory of a Hit or broadcast (`ZHIT_DIR`). It is created for the first handler process, and removed with its contents
+//! once the Hit and its handlers have finished.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -21,8 +21,8 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// A name for the directory in `parent`, the worker's own directory. It consists of the slot's number, the purpose,
-    /// and eight digits of the id. Creates nothing.
+    /// Chooses a directory name under `parent`, the worker's own directory, without creating anything. The name consists of the slot
+    /// number, the purpose and eight digits of the id.
     pub fn new(parent: &Path, slot: SlotId, purpose: &str, id: &impl ToString) -> Self {
         let name = format!("{}-{purpose}{:.8}", slot.number, id.to_string());
         Self {
@@ -31,7 +31,7 @@ impl Scratch {
         }
     }
 
-    /// Creates the directory with mode 0700 if that has not been done, and returns its path.
+    /// Creates the directory with mode 0700 on first use, and returns its path.
     pub fn make(&self) -> Result<&Path, String> {
         if self.made.get().is_none() {
             // An earlier worker may have left files here. No Hit may see another Hit's files.

@@ -28,10 +28,10 @@ use crate::sandbox::Sandbox;
 use crate::term::exit::Failure;
 use crate::worker::{Foreground, WorkerOptions};
 
-/// How long a killed worker waits for its slots to kill their handlers; the process has 200 ms in all.
+/// How long a killed worker waits for its slots to kill their handlers; the whole process has only 200 ms.
 const KILL_WAIT: Duration = Duration::from_millis(100);
 
-/// If `zhit serve` has used up its grace, its servers still have this long to exit.
+/// The time that servers still have to exit after `zhit serve` has used up its grace period.
 const SERVER_EXIT_MIN: Duration = Duration::from_millis(500);
 
 /// How long an exiting worker waits for the first lines of its crash reports. A disk can hang.
@@ -39,13 +39,13 @@ const REPORT_HEADS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Runs until `stop` asks the worker to exit.
 ///
-/// `open` opens the runtime directory. If another program removes the worker's files there, the worker calls `open`
-/// again and creates a new entry, while running Hits finish (rule L22). It does the same if the machine turns out to be
-/// another host of the layout, because its address has come. After SIGHUP, `reload` returns the options from
-/// the current layout.
+/// `open` opens the runtime directory. If another program removes the worker's files there, the worker calls `open` again and creates a new
+/// entry while running Hits finish (rule L22). It does the same if a newly assigned address shows that the machine is a different host in
+/// the layout. After SIGHUP, `reload` returns the options from the current layout.
 ///
 /// # Errors
-/// If the worker cannot start, or a slot or the control thread fails. In the `foreground`, also if the server cannot start at first.
+/// Fails if the worker cannot start, or if a slot or the control thread fails. In the `foreground`, it also fails if the server's initial
+/// start fails.
 pub fn serve(
     options: &WorkerOptions,
     foreground: Option<&Arc<Foreground>>,
@@ -60,7 +60,7 @@ pub fn serve(
     }
     signals::keep_exit_statuses()?;
     family::adopt_orphans();
-    // The gate must exist before the first socket that checks keys.
+    // The key checker must exist before the first socket that checks keys.
     let _key_checker = KeyChecker::open(context)?;
     context.admit_only(options.guests.clone());
     let waker = Waker::new()?;
@@ -112,7 +112,7 @@ pub fn serve(
     })
 }
 
-/// Limits the slots of all entries of this worker to the number in its options. Each slot holds a ticket until it has
+/// Limits the total number of slots across this worker's entries to the configured number. Each slot holds a ticket until it has
 /// deregistered.
 #[derive(Default)]
 struct SlotTickets(Arc<()>);
@@ -147,7 +147,7 @@ impl Drop for Entry {
 }
 
 impl Entry {
-    /// Creates the entry. `started_brokers`: the brokers that the worker has started under an earlier entry.
+    /// Creates the entry. `started_brokers` are the brokers that the worker started under an earlier entry.
     fn new(
         options: &Arc<WorkerOptions>,
         foreground: Option<&Arc<Foreground>>,
@@ -157,7 +157,7 @@ impl Entry {
         started_brokers: &mut Vec<WatchedProcess>,
     ) -> Result<Self, Failure> {
         if let Some((remote, _)) = &options.direct {
-            // This starts the lookup of a name. The slots need the address when their first Hits begin.
+            // Start resolving the name now, because the slots need the address when their first Hits begin.
             let _ = remote.address.addresses();
         }
         let control_waker = Waker::new()?;
@@ -242,8 +242,7 @@ impl Entry {
         })
     }
 
-    /// Serves until the worker must exit (`false`), or needs a new entry (`true`), because its files are missing or the
-    /// host has another name.
+    /// Serves until the worker must exit (`false`) or needs a new entry (`true`) because its files are missing or the host's name changed.
     fn serve(
         &mut self,
         tickets: &SlotTickets,
@@ -275,7 +274,7 @@ impl Entry {
                     return Ok(true);
                 }
                 if may_change_host && place.is_outdated(self.dir.place()) {
-                    // If this changes nothing, only SIGHUP helps.
+                    // Try this once. If the reload changes nothing, only SIGHUP triggers another.
                     (may_change_host, must_reload) = (false, true);
                 }
             }
@@ -296,8 +295,8 @@ impl Entry {
         Ok(false)
     }
 
-    /// Starts the slots' threads. Slots of an earlier entry keep their tickets while they serve a Hit, so the worker
-    /// never has more slots than its options say.
+    /// Starts the slots' threads. Slots of an earlier entry keep their tickets while they serve a Hit, so the worker never exceeds its
+    /// configured number of slots.
     fn start_slots(&mut self, tickets: &SlotTickets) -> Result<(), Failure> {
         let control = &mut self.control;
         let all = control.worker.options.slots;
@@ -326,8 +325,8 @@ impl Entry {
         Ok(())
     }
 
-    /// Takes no new Hits, waits for the running ones, and deregisters. Hits have the grace to finish. If the worker has
-    /// a newer entry, they have unlimited time until `stop`.
+    /// Stops accepting Hits, waits for the running ones, and deregisters. Hits may finish within the grace period. If the worker has a
+    /// newer entry, they have unlimited time until `stop` is triggered.
     fn leave(&mut self, stop: &Stop, has_successor: bool) -> Result<(), Failure> {
         let control = &mut self.control;
         let (worker, interval) = (Arc::clone(&control.worker), control.worker.options.timing.interval);
@@ -338,7 +337,7 @@ impl Entry {
         let ends_at = || worker.foreground.as_ref().filter(|_| !is_kept)?.ends_at();
         let mut ended_before = 0;
         loop {
-            // Also if nothing runs, because the service manager must learn of it.
+            // Do this even if nothing is running, because the service manager must be notified.
             if until.is_none() && (stop.stage() > 0 || !has_successor) {
                 notify::stopping();
                 worker.servers.exit();
@@ -367,7 +366,7 @@ impl Entry {
             }
         }
         if !control.have_slots_ended() {
-            // Killed: the slots still kill their handlers and remove their scratch directories.
+            // Even in a killed worker, the slots kill their handlers and remove their scratch directories.
             control.order(ShutdownOrder::Kill);
             let until = clock::now() + KILL_WAIT;
             while clock::now() < until && !control.have_slots_ended() {
@@ -386,14 +385,14 @@ impl Entry {
             control.turn(interval)?;
         }
         if has_successor && stop.stage() == 0 {
-            // The process goes on, so only this message tells the broker that the entry has ended.
+            // The process keeps running, so only this message tells the broker that the entry is gone.
             control.wait_for_broker()?;
         }
         worker.presence.file().leave();
         Ok(control.deregister()?)
     }
 
-    /// An error if slots have failed.
+    /// Returns an error if any slot failed.
     fn failure(&self) -> Result<(), Failure> {
         match self.control.worker.failed_slots.load(Ordering::Acquire) {
             0 => Ok(()),

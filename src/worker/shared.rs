@@ -25,19 +25,18 @@ use crate::sandbox::Sandbox;
 pub(super) enum ShutdownOrder {
     /// Take no new Hits.
     Drain = 1,
-    /// The grace is over: end the Hit.
+    /// The grace period has expired: end the Hit.
     Abandon,
     /// Kill the handler.
     Kill,
 }
 
-/// The shared state.
 pub(super) struct Worker {
-    /// The options at the start.
+    /// The options that the worker started with.
     pub(super) options: Arc<WorkerOptions>,
     /// The options after the last SIGHUP; new Hits use them.
     pub(super) latest_options: RwLock<Arc<WorkerOptions>>,
-    /// `None`: the worker is not a part of `zhit serve`.
+    /// `None` unless the worker is part of `zhit serve`.
     pub(super) foreground: Option<Arc<Foreground>>,
     /// Its number, state file and scratch directory on this host.
     pub(super) presence: Arc<Presence>,
@@ -47,16 +46,16 @@ pub(super) struct Worker {
     pub(super) program: Program,
     pub(super) sandbox: Option<Arc<Sandbox>>,
     pub(super) journals: Arc<Journals>,
-    /// The highest [`ShutdownOrder`] so far; 0: none. A slot reads it in each turn of its loop.
+    /// The highest [`ShutdownOrder`] so far, or 0 for none. Each slot reads it in every turn of its loop.
     pub(super) order: AtomicU8,
-    /// How often a broker has registered the control thread anew. After each time, the slots must register, too.
+    /// How many times a broker has registered the control thread afresh. Each time, the slots must register again too.
     pub(super) registrations: AtomicU64,
-    /// Number of slots that have ended with an error.
+    /// The number of slots that exited with an error.
     pub(super) failed_slots: AtomicU32,
     pub(super) host_drain: HostDrain,
 }
 
-/// What the slots know about a drain of their host. The broker leases no more slots, but only the slots know their offers (rule Q5).
+/// The slots' view of a host drain. The broker stops leasing slots, but only the slots know about their own offers (rule Q5).
 pub(super) struct HostDrain {
     is_drained: AtomicBool,
     /// For each slot: whether it knows of the drain, and has neither a Hit nor an offer.
@@ -75,7 +74,7 @@ impl HostDrain {
         self.is_drained.load(Ordering::Acquire)
     }
 
-    /// Returns whether this is a change.
+    /// Returns whether the value changed.
     pub(super) fn set_drained(&self, is_drained: bool) -> bool {
         self.is_drained.swap(is_drained, Ordering::AcqRel) != is_drained
     }
@@ -116,7 +115,7 @@ impl Worker {
         self.foreground.as_ref().is_some_and(|foreground| foreground.is_private)
     }
 
-    /// The demands of `zhit serve`, until the worker has been ready.
+    /// The requirements of `zhit serve`; `None` once the worker has been ready.
     pub(super) fn starting(&self) -> Option<&Foreground> {
         self.foreground.as_deref().filter(|foreground| !foreground.is_ready())
     }
@@ -147,12 +146,12 @@ impl Worker {
         }
     }
 
-    /// Looks at the program of these options. Returns whether it can start.
+    /// Checks the program in these options, and returns whether it can start.
     pub(super) fn check_program(&self, options: &WorkerOptions) -> bool {
         self.program.on_look(clock::now(), cannot_start_handler(options))
     }
 
-    /// If a start has failed for lack of a resource, checks whether that resource is back.
+    /// If a start failed for lack of a resource, checks whether that resource is available again.
     pub(super) fn probe_resources(&self) {
         if !self.program.needs_probe() {
             return;
@@ -173,7 +172,7 @@ impl Worker {
         self.order.load(Ordering::Acquire) >= order as u8
     }
 
-    /// The totals of all slots, with their Hits.
+    /// The totals across all slots, including their Hit count.
     pub(super) fn total_work(&self) -> Work {
         let (.., hits) = self.presence.file().tally();
         Work {

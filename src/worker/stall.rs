@@ -1,4 +1,4 @@
-//! Notices a handler that has reported progress before, but not within the patience (rule A2 c). Pure.
+//! Detects a handler that used to report progress but has reported none within the patience period (rule A2 c). Pure.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub(super) struct Stall {
 }
 
 impl Stall {
-    /// For a request that starts now.
+    /// Starts tracking a request that begins now.
     pub(super) const fn new(now: Moment, patience: Duration) -> Self {
         let (last_progress, changed_at) = (None, now);
         Self {
@@ -24,8 +24,8 @@ impl Stall {
         }
     }
 
-    /// Returns the handler's state, which becomes `Stalled` if it reports no more progress. That does not count while
-    /// the handler `is_waiting` for input or room.
+    /// Returns the handler's state, which becomes `Stalled` if it stops reporting progress. Time during which the handler `is_waiting` for
+    /// input or room does not count.
     pub(super) fn update(
         &mut self,
         now: Moment,

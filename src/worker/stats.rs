@@ -12,11 +12,11 @@ pub(super) fn stats(worker: &Worker, uptime: Duration) -> String {
     let (slots, busy, _) = worker.presence.file().tally();
     let work = worker.total_work();
     let stats = json!({
-        // `hits` have ended on this worker; `busy` slots serve one now.
+        // `hits` counts this worker's finished Hits; `busy` counts the slots that are serving one now.
         "hits": work.hits,
         "busy": busy,
         "slots": slots,
-        // Requests that have ended, and how many of them have failed.
+        // Finished requests, and how many of them failed.
         "requests": work.requests,
         "failed": work.failed,
         // Resident memory of this process.

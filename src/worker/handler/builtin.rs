@@ -1,5 +1,5 @@
-//! The builtin handlers, which need no program. `layout/handler.rs` has their names and help. They are fast enough for
-//! benchmarks: bodies pass through uncopied.
+//! The builtin handlers, which need no program. Their names and help texts are in `layout/handler.rs`. Bodies pass through without being
+//! copied, so they are fast enough for benchmarks.
 
 use std::fmt;
 use std::ops::Range;
@@ -19,11 +19,11 @@ use super::notes;
 use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 use crate::layout::{Builtin, parse_bytes, parse_duration};
 
-/// Most bytes of an argument, such as a duration or a size.
+/// The maximum length of an argument, such as a duration or a size.
 const ARGUMENT_BYTES_MAX: usize = 64;
 
-/// Length of the block that `source` repeats. It is the largest prime below the size of a chunk. So if a chunk of a
-/// round size is lost or repeated, all bytes behind it differ.
+/// The length of the block that `source` repeats. It is the largest prime below the chunk size, so if a chunk of a round size is lost or
+/// repeated, the bytes after it no longer match.
 const SOURCE_BLOCK_BYTES: usize = 262_139;
 
 /// A request to a builtin.
@@ -31,9 +31,9 @@ const SOURCE_BLOCK_BYTES: usize = 262_139;
 pub(super) struct BuiltinRun {
     name: &'static str,
     work: Work,
-    /// Bytes of the reply that wait for room.
+    /// Reply bytes that are waiting for room.
     pending: Bytes,
-    /// Bytes of the request that were fed, and that the builtin has read.
+    /// How many request bytes were fed to the builtin, and how many it has read.
     fed: u64,
     taken: u64,
     /// Whether the whole request has arrived.
@@ -59,7 +59,7 @@ enum Work {
     Sleep(Moment),
     /// Outputs this range of the source.
     Source(Range<u64>),
-    /// Has nothing to do, except for the pending bytes.
+    /// Nothing is left to do except send the pending bytes.
     #[default]
     TurnResult,
 }
@@ -100,7 +100,7 @@ impl BuiltinRun {
         Ok(())
     }
 
-    /// Outputs as much of the reply as there is room for. Returns the result of the request, if it has ended.
+    /// Outputs as much of the reply as fits. Returns the request's result if it has finished.
     fn reply(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> Option<Reply> {
         if self.is_complete
             && let Err(wanted) = self.answer(now)
@@ -169,7 +169,7 @@ impl RunningHandler for BuiltinRun {
             self.stop(now, Status::Deadline, Duration::ZERO);
         }
         let reply = self.result.take().or_else(|| self.reply(now, room, done));
-        // As long as `echo` has bytes without room, it reads no more.
+        // `echo` reads no more while it holds bytes that it has no room to output.
         let is_pending = matches!(self.work, Work::Echo) && reply.is_none();
         let taken = self.fed - if is_pending { self.pending.len() as u64 } else { 0 };
         done.taken += taken - std::mem::replace(&mut self.taken, taken);

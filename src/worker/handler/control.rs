@@ -7,13 +7,13 @@
 
 use zhit_core::protocol::message::Progress;
 
-/// The reports of a handler about its request.
+/// What a handler has reported about its request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Reported {
     pub(super) progress: Option<Progress>,
     /// The code and message of `fail`.
     pub(super) failure: Option<(u8, String)>,
-    /// Number of invalid lines, which cause a warning.
+    /// The number of invalid lines; any of them causes a warning.
     pub(super) invalid_lines: u64,
 }
 
@@ -24,7 +24,6 @@ impl Reported {
         self.failure = None;
     }
 
-    /// Handles a line.
     pub(super) fn on_line(&mut self, line: &str) {
         if self.parse_line(line).is_none() {
             self.invalid_lines += 1;

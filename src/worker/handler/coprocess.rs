@@ -1,10 +1,10 @@
 //! A co-process: one process that serves all requests of a Hit, one at a time (`--framing`, `--request-end`), or of several Hits
 //! (`--reuse`).
 //!
-//! It gets only complete requests, so no part of one stays in the pipe (rule S4). Replies are passed on as they arrive.
-//! A request ends with the reply's frame, with `fail` on file descriptor 3, or with the process. If the co-process
-//! writes to stdout between two requests, it is killed: the next output could be mistaken for a reply. The requests of an interactive
-//! program end only with their mark, even after `fail`.
+//! It receives only complete requests, so no partial request is left in the pipe (rule S4). Replies are forwarded as they arrive. A request
+//! ends with the reply's frame, with `fail` on file descriptor 3, or when the process exits. A co-process that writes to stdout between
+//! requests is killed, because its next output could be mistaken for a reply. An interactive program's requests end only at their mark,
+//! even after `fail`.
 //!
 //! | module | job |
 //! |---|---|
@@ -40,8 +40,8 @@ use crate::layout::{Ends, Handler, Lifecycle};
 use crate::net::Poll;
 use crate::os::start_ticks;
 
-/// When to end the input of a warm co-process after its Hit. An interpreter that exits needs the processor for tens of
-/// milliseconds, in which the client that got the last reply needs it, too.
+/// How long to wait before closing a warm co-process's stdin after its Hit. An exiting interpreter uses the CPU for tens of milliseconds,
+/// just when the client that received the last reply needs it too.
 const CLOSE_AFTER: Duration = Duration::from_millis(3);
 
 /// The exit code of a request whose co-process broke its framing (`EX_PROTOCOL` in sysexits.h).
@@ -60,36 +60,36 @@ pub struct Coprocess {
     /// A client's request is written only after these have been answered.
     hidden: HiddenRequests,
     history: History,
-    /// Whether the process has written to stderr since it got its last request.
+    /// Whether the process has written to stderr since it received its last request.
     has_stderr: bool,
-    /// Hints and warnings for the client that wait for room.
+    /// Hints and warnings for the client that are waiting for room.
     remarks: Vec<String>,
     /// Bytes of the request that were taken since the last turn.
     taken: u64,
 }
 
 enum Phase {
-    /// Waits for a request.
+    /// Waiting for a request.
     Idle,
-    /// Waits for another Hit.
+    /// Waiting for another Hit.
     Kept,
-    /// A request is arriving. The co-process gets it when it is complete.
+    /// A request is arriving. It is written to the co-process once it is complete.
     Receiving(PendingRequest),
     /// The request is complete, and its reply is due.
     Replying(SentRequest, Option<Interruption>),
-    /// The request has this result, and the co-process reads the rest of it. If it reads nothing until this time, it is
-    /// killed.
+    /// The request's result is known, but the co-process is still reading the rest of the request. It is killed if it reads nothing by the
+    /// given time.
     ReadingRest(Reply, Moment),
     /// It is no longer needed.
     Retiring {
         /// When to close its stdin.
         close_at: Option<Moment>,
-        /// When to send SIGTERM if it still runs.
+        /// When to send SIGTERM if it is still running.
         stop_at: Moment,
     },
-    /// It is being killed for this reason. Then its request, if it had one, gets this reply.
+    /// It is being killed for this reason. Its request, if any, then receives this reply.
     Dying(String, Option<Reply>),
-    /// It is being killed because `--init` has failed.
+    /// It is being killed because `--init` failed.
     NotStarted { cause: String, has_request: bool },
 }
 
@@ -102,7 +102,7 @@ struct PendingRequest {
     timeout_at: Option<Moment>,
 }
 
-/// The SIGINT that a request has received.
+/// Records that a request was interrupted with SIGINT.
 #[derive(Clone, Copy)]
 struct Interruption {
     /// The request's result, whatever the program replies.
@@ -112,8 +112,8 @@ struct Interruption {
 }
 
 impl Coprocess {
-    /// Starts a co-process, or returns the reason why that fails. Call this on the slot's thread, because the kernel
-    /// kills the process when that thread ends.
+    /// Starts a co-process, or returns why it cannot be started. Call this on the slot's thread, because the kernel kills the process when
+    /// that thread exits.
     pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
         let Handler::Coprocess {
             framing,
@@ -142,7 +142,7 @@ impl Coprocess {
         };
         let mut process = HandlerProcess::start(handler, &context, now)?;
         hidden.write(&mut process);
-        // A process that was started for its Hit writes its start time itself. For others, read it now, because a client waits later.
+        // A process that is started for a Hit records its own start time. For others, read it now, while no client is waiting.
         let started_at = match context.hit {
             None => process.pid().and_then(start_ticks),
             Some(_) => None,
@@ -163,7 +163,7 @@ impl Coprocess {
         })
     }
 
-    /// Does what is due at this time.
+    /// Performs whatever is due in the current phase.
     fn turn_phase(&mut self, now: Moment) {
         match self.phase {
             Phase::Receiving(_) => self.frame_request(now),
@@ -181,7 +181,7 @@ impl Coprocess {
         room.saturating_sub(self.held().len())
     }
 
-    /// Moves the process's output to whoever has asked for it. Returns whether the process has taken any input.
+    /// Routes the process's output to whoever asked for it. Returns whether the process consumed any input.
     fn read_output(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> bool {
         let is_muted = self.hidden.is_muted();
         let is_between_requests = self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Kept);
@@ -208,7 +208,7 @@ impl Coprocess {
         pumped.taken > 0
     }
 
-    /// Passes on the remarks that fit into the rest of the room.
+    /// Forwards the remarks if they fit into the remaining room.
     fn pass_on_remarks(&mut self, room: usize, done: &mut TurnResult) {
         if self.remarks.is_empty() {
             return;
@@ -303,7 +303,7 @@ impl RunningHandler for Coprocess {
     fn stop(&mut self, now: Moment, why: Status, grace: Duration) {
         self.history.note(Reason::Cancelled);
         match &mut self.phase {
-            // The process has not got any of it.
+            // None of the request has reached the process.
             Phase::Receiving(_) => return self.reply(now, (why, String::new())),
             Phase::ReadingRest(_, until) => {
                 *until = (now + grace).min(*until);

@@ -8,14 +8,14 @@ use zhit_core::protocol::Moment;
 /// The drain ends after this time without output.
 const QUIET: Duration = Duration::from_millis(50);
 
-/// The drain ends after this time, even if other processes still write.
+/// The drain ends after this time, even if other processes are still writing.
 const LONGEST: Duration = Duration::from_secs(1);
 
 /// The drain of a process that has exited.
 pub(super) struct Drain {
     quiet_at: Moment,
     over_at: Moment,
-    /// Since when output has had no room. This time does not count.
+    /// When the output ran out of room. Time spent blocked does not count.
     blocked_at: Option<Moment>,
     /// Whether output of the process itself is still unread. The drain cannot end before it is read.
     has_unread: bool,
@@ -31,8 +31,8 @@ impl Drain {
         }
     }
 
-    /// Call this after each turn. `has_room`: there is room for output; `has_output`: the turn has read some;
-    /// `has_unread`: output of the process itself is still unread.
+    /// Call this after each turn, saying whether there is room for output (`has_room`), whether the turn read any (`has_output`), and
+    /// whether output from the process itself is still unread (`has_unread`).
     pub(super) fn on_turn(&mut self, now: Moment, has_room: bool, has_output: bool, has_unread: bool) {
         if let Some(blocked_at) = self.blocked_at.take() {
             self.over_at += now.since(blocked_at);
@@ -49,7 +49,7 @@ impl Drain {
         self.has_unread = has_unread;
     }
 
-    /// When the drain ends if no more output arrives. `None` while unread output waits.
+    /// When the drain ends if no more output arrives; `None` while unread output is waiting.
     pub(super) fn over_at(&self) -> Option<Moment> {
         let may_end = self.blocked_at.is_none() && !self.has_unread;
         may_end.then(|| self.quiet_at.min(self.over_at))

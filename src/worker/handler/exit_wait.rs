@@ -1,4 +1,4 @@
-//! The default of `--exit-wait`, and the single warning that a program has outlasted it.
+//! The default for `--exit-wait`, and the one-time warning that a program exceeded it.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(super) fn warn_once(name: &str) {
     }
 }
 
-/// That warning, for a command that has no log; `None`: there was no reason for it.
+/// That warning, if it was issued, for a command that has no log.
 pub fn exit_wait_warning() -> Option<&'static str> {
     WARNING.get().map(String::as_str)
 }

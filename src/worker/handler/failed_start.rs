@@ -28,7 +28,7 @@ pub(super) enum StartError {
     Spawn(io::Error),
 }
 
-/// The explanation of a failed start, by what is at fault.
+/// The explanation of a failed start, classified by what is at fault.
 pub(super) enum FailedStart {
     /// The program is not at fault, so the worker resumes after a successful probe.
     Shortage(String),

@@ -4,7 +4,7 @@ use bytes::{Buf as _, Bytes};
 
 use crate::layout::Framing;
 
-/// Most digits of a netstring's length.
+/// The maximum number of digits in a netstring's length.
 const LENGTH_DIGITS_MAX: usize = 19;
 
 /// The request with its framing, or the reason why this framing cannot carry it.
@@ -44,7 +44,7 @@ pub(super) enum Decoded {
     End(i64),
 }
 
-/// Separates replies, whose bytes may arrive in any pieces.
+/// Splits a byte stream into replies, however the bytes are chunked.
 #[derive(Debug)]
 pub(super) struct Decoder {
     pub(super) framing: Framing,
@@ -66,15 +66,15 @@ impl Decoder {
     /// Reads from `input`, at most to the end of a reply. `None` if it needs more input.
     ///
     /// # Errors
-    /// If the output breaks the framing. The text describes it.
+    /// Returns a description of the output if it violates the framing.
     pub(super) fn next(&mut self, input: &mut Bytes) -> Result<Option<Decoded>, String> {
         loop {
             if self.framing == Framing::Lines {
-                // A line has no length in advance: pass on all bytes up to its end.
+                // A line's length is not known in advance, so forward all bytes up to its end.
                 self.left = Some(input.iter().take_while(|byte| **byte != b'\n').count() as u64);
             }
             match &mut self.left {
-                // The body ends without a final byte.
+                // The body has no terminator.
                 Some(0) if self.framing == Framing::U32 => {
                     self.left = None;
                     return Ok(Some(Decoded::End(0)));

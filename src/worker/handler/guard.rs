@@ -1,6 +1,6 @@
-//! Kills a server or a handler that exceeds `--kill-memory`, with the processes that it has started.
+//! Kills a server or handler that exceeds `--kill-memory`, along with the processes that it started.
 //!
-//! One thread measures all of them. So a request pays nothing, and no other work of the worker delays a kill.
+//! A single thread measures all of them, so requests pay nothing and the worker's other work cannot delay a kill.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -16,16 +16,16 @@ use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
 use crate::worker::kept;
 
-/// The next look is due when a process could have used its room at this speed, which needs several threads with huge pages.
+/// The next measurement is due when a process could have used up its headroom at this rate, which takes several threads and huge pages.
 const FILLED_BYTES_PER_SECOND: f64 = 24e9;
 
-/// The excess that is allowed at this speed. Without it, a process just below its limit would be measured without a pause.
+/// The overshoot that is tolerated at that rate. Without it, a process just below its limit would be measured continuously.
 const SLACK_BYTES: u64 = 96 << 20;
 
-/// The longest time between two looks.
+/// The maximum time between two measurements.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// The size at which zhit has killed a process, and its limit.
+/// The size at which zhit killed a process, and its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Excess {
     bytes: u64,
@@ -33,7 +33,7 @@ pub struct Excess {
 }
 
 impl Excess {
-    /// The limit, with the name by which the user has set it.
+    /// The limit, with the name under which the user set it.
     pub fn limit(self) -> String {
         format!("{} ({})", name_of_limit(), size(self.limit))
     }
@@ -85,13 +85,13 @@ fn schedule() -> MutexGuard<'static, Schedule> {
     SCHEDULE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How often this process has killed because of the limit, and when it last did.
+/// How many kills the limit has caused in this process, and when the last one happened.
 pub fn memory_kills() -> (u64, Option<Moment>) {
     schedule().kills
 }
 
 impl Guard {
-    /// Guards a child that has just started. Fails if the system has no thread left.
+    /// Guards a child that has just started. Fails if the measuring thread cannot be created.
     pub(super) fn start(pid: u32, family: Family, limit: u64) -> io::Result<Arc<Self>> {
         let guard = Arc::new(Self {
             pid,
@@ -116,7 +116,7 @@ impl Guard {
         Ok(guard)
     }
 
-    /// Why it has killed the process; `None`: it has not.
+    /// Why the guard killed the process, if it did.
     pub fn excess(&self) -> Option<Excess> {
         self.excess.get().copied()
     }
@@ -126,7 +126,7 @@ impl Guard {
         resident_bytes(self.roots())
     }
 
-    /// The process has become a template, so its children no longer add to its peak.
+    /// Records that the process became a template, so its children no longer add to its peak.
     pub fn on_template(&self) {
         self.meter.lock().unwrap_or_else(PoisonError::into_inner).is_template = true;
     }
@@ -142,13 +142,14 @@ impl Guard {
             Usage::Within(bytes) => return self.excess().is_none().then_some(self.limit - bytes),
             Usage::Exceeded(bytes, processes) => (bytes, processes),
         };
-        // The number may belong to another process by now.
+        // The pid may belong to another process by now.
         let limit = (start_ticks(self.pid) == self.start_ticks).then_some(self.limit)?;
         if self.excess.set(Excess { bytes, limit }).is_ok() {
             let kills = &mut schedule().kills;
             *kills = (kills.0 + 1, Some(clock::now()));
         }
-        // Parents come first, so that no shell goes on with its next command. The leader's owner kills what has started meanwhile.
+        // Kill parents first, so that no shell proceeds to its next command. The leader's owner kills anything that started in the
+        // meantime.
         for (pid, started) in processes {
             signal_process(pid, started, Signal::KILL);
         }
@@ -173,12 +174,12 @@ fn warn_of_old_kernel() {
     }
 }
 
-/// The time until the next look at processes that may use so many more bytes.
+/// The delay until the next measurement of processes that may use `room` more bytes.
 fn pause(room: u64) -> Duration {
     Duration::from_secs_f64(room.saturating_add(SLACK_BYTES) as f64 / FILLED_BYTES_PER_SECOND).min(PAUSE_MAX)
 }
 
-/// The thread.
+/// The measuring thread's loop.
 fn watch() {
     loop {
         let (mut waiting, now) = (schedule(), clock::now());

@@ -1,6 +1,5 @@
-//! A child process that leads its process group, with everything that it starts. While it is not reaped, its number cannot
-//! belong to another process, so signals to it and to its group are safe. This file reaps it, unless SIGKILL does not end it:
-//! then its [`Family`] reaps it later.
+//! A child process that leads its process group, together with everything it starts. Its pid cannot be reused until it is reaped, so
+//! signalling it and its group is safe. This file reaps it, unless it survives SIGKILL, in which case its [`Family`] reaps it later.
 
 use std::cell::RefCell;
 use std::io;
@@ -24,10 +23,10 @@ use crate::sandbox::{Cell, Home};
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
 const REAP_MAX: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
-/// The variable with the path of a secret key.
+/// The environment variable that holds the path of a secret key.
 const KEY_VARIABLE: &str = "ZHIT_KEY";
 
-/// Stands for an exit status that the kernel does not know any more.
+/// The substitute for an exit status that the kernel no longer knows.
 const LOST_EXIT: u8 = 255;
 
 /// A child process. Dropping it kills its group and reaps it.
@@ -39,7 +38,7 @@ pub struct Leader {
     is_reaped: bool,
     counts_for_peak: bool,
     family: RefCell<Family>,
-    /// Where the process has written its group, which the broker reads if the worker dies.
+    /// Where the process recorded its group, which the broker reads if the worker dies.
     group_record: Option<Words>,
     /// Its private directory, if it runs in a sandbox.
     home: Option<Arc<Home>>,
@@ -55,13 +54,13 @@ pub struct Exit {
 }
 
 impl Exit {
-    /// The end of a process that was killed.
+    /// The exit of a process that was killed.
     pub(super) const KILLED: Self = Self {
         status: Status::Signal(9),
         has_core_file: false,
     };
 
-    /// Why `guard` has caused this end; `None`: the process has ended before, or for another reason.
+    /// Why `guard` caused this exit; `None` if the process exited earlier or for another reason.
     pub fn excess(self, guard: Option<&Guard>) -> Option<Excess> {
         guard?.excess().filter(|_| self.status == Self::KILLED.status)
     }
@@ -75,10 +74,10 @@ impl Leader {
         let confinement = cell.as_mut().and_then(|cell| cell.confinement.take());
         let started = spawn::start_leader(command, &outfit, confinement.as_ref());
         let group_record = outfit.group_record;
-        // The process writes its group before it runs the program. If that fails, remove the group.
+        // The process records its group before it executes the program. If the start fails, clear that record.
         let forget = || group_record.iter().for_each(|group_record| group_record.store(0, 0));
         let pid = started.inspect_err(|_| forget())?;
-        // The process is not reaped yet, so the number is still valid, even if it has exited.
+        // The process has not been reaped, so its pid is still valid even if it has exited.
         match watch_child(pid) {
             Ok(end) => {
                 leaders().insert(pid.as_raw_pid().unsigned_abs());
@@ -101,7 +100,7 @@ impl Leader {
         }
     }
 
-    /// Makes a leader of the copy of a template, which this process has adopted. The copy must not have started another process yet.
+    /// Turns an adopted copy of a template into a leader. The copy must not have started any process yet.
     pub fn adopt(pid: Pid, family: Family, group_record: Words, home: Option<Arc<Home>>) -> io::Result<Self> {
         // A sandbox cannot do this itself. The call fails unless the process is a child.
         rustix::process::setpgid(Some(pid), Some(pid))?;
@@ -121,7 +120,7 @@ impl Leader {
         })
     }
 
-    /// The family of a new copy of this process, which gets the variables of `command`.
+    /// The family for a new copy of this process, which receives the environment variables of `command`.
     pub fn family_of_copy(&self, command: &mut Command) -> Family {
         self.family.borrow().of_copy(command)
     }
@@ -131,7 +130,7 @@ impl Leader {
         self.family.borrow().orphans(self.pid()).collect()
     }
 
-    /// The process is zhit's own tool, so its memory says nothing about the limit that the pool needs.
+    /// Call this for zhit's own tools, whose memory use says nothing about the limit that the pool needs.
     pub const fn exclude_from_peak(&mut self) {
         self.counts_for_peak = false;
     }
@@ -141,17 +140,17 @@ impl Leader {
         self.pid.as_raw_nonzero().get().unsigned_abs()
     }
 
-    /// Its private directory; `None`: it has no sandbox.
+    /// Its private directory, if it runs in a sandbox.
     pub const fn home(&self) -> Option<&Arc<Home>> {
         self.home.as_ref()
     }
 
-    /// The resident memory of the process and of all that it has started.
+    /// The resident memory of the process and everything it started.
     pub fn resident_bytes(&self) -> u64 {
         resident_bytes(self.family.borrow().orphans(self.pid()).chain([self.pid()]).collect())
     }
 
-    /// Kills the process and all that it has started if they allocate more than `limit` bytes, until the result is dropped.
+    /// Kills the process and everything it started if they allocate more than `limit` bytes. Dropping the result lifts the limit.
     pub fn guard(&self, limit: Option<u64>) -> io::Result<Option<Arc<Guard>>> {
         let start = |limit| Guard::start(self.pid(), self.family.borrow().clone(), limit);
         limit.map(start).transpose()
@@ -196,8 +195,8 @@ impl Leader {
     pub fn exit(&mut self) -> Option<Exit> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let Ok(status) = self.wait(options) else {
-            // This happens only if the process ignores SIGCHLD, which zhit prevents (`signals::keep_exit_statuses`): the
-            // kernel has reaped the child, and its number may belong to another process.
+            // This happens only if the process ignores SIGCHLD, which zhit prevents (`signals::keep_exit_statuses`): the kernel has reaped
+            // the child, and its pid may belong to another process.
             self.is_reaped = true;
             return Some(Exit {
                 status: Status::Exit(LOST_EXIT),
@@ -205,7 +204,7 @@ impl Leader {
             });
         };
         let status = status?;
-        // An exit code has one byte.
+        // An exit code fits in one byte.
         let ended = match (status.exit_status(), status.terminating_signal()) {
             (Some(0), _) => Status::Ok,
             (Some(code), _) => Status::Exit(code.to_le_bytes()[0]),
@@ -218,13 +217,13 @@ impl Leader {
         })
     }
 
-    /// Kills everything that the process has started, and reaps the process. Call this after it has exited. Then
-    /// [`remains`](Self::remains) tells whether the kernel has refused to kill a process. `pipes`: the open pipes that
-    /// lead here from the process, and from all that has inherited them.
+    /// Kills everything that the process started, and reaps the process. Call this after it has exited; [`remains`](Self::remains) then
+    /// tells whether the kernel refused to kill a process. `pipes` are the open pipes that lead here from the process and from anything
+    /// that inherited them.
     pub fn kill_group_and_reap(&mut self, pipes: &[BorrowedFd<'_>]) {
         let pid = self.pid();
         if self.home.is_some() {
-            // The group has all processes of a sandbox, so the next step only waits for them.
+            // The group contains all of a sandbox's processes, so the next step only waits for them.
             self.signal_group(Signal::KILL);
         }
         self.family.get_mut().end(pid, pipes);
@@ -242,14 +241,14 @@ impl Leader {
         self.forget();
     }
 
-    /// Gives up a process that SIGKILL does not end. It counts as one of the [remains](Self::remains).
+    /// Gives up on a process that survives SIGKILL. It counts as one of the [remains](Self::remains).
     pub(super) fn give_up(&mut self) {
         let pid = self.pid();
         self.family.get_mut().add(pid);
         self.forget();
     }
 
-    /// Lists the processes that could not be killed, with the reasons. Tries again to kill them. `None`: all have ended.
+    /// Tries again to kill the surviving processes, and lists them with the reasons. Returns `None` once all have exited.
     pub fn remains(&mut self) -> Option<String> {
         let family = self.family.get_mut();
         (!family.end_found()).then(|| family.to_string())
@@ -276,8 +275,8 @@ impl Leader {
     }
 }
 
-/// Removes `$ZHIT_KEY` if the process could not read that file. The worker may have got a key that only it can read, or
-/// that was removed since. Without the variable, the process uses its own key.
+/// Removes `$ZHIT_KEY` if the process would be unable to read that file. The worker may have been given a key that only it can read, or
+/// that has since been removed. Without the variable, the process uses its own key.
 fn pass_on_key_if_readable(command: &mut Command) {
     let unreadable = std::env::var_os(KEY_VARIABLE).filter(|path| access(path.as_os_str(), Access::READ_OK).is_err());
     if unreadable.is_some() {

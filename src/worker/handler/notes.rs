@@ -1,4 +1,4 @@
-//! The notes that explain a failed request to people: the cause, and what to do.
+//! The notes that tell users why a request failed and what to do about it.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -17,13 +17,13 @@ use zhit_core::text::shortened;
 use crate::layout::Handler;
 use crate::os::path_of;
 
-/// Most bytes of output that are searched for the start of a text.
+/// The maximum number of output bytes to examine for an excerpt.
 const EXCERPT_BYTES_MAX: usize = 240;
 
-/// The kernel reads so many bytes of a script to find its interpreter.
+/// The kernel reads this many bytes of a script to find its interpreter.
 const SCRIPT_HEAD_BYTES: usize = 256;
 
-/// The cause and the advice if a program is on such a file system. `chmod +x` does not help there.
+/// The cause and the advice for a program on a `noexec` file system, where `chmod +x` does not help.
 const NOEXEC: &str = "its file system is mounted with noexec; move the program to another one, such as /usr/local/bin";
 
 /// The name of a handler in notes: the last part of its program's path, or the start of its shell command.
@@ -53,13 +53,13 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
     format!("\"{}\"", shorten(String::from_utf8_lossy(start).trim_end()))
 }
 
-/// Whether the program is on a file system from which no program may be started. `false` if that cannot be found out.
+/// Whether the program is on a file system that forbids execution; `false` if that cannot be determined.
 fn is_on_noexec_mount(program: &OsStr) -> bool {
     let found = path_of(program).and_then(|path| statvfs(&path).ok());
     found.is_some_and(|found| found.f_flag.contains(StatVfsMountFlags::NOEXEC))
 }
 
-/// The first line of a script, after `#!`; `None`: the file is not a script.
+/// The first line of a script, after `#!`; `None` if the file is not a script.
 fn first_line(script: &Path) -> Option<Vec<u8>> {
     let mut start = [0; SCRIPT_HEAD_BYTES];
     let count = File::open(script).and_then(|mut file| file.read(&mut start)).ok()?;
@@ -70,14 +70,14 @@ fn first_line(script: &Path) -> Option<Vec<u8>> {
     Some(line.to_owned())
 }
 
-/// Whether the first line of a script ends with a carriage return. The kernel takes it for a part of the interpreter's name.
+/// Whether a script's first line ends with a carriage return, which the kernel treats as part of the interpreter's name.
 fn has_dos_lines(script: &OsStr) -> bool {
     first_line(Path::new(script)).is_some_and(|line| line.ends_with(b"\r"))
 }
 
 /// Why this script cannot be started, if the interpreter in its first line is missing.
 pub(super) fn lacks_interpreter(program: &OsStr, host: &str) -> Option<String> {
-    // After such a failure, the search goes on in the next directory of PATH.
+    // After such a failure, the search continues in the next directory of PATH.
     let script = path_of(program).filter(|path| path == Path::new(program) && path.is_file())?;
     let line = first_line(&script)?;
     let name = line
@@ -88,7 +88,7 @@ pub(super) fn lacks_interpreter(program: &OsStr, host: &str) -> Option<String> {
     is_missing.then(|| start_error(program, host, &io::ErrorKind::NotFound.into()))
 }
 
-/// Why this program cannot be started on this host, as far as its file shows.
+/// Why this program cannot be started on this host, judging only by its file.
 pub fn cannot_start(program: &OsStr, host: &str) -> Option<String> {
     let error = match path_of(program) {
         None => io::ErrorKind::NotFound,
@@ -150,7 +150,7 @@ pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
     format!("cannot start \"{quoted}\" on {host}: {why}")
 }
 
-/// The usual cause if SIGSYS has ended a process, and what to do; `None`: it has ended in another way.
+/// The usual cause and the fix if SIGSYS killed a process; `None` for any other status.
 pub fn cause_of_sigsys(status: Status, is_sandboxed: bool) -> Option<String> {
     let cause = "the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; allow the call that the \
                  kernel's log names, or add SystemCallErrorNumber=EPERM";
@@ -163,8 +163,8 @@ pub fn cause_of_sigsys(status: Status, is_sandboxed: bool) -> Option<String> {
         .then(|| format!("{cause}{other}"))
 }
 
-/// The note for this status; empty if the request succeeded. `has_core_file`: the process left a core file.
-/// `killed_after`: its grace, if it had to be killed.
+/// The note for this status; empty if the request succeeded. `has_core_file` says whether the process dumped core, and `killed_after` is
+/// its grace period if it had to be killed.
 pub(super) fn end_note(
     name: &str,
     status: Status,

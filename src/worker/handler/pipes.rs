@@ -1,7 +1,6 @@
 //! The worker's ends of a handler's pipes. They never block.
 //!
-//! Linux limits the pipe memory of a user (`pipe-user-pages-soft`). So a pipe gets more memory only when much data
-//! flows through it.
+//! Linux limits each user's pipe memory (`pipe-user-pages-soft`), so a pipe is enlarged only when a lot of data flows through it.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -15,16 +14,16 @@ use zhit_core::protocol::message::Channel;
 use crate::net::{Interest, Key, Poll};
 use crate::sockets::{ReadBuffer, Source};
 
-/// Size of a pipe with much data: several chunks, so that both sides can work at the same time.
+/// The size of a busy pipe: several chunks, so that both sides can work at the same time.
 const WIDE_PIPE_BYTES: usize = 1024 * 1024;
 
-/// Initial size of a pipe on Linux. More bytes at once need a wide pipe.
+/// The initial size of a pipe on Linux. Larger transfers need a wide pipe.
 const NARROW_PIPE_BYTES: usize = 64 * 1024;
 
-/// Most bytes of one read of control lines.
+/// The maximum size of one read of control lines.
 const LINES_READ_BYTES: usize = 4096;
 
-/// Most reads of control lines in one turn, so that a handler with many lines does not delay the slot's loop (rule A1).
+/// The maximum number of control line reads per turn, so that a chatty handler does not delay the slot's loop (rule A1).
 const LINES_READS_MAX: usize = 16;
 
 /// Makes reads and writes return `WouldBlock` instead of blocking. This does not change the handler's end of the pipe.
@@ -46,7 +45,7 @@ fn widen(fd: &OwnedFd, is_wide: &mut bool) -> bool {
 #[derive(Default)]
 pub(super) struct Inlet {
     fd: Option<OwnedFd>,
-    /// The piece that waits for room in the pipe.
+    /// The piece that is waiting for room in the pipe.
     piece: Bytes,
     /// Whether the request ends after this piece.
     is_last: bool,
@@ -96,7 +95,7 @@ impl Inlet {
         matches!((theirs, rustix::fs::fstat(ours)), (Ok(theirs), Ok(ours)) if theirs.st_ino == ours.st_ino)
     }
 
-    /// Adds to `poll` that the pipe has room, if a piece waits for that.
+    /// Makes `poll` wait for room in the pipe, if a piece is waiting.
     pub(super) fn add_to<'a>(&'a self, poll: &mut Poll<'a>) -> Option<Key> {
         let fd = self.fd.as_ref()?;
         Some(poll.fd(fd, Interest::WRITE.when(!self.piece.is_empty())))
@@ -141,7 +140,7 @@ impl Inlet {
 pub struct Outlet {
     fd: Option<OwnedFd>,
     pub(super) channel: Channel,
-    /// Bytes that were in the pipe when the handler exited or ended a reply, and are not read yet.
+    /// Bytes that were in the pipe when the handler exited or finished a reply, and have not been read yet.
     unread: u64,
     is_wide: bool,
     buffer: ReadBuffer,
@@ -165,7 +164,7 @@ impl Outlet {
         self.fd.is_some()
     }
 
-    /// The worker's end, while another process has the other end.
+    /// The worker's end, as long as another process holds the other end.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.fd.as_ref().map(|fd| fd.as_fd())
     }
@@ -175,13 +174,13 @@ impl Outlet {
         self.unread > 0
     }
 
-    /// Adds to `poll` that the pipe has output or is closed, if `is_wanted`.
+    /// If `is_wanted`, makes `poll` wait until the pipe has output or is closed.
     pub fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
         let fd = self.fd.as_ref()?;
         Some(poll.fd(fd, Interest::READ.when(is_wanted)))
     }
 
-    /// Call this when the handler has exited or ended a reply: all its unread output is in the pipe now.
+    /// Call this when the handler has exited or finished a reply, at which point all its unread output is in the pipe.
     pub fn count_unread(&mut self) {
         let unread = self.fd.as_ref().map(rustix::io::ioctl_fionread);
         self.unread = unread.and_then(Result::ok).unwrap_or(0);
@@ -203,8 +202,8 @@ impl Outlet {
         room - left
     }
 
-    /// Reads a chunk of at most `room` bytes, which must not be 0. The flag says that more may be there. `None` if
-    /// nothing is there now, or the pipe is closed.
+    /// Reads a chunk of at most `room` bytes; `room` must not be 0. The flag indicates that more may be available. Returns `None` if the
+    /// pipe is empty or closed.
     pub fn read(&mut self, room: usize) -> Option<(Bytes, bool)> {
         let fd = self.fd.as_ref()?;
         match rustix::io::retry_on_intr(|| self.buffer.read(&Pipe(fd), room)) {
@@ -269,12 +268,12 @@ impl Lines {
         &self.outlet
     }
 
-    /// Adds to `poll` that there is more text or the pipe is closed, if `is_wanted`.
+    /// If `is_wanted`, makes `poll` wait until more text arrives or the pipe is closed.
     pub(super) fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
         self.outlet.add_to(poll, is_wanted)
     }
 
-    /// Passes each complete line to `take`. Lines are cut after [`CONTROL_LINE_BYTES_MAX`] bytes.
+    /// Passes each complete line to `take`. Lines are truncated to [`CONTROL_LINE_BYTES_MAX`] bytes.
     pub(super) fn read(&mut self, mut take: impl FnMut(&str)) {
         for _ in 0..LINES_READS_MAX {
             let Some((bytes, _)) = self.outlet.read(LINES_READ_BYTES) else {

@@ -1,10 +1,9 @@
 //! The process of a handler, with its pipes. It serves one request: the request is its standard input, the reply its
 //! standard output. A [`Coprocess`](super::Coprocess) uses it for a whole Hit.
 //!
-//! The request ends when the process exits. The pipes may stay open longer, because a daemon that the process has
-//! started can hold them. So everything that was in the pipes at the exit is read, and after that only a short drain.
-//! Then the rest of the process group is killed. This happens before the leader is reaped, so the group's number cannot
-//! belong to other processes yet.
+//! The request ends when the process exits. The pipes may stay open longer, because a daemon started by the process can hold them. The
+//! worker therefore reads everything that was in the pipes at the exit, drains them briefly, and then kills the rest of the process group.
+//! It does so before reaping the leader, so the group's id cannot have been reused yet.
 
 use std::ffi::OsStr;
 use std::io;
@@ -35,15 +34,15 @@ use crate::sandbox::{Cell, Sandbox, explain};
 use crate::worker::WorkerOptions;
 use crate::worker::scratch::Scratch;
 
-/// How long a process may take to end after SIGKILL. It takes longer only if the kernel has refused the signal, because the
-/// process belongs to another user, or if it waits for a device.
+/// How long a process may take to die after SIGKILL. It takes longer only if it is waiting for a device, or if the kernel refused the
+/// signal because the process belongs to another user.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Added to the standard error of a handler that has written invalid lines to file descriptor 3.
+/// Appended to the stderr of a handler that wrote invalid lines to file descriptor 3.
 const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write progress DONE TOTAL [note], or fail CODE \
                              [message] with a code from 1 to 255\n";
 
-/// Runs a handler that is one text.
+/// Runs a handler that is given as a single string.
 const SHELL: &str = "/bin/sh";
 
 /// A process with its pipes.
@@ -52,8 +51,7 @@ pub struct HandlerProcess {
     leader: Leader,
     guard: Option<Arc<Guard>>,
     pub(super) stdin: Inlet,
-    /// Standard output and standard error. Each turn reads them in the opposite order, so that neither blocks the
-    /// other.
+    /// Standard output and standard error. The order in which they are read alternates between turns, so that neither starves the other.
     outlets: [Outlet; 2],
     control: Lines,
     pub(super) reported: Reported,
@@ -61,7 +59,7 @@ pub struct HandlerProcess {
     stopping: Option<Stopping>,
     pub(super) grace: Duration,
     pub(super) timeout: Option<Duration>,
-    /// When to end it with SIGTERM.
+    /// When to send it SIGTERM.
     pub(super) timeout_at: Option<Moment>,
     /// How long the next [`pump`](Self::pump) may wait for an event.
     pub(super) linger: Duration,
@@ -80,14 +78,14 @@ enum Phase {
 
 struct Stopping {
     why: Status,
-    /// When to send SIGKILL; `None` after that.
+    /// When to send SIGKILL; `None` once it was sent.
     kill_at: Option<Moment>,
-    /// When to give up a process that SIGKILL does not end; `None` before SIGKILL.
+    /// When to give up on a process that survives SIGKILL; `None` before SIGKILL is sent.
     give_up_at: Option<Moment>,
 }
 
 impl HandlerProcess {
-    /// Starts the program of `handler`, or returns the reason why that fails.
+    /// Starts the program of `handler`, or returns why it cannot be started.
     pub(super) fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
         let mut command = command_of(handler)?;
         let started = Self::prepare_and_spawn(&mut command, handler, context, now);
@@ -176,12 +174,12 @@ impl HandlerProcess {
         })
     }
 
-    /// Whether it runs, as far as the last turn has seen.
+    /// Whether it was still running in the last turn.
     pub(super) const fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
     }
 
-    /// How the process exited, when its whole group is gone.
+    /// How the process exited, once its whole group is gone.
     pub(super) const fn exit(&self) -> Option<Exit> {
         match self.phase {
             Phase::Ended(exit) => Some(exit),
@@ -202,7 +200,7 @@ impl HandlerProcess {
         self.leader.signal_group(Signal::INT);
     }
 
-    /// The resident memory of the process and of all that it has started.
+    /// The resident memory of the process and everything it started.
     pub(super) fn resident_bytes(&self) -> u64 {
         self.leader.resident_bytes()
     }
@@ -238,14 +236,13 @@ impl HandlerProcess {
         (status, explain(self.sandbox.as_ref().filter(|_| has_failed), note))
     }
 
-    /// Says that `--kill-memory` has caused this exit; `None`: it has not.
+    /// A note that `--kill-memory` caused this exit, if it did.
     pub(super) fn memory_note(&self, exit: Exit) -> Option<String> {
         Some(format!("{} {}", self.name, exit.excess(self.guard.as_deref())?))
     }
 
-    /// Moves bytes between the process and `done`. Returns how many bytes it has output, at most `room`. When the
-    /// process has exited and all its output is read, this kills the rest of the group; then [`exit`](Self::exit)
-    /// returns something.
+    /// Moves bytes between the process and `done`, and returns the number of output bytes, at most `room`. Once the process has exited and
+    /// all its output has been read, this kills the rest of the group, after which [`exit`](Self::exit) returns `Some`.
     pub(super) fn pump(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> usize {
         if self.exit().is_some() {
             return 0;
@@ -259,7 +256,7 @@ impl HandlerProcess {
             self.phase = Phase::Draining(exit, Drain::new(now));
         }
         done.taken += self.stdin.write(stdin);
-        // After the exit, read to the end, because the poll happened before.
+        // After the exit, read to the end, because the poll result predates it.
         let is_draining = !self.is_running();
         let limit = room.min(TURN_BYTES_MAX);
         let mut left = limit;
@@ -281,7 +278,7 @@ impl HandlerProcess {
         read
     }
 
-    /// Call this when a co-process has ended a reply. Reads its control lines, and counts the output that still belongs to that request.
+    /// Call this when a co-process has finished a reply. Reads its control lines, and counts the output that still belongs to that request.
     pub(super) fn count_unread(&mut self) {
         let [_, first, second, control, _] = self.poll_ready(usize::MAX);
         for (outlet, ready) in self.outlets.iter_mut().zip([first, second]) {
@@ -306,7 +303,7 @@ impl HandlerProcess {
         }
     }
 
-    /// Sends SIGTERM at the deadline, and SIGKILL when the grace is over.
+    /// Sends SIGTERM at the deadline, and SIGKILL when the grace period expires.
     fn enforce_deadlines(&mut self, now: Moment) {
         if self.is_running() && self.timeout_at.take_if(|at| *at <= now).is_some() {
             self.stop(now, Status::Deadline, self.grace);
@@ -323,7 +320,7 @@ impl HandlerProcess {
         }
     }
 
-    /// Adds to a poll: the input, the two outputs, the control lines, and the exit.
+    /// Registers the input, the two outputs, the control lines and the exit with `poll`.
     fn add_to<'a>(&'a self, poll: &mut Poll<'a>, room: usize) -> [Option<Key>; 5] {
         let stdin = self.stdin.add_to(poll);
         let [first, second] = self.outlets.each_ref().map(|outlet| outlet.add_to(poll, room > 0));
@@ -333,7 +330,7 @@ impl HandlerProcess {
         [stdin, first, second, control, Some(exit)]
     }
 
-    /// Which of these are ready. One poll saves the system calls for the others.
+    /// Returns which of those five are ready. A single poll saves the system calls for those that are not.
     fn poll_ready(&mut self, room: usize) -> [bool; 5] {
         let longest = std::mem::take(&mut self.linger);
         let mut poll = Poll::new();
@@ -362,7 +359,7 @@ impl HandlerProcess {
         }
     }
 
-    /// Whether the process has read all its input, and it or one of its children sleeps until more arrives.
+    /// Whether the process has read all its input, and it or one of its children is blocked waiting for more.
     pub(super) fn waits_for_input(&self) -> bool {
         let (leader, blocks) = (self.leader.pid(), |pid| self.stdin.blocks(pid));
         let sleeps = || blocks(leader) || family::started_by(leader).into_iter().any(blocks);
@@ -401,7 +398,7 @@ impl RunningHandler for HandlerProcess {
             return;
         }
         let was_stopping = self.is_stopping();
-        // After the exit, no process is left that could use the grace.
+        // After the exit, no process is left that could use the grace period.
         let grace = if was_stopping || self.is_running() {
             grace
         } else {
@@ -456,11 +453,11 @@ impl RunningHandler for HandlerProcess {
     }
 }
 
-/// Why the program of this worker's handler cannot be started, as far as its file shows. Servers start at once, and report such
-/// problems themselves.
+/// Why this worker's handler program cannot be started, judging only by its file. Servers start immediately, and report such problems
+/// themselves.
 pub fn cannot_start_handler(options: &WorkerOptions) -> Option<String> {
     let (program, host) = (program_of(&options.handler)?, &options.place.host);
-    // A sandbox looks in the directory by the name that the user gave it, which may lead to a newer release by now.
+    // A sandbox resolves the directory by the name that the user gave, which may point to a newer release by now.
     let is_in_start_dir = options.sandbox.is_some() && program.as_encoded_bytes().contains(&b'/');
     let path = is_in_start_dir.then(|| std::path::absolute(start_dir().join(program)));
     let path = path.and_then(Result::ok);

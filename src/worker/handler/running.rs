@@ -1,7 +1,8 @@
-//! What a slot may ask of a handler that runs.
+//! The interface between a slot and a running handler.
 //!
-//! The loop of the slot calls [`turn`](RunningHandler::turn) after each other call, after an event of [`wait_for`](RunningHandler::wait_for),
-//! when output has room again, and at [`next_deadline`](RunningHandler::next_deadline). An unnecessary turn does nothing.
+//! The slot's loop calls [`turn`](RunningHandler::turn) after any other call, after an event registered by
+//! [`wait_for`](RunningHandler::wait_for), when there is room for output again, and at [`next_deadline`](RunningHandler::next_deadline). An
+//! unnecessary turn does nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +20,15 @@ use crate::sandbox::Sandbox;
 use crate::worker::program::Program;
 use crate::worker::scratch::Scratch;
 
-/// Most bytes of output in one turn, so that the slot's loop turns soon (rule A1).
+/// The maximum output per turn, which keeps the slot's loop responsive (rule A1).
 pub(in crate::worker) const TURN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
 
-/// The Hit or broadcast that a handler serves, its place, and its limits.
+/// The Hit or broadcast that a handler serves, where it runs, and its limits.
 #[derive(Clone, Debug)]
 pub struct RequestContext<'a> {
     /// The Hit; its id is `ZHIT_HIT_ID`. `None` for a broadcast, or if the handler is started before its Hit.
     pub hit: Option<HitKey>,
-    /// The client's name for the Hit; empty: none.
+    /// The client's name for the Hit; empty if it gave none.
     pub label: &'a str,
     /// The request's number in the Hit, from 1 (`ZHIT_SEQ`); 0 if the handler does not serve a single request.
     pub seq: u64,
@@ -43,13 +44,13 @@ pub struct RequestContext<'a> {
     pub scratch: &'a Arc<Scratch>,
     /// The sandbox of a new process.
     pub sandbox: Option<&'a Arc<Sandbox>>,
-    /// Learns whether a new process has started; `None`: the process is not the pool's program.
+    /// Is told whether a new process started; `None` if the process is not the pool's program.
     pub program: Option<&'a Program>,
     /// Time from SIGTERM to SIGKILL.
     pub grace: Duration,
     /// Time from the start to SIGTERM.
     pub timeout: Option<Duration>,
-    /// A new process is killed if it allocates more bytes.
+    /// A new process is killed if it allocates more than this many bytes.
     pub kill_memory: Option<u64>,
     /// Whether a process for a single request gets a final newline if the request lacks one.
     pub adds_newline: bool,
@@ -70,57 +71,56 @@ pub struct TurnResult {
     pub end: Option<End>,
 }
 
-/// A running handler. It serves one request, or all requests of a Hit one after the other. Between two requests it must
-/// stay alive and silent.
+/// A running handler. It serves either one request, or all requests of a Hit in sequence. Between requests it must stay alive and silent.
 ///
-/// A request ends when the handler has replied and has read all its input. If the handler replies earlier, it has the
-/// grace to read the rest.
+/// A request ends when the handler has replied and has read all its input. A handler that replies early may read the rest within the grace
+/// period.
 ///
 /// Dropping a handler kills its process group and reaps it.
 pub trait RunningHandler: Send {
-    /// Begins the next request of the Hit, which may have begun earlier, during a loan. A handler that serves only one request has begun it
-    /// when it was started.
+    /// Begins the Hit's next request, which may already have started during a loan. A handler that serves a single request begins it when
+    /// it is started.
     fn begin(&mut self, _context: &RequestContext<'_>, _began_at: Moment) {}
 
     /// Whether [`feed`](Self::feed) may be called: the handler has no input left, and the request's end has not been
     /// fed.
     fn wants_input(&self) -> bool;
 
-    /// Takes the next piece of the request. `end`: it is the last one.
+    /// Takes the next piece of the request. `end` marks the last piece.
     fn feed(&mut self, bytes: Bytes, end: bool);
 
-    /// Does what is possible now, with at most `room` bytes of output, and never more than 1 MiB. After the end of a
-    /// request, only the handler's own end can follow until the next request begins.
+    /// Does as much work as it can, producing at most `room` bytes of output and never more than 1 MiB. Between the end of one request and
+    /// the start of the next, it can report only the handler's own end.
     fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult);
 
     /// Lets the next turn wait this long for output.
     fn linger(&mut self, _longest: Duration) {}
 
-    /// The Hit is over and no request runs: gives the handler time to exit.
+    /// Gives the handler time to exit. Called when the Hit is over and no request is running.
     fn retire(&mut self, _now: Moment) {}
 
-    /// Ends the running request for a client that stays. Most handlers must be [stopped](Self::stop) for that.
+    /// Cancels the running request for a client that keeps its Hit. Most handlers must be [stopped](Self::stop) to do so.
     fn cancel(&mut self, now: Moment, grace: Duration) {
         self.stop(now, Status::Cancelled, grace);
     }
 
-    /// Ends the handler: sends SIGTERM to its process group, and SIGKILL after the grace. A later call can shorten the
-    /// grace. With no grace, output without room is lost. A running request ends with the status `why` of the first
-    /// call, whatever the handler replies afterwards.
+    /// Stops the handler by sending SIGTERM to its process group, and SIGKILL after the grace period. A later call can shorten that period.
+    /// If it is zero, output for which there is no room is lost. A running request ends with the status `why` from the first call, whatever
+    /// the handler replies afterwards.
     fn stop(&mut self, now: Moment, why: Status, grace: Duration);
 
-    /// Lists the processes of an ended handler that still run, because the kernel refuses to kill them, with the reasons.
-    /// Tries again to kill them. `None`: all have ended.
+    /// Tries again to kill the processes of a finished handler that the kernel refused to kill, and lists the survivors with the reasons.
+    /// Returns `None` once all have exited.
     fn remains(&mut self) -> Option<String> {
         None
     }
 
-    /// After a broadcast: the server processes that have not succeeded.
+    /// After a broadcast, the server processes that did not succeed.
     fn failed_servers(&self) -> Vec<FailedServer> {
         Vec::new()
     }
 
-    /// After the end: whether a program exited without any output, and its request lacked the final newline that `read` needs.
+    /// Once the request has ended, whether the program exited without output and the request lacked the final newline that `read` needs.
     fn may_have_missed_request(&self) -> bool {
         false
     }
@@ -145,12 +145,12 @@ pub trait RunningHandler: Send {
         self.process()?.pid()
     }
 
-    /// Whether the handler runs, is stopped by a signal (rule A2 b) or a debugger, or is ending. Asks the kernel.
+    /// Asks the kernel whether the handler is running, stopped by a signal (rule A2 b) or a debugger, or ending.
     fn state(&self) -> WorkState {
         self.process().map_or(WorkState::Running, RunningHandler::state)
     }
 
-    /// The last progress of the request that the handler has reported.
+    /// The latest progress that the handler reported for the request.
     fn progress(&self) -> Option<&Progress> {
         self.process()?.progress()
     }

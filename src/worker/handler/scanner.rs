@@ -1,4 +1,4 @@
-//! Finds the end of an interactive program's reply (`--reply-end`) in output that arrives in any pieces. Pure.
+//! Finds the end of an interactive program's reply (`--reply-end`), however its output is chunked. Pure.
 
 use bytes::{Buf as _, Bytes};
 use memchr::memchr_iter;
@@ -17,21 +17,21 @@ const STATUS_BYTES_MAX: usize = 11;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Miss {
     Differs,
-    /// It may, once more output has arrived.
+    /// It may match once more output has arrived.
     TooShort,
 }
 
 /// Scans the output for one request.
 pub(super) struct Scanner {
-    /// The reply's end up to its `{status}`, and the part after that; `None`: it has no status.
+    /// The end marker up to its `{status}`, and the part after that, which is `None` if the marker has no status.
     head: String,
     tail: Option<String>,
     is_whole_line: bool,
-    /// If one of these texts precedes a match, the program only echoes the end command.
+    /// If one of these texts precedes a match, the program is merely echoing the end command.
     echoes: Vec<Vec<u8>>,
     /// The last bytes that were passed on; enough to recognise an echo or the start of a line.
     passed: Vec<u8>,
-    /// Output that may be the beginning of the end.
+    /// Output that may be the start of the end marker.
     pub(super) held: Bytes,
 }
 
@@ -87,7 +87,7 @@ impl Scanner {
         Some(Decoded::End(status))
     }
 
-    /// The first position at which the end begins, or may begin.
+    /// The first position at which the end marker begins, or may begin.
     fn find(&self, output: &[u8]) -> Option<usize> {
         let fits = |at: &usize| self.parse_end(&output[*at..]) != Err(Miss::Differs);
         if self.is_whole_line {
@@ -107,7 +107,7 @@ impl Scanner {
             .find(|at| fits(at) && !self.echoes.iter().any(|echo| follows(*at, echo)))
     }
 
-    /// Parses the end at the start of `output`. Returns the output after it, and the status.
+    /// Parses the end marker at the start of `output`. Returns the output after it, and the status.
     fn parse_end<'a>(&self, output: &'a [u8]) -> Result<(&'a [u8], i64), Miss> {
         let newline = |rest: &'a [u8]| skip(rest.strip_prefix(b"\r").unwrap_or(rest), "\n");
         let rest = skip(output, &self.head)?;
@@ -128,7 +128,7 @@ impl Scanner {
     }
 }
 
-/// The output after `text`, with which it must begin.
+/// Strips the required prefix `text` from the output.
 fn skip<'a>(output: &'a [u8], text: &str) -> Result<&'a [u8], Miss> {
     match output.strip_prefix(text.as_bytes()) {
         Some(rest) => Ok(rest),

@@ -13,7 +13,7 @@ use super::scanner::Scanner;
 use crate::layout::{AnyFraming, Ends, Marks};
 use crate::os::random_key;
 
-/// How often to check whether a co-process waits for input instead of replying.
+/// How often to check whether a co-process is waiting for input instead of replying.
 pub(super) const HINT_AFTER: Duration = Duration::from_secs(2);
 
 enum Reader {
@@ -30,12 +30,12 @@ pub(super) struct SentRequest {
     reader: Reader,
     /// Whether a part of the reply has arrived.
     has_begun: bool,
-    /// When to check whether the process waits for input.
+    /// When to check whether the process is waiting for input.
     pub(super) hint_at: Option<Moment>,
 }
 
 impl SentRequest {
-    /// Frames a request, or returns the reason why that fails.
+    /// Frames a request, or returns why it cannot be framed.
     pub(super) fn new(now: Moment, ends: &Ends, seq: u64, body: Vec<u8>) -> Result<Self, String> {
         Ok(Self {
             seq,
@@ -107,7 +107,7 @@ impl SentRequest {
         self.has_begun || (self.unwritten.is_none() && has_read())
     }
 
-    /// The next part of the reply; `None`: more output is needed. An error describes invalid output.
+    /// The next part of the reply, or `None` if more output is needed. An error describes invalid output.
     pub(super) fn decode(&mut self, output: &mut Bytes) -> Result<Option<Decoded>, String> {
         let part = match &mut self.reader {
             Reader::Marked(scanner) => scanner.next(output),
@@ -127,7 +127,7 @@ impl SentRequest {
         }
     }
 
-    /// Explains why the process may be waiting for more input instead of replying; `None`: it is not.
+    /// Explains why the process may be waiting for more input instead of replying; `None` if it is not waiting.
     pub(super) fn hint(&self, process: &HandlerProcess) -> Option<String> {
         if !process.waits_for_input() {
             return None;

@@ -21,7 +21,7 @@ pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Bo
     }
 }
 
-/// A handler that could not be started. It accepts the request, and ends it with this note in its first turn.
+/// A handler that could not be started. It accepts the request, and fails it with this note in its first turn.
 pub fn not_started(note: String) -> Box<dyn RunningHandler> {
     Box::new(BuiltinRun::not_started(note))
 }

@@ -1,4 +1,4 @@
-//! Tests of handlers with real processes. A small loop stands for the slot's thread.
+//! Tests of handlers with real processes. A small loop stands in for the slot's thread.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
 
 mod builtins;
@@ -61,14 +61,14 @@ impl Drop for TestDir {
 /// A request to a handler.
 struct Bench {
     running: Box<dyn RunningHandler>,
-    /// Bytes of the request that were fed, and that the handler has read.
+    /// How many request bytes were fed to the handler, and how many it has read.
     fed: u64,
     taken: u64,
     body: Vec<Bytes>,
     stderr: Vec<u8>,
     reply: Vec<u8>,
     ended: Option<Reply>,
-    /// Most bytes of output in one turn.
+    /// The maximum output per turn.
     room: usize,
     /// Whether the last turn used all of it.
     is_full: bool,
@@ -151,7 +151,7 @@ impl Bench {
         self
     }
 
-    /// One turn of the slot's loop. Returns whether the request goes on.
+    /// Runs one turn of the slot's loop. Returns whether the request is still running.
     fn round(&mut self, fed: &mut usize) -> bool {
         assert!(
             now().since(self.began) < LIMIT,

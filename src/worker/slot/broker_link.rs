@@ -1,4 +1,4 @@
-//! The connection of a slot to its broker, and the reasons to register there again.
+//! A slot's connection to its broker, which also tracks when the slot must register again.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,18 +9,17 @@ use crate::net::NetError;
 use crate::net::link::Link;
 use crate::worker::shared::Worker;
 
-/// A slot for which the broker has no room tries again after this time, and up to [`ROOM_TURNS`] intervals more.
+/// If the broker has no room for a slot, the slot retries after this delay plus up to [`ROOM_TURNS`] intervals.
 const ROOM_PAUSE: Duration = Duration::from_secs(10);
 const ROOM_TURNS: u32 = 32;
 
-/// The connection.
 pub(super) struct BrokerLink {
     pub(super) link: Link,
-    /// When to connect again, because the broker had no room for this slot; `None`: the slot is connected.
+    /// When to reconnect after the broker had no room for this slot; `None` while connected.
     reconnect_at: Option<Moment>,
-    /// How often a broker had registered the worker anew, at the last turn.
+    /// The worker's registration count as of the last turn.
     registrations_seen: u64,
-    /// Whether the slot has declined a Hit, for lack of a server or of room for its page.
+    /// Whether the slot declined a Hit because it had no server, or no room for the caller.
     has_declined: bool,
 }
 
@@ -34,8 +33,8 @@ impl BrokerLink {
         })
     }
 
-    /// Connects again if that is due. Returns whether the slot must register again: the broker is new, or the slot has declined a Hit and
-    /// `can_serve` now.
+    /// Reconnects if it is time to. Returns whether the slot must register again, either because the broker is new or because the slot
+    /// declined a Hit and `can_serve` now.
     pub(super) fn turn(
         &mut self,
         now: Moment,
@@ -56,7 +55,7 @@ impl BrokerLink {
         Ok(is_new || has_recovered)
     }
 
-    /// The slot has declined a Hit, so the broker sends no more until the slot registers again.
+    /// Records that the slot declined a Hit. The broker sends no more until the slot registers again.
     pub(super) const fn on_declined(&mut self) {
         self.has_declined = true;
     }
@@ -66,7 +65,7 @@ impl BrokerLink {
         if self.reconnect_at.is_some() {
             return Ok(());
         }
-        // Not all slots at once.
+        // Stagger the slots so that they do not all reconnect together.
         let pause = ROOM_PAUSE + worker.options.timing.interval * (slot.number % ROOM_TURNS);
         self.reconnect_at = Some(now + pause);
         self.link.disconnect(&worker.broker_socket)

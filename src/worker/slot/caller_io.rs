@@ -1,4 +1,5 @@
-//! Moves the connection of a page between the listener, the slot and the server, as [`CallerConnection`](zhit_core::slot::connection::CallerConnection) decides.
+//! Moves a caller's connection between the listener, the slot and the server, as directed by
+//! [`CallerConnection`](zhit_core::slot::connection::CallerConnection).
 
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -22,21 +23,21 @@ use crate::worker::journal::HitClient;
 use crate::worker::server::Loan;
 use crate::worker::server::loan::{Answered, Returned};
 
-/// The places where the connection of a page can be, besides the slot's thread.
+/// The places other than the slot's thread where a caller's connection can be.
 pub(super) struct CallerIo {
-    /// The way to the server.
+    /// Passes the connection on to the server.
     pub(super) runner: Runner,
-    /// The way back to the listener.
+    /// Returns the connection to the listener.
     pub(super) listener: ListenerLink,
-    /// Pages of ended Hits.
+    /// Callers whose Hits have ended.
     pub(super) leaving: LeavingClients,
     pub(super) timing: Timing,
 }
 
 impl CallerIo {
-    /// The Hit of a served page is over for it. The slot can serve others while the page reads its last reply.
+    /// Releases a served caller whose Hit is over. The slot can serve others while this caller reads its last reply.
     pub(super) fn release(&mut self, mut served: Served) {
-        // The page knows that the Hit is over, so no other slot may get the connection.
+        // The caller knows that the Hit is over, so the connection must not go to another slot.
         served.begin();
         match (served.journal.take(), &mut self.runner.journal) {
             (Some(journal), _) => journal.end(served.caller.reason()),
@@ -47,7 +48,7 @@ impl CallerIo {
         self.leaving.keep(served.caller.leave(clock::now()));
     }
 
-    /// Ends the loan of a Hit that is over, and closes the page's connection.
+    /// Ends the loan of a finished Hit, and closes the caller's connection.
     pub(super) fn drop_loan(&mut self, loan: <Self as Io>::Loan) {
         let (mut returned, server) = loan.0.take_back(clock::now());
         self.runner.after_loan(server);
@@ -61,7 +62,8 @@ impl CallerIo {
         }
     }
 
-    /// Hands a connection back, of which nothing was read. Returns whether the listener has it. Then another slot logs the Hit.
+    /// Hands back a connection from which nothing was read. Returns whether the listener received it, in which case another slot logs the
+    /// Hit.
     fn hand_back_unread(&mut self, connection: BorrowedFd<'_>, hit: HitKey) -> bool {
         let is_back = self.listener.hand_back(connection, hit, &[]);
         if let Some(journal) = self
@@ -188,7 +190,7 @@ impl Io for CallerIo {
     }
 }
 
-/// The process and the user at the other end of a page's connection. The process is 0 if it runs in another container.
+/// The process and user at the other end of a caller's connection. The pid is 0 if the process runs in another container.
 pub(super) fn client_of(connection: BorrowedFd<'_>) -> HitClient {
     let peer = getsockopt(&connection, PeerCredentials);
     peer.map_or_else(

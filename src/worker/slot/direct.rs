@@ -15,7 +15,7 @@ use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, Sent, endpoint, endpoin
 use crate::sockets::handover::{Handover, Inbox};
 use crate::worker::shared::Worker;
 
-/// Most messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
+/// The maximum number of messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
 const UNREAD_MESSAGES_MAX: i32 = 4096;
 
 /// The two sockets: one for messages, and one for connections that listeners pass to the slot.
@@ -24,15 +24,15 @@ pub(super) struct DirectSockets {
     path: PathBuf,
     /// The first socket, and its addresses; `None` until the first lease.
     router: Option<(Router, Vec<String>)>,
-    /// `None` until then, too, or if this socket could not be created.
+    /// Also `None` until the first lease, or if the socket could not be created.
     inbox: Option<Inbox>,
-    /// The extension of the second socket's path. Each new socket has another one, also after a restart of the worker. So a
-    /// listener that has not noticed the end of the last socket gets an error, and asks for another slot.
+    /// The extension of the second socket's path. It differs for every new socket, even across worker restarts, so a listener that has not
+    /// noticed that the previous socket closed receives an error and asks for another slot.
     extension: u16,
 }
 
 impl DirectSockets {
-    /// The sockets of a slot, which will be at `path`, and beside it.
+    /// Prepares a slot's sockets, which will be created at `path` and next to it.
     pub(super) const fn new(slot: SlotId, path: PathBuf, extension: u16) -> Self {
         Self {
             slot,
@@ -43,7 +43,7 @@ impl DirectSockets {
         }
     }
 
-    /// Makes the sockets that are missing. Returns whether one was.
+    /// Creates any missing sockets. Returns whether one was missing.
     pub(super) fn listen(&mut self, worker: &Worker) -> bool {
         if self.inbox.is_some() {
             return false;
@@ -57,7 +57,7 @@ impl DirectSockets {
         true
     }
 
-    /// Listens at the path, and for clients of other hosts at a port of the worker's range.
+    /// Listens on the path and, for clients on other hosts, on a port in the worker's range.
     fn bind(&self, worker: &Worker) -> Result<(Router, Vec<String>), NetError> {
         let mut router = Router::new(&worker.context)?;
         // If a client leaves more unread, the slot drops the rest, and the client resumes the Hit through the broker.
@@ -68,7 +68,7 @@ impl DirectSockets {
         Ok((router, addresses))
     }
 
-    /// The addresses that OPENED names.
+    /// The addresses to announce in OPENED.
     pub(super) fn endpoints(&self) -> Vec<String> {
         let inbox = self.inbox.iter().map(|inbox| handover_endpoint(inbox.path()));
         self.router
@@ -84,7 +84,7 @@ impl DirectSockets {
         self.router.as_ref().map(|(router, _)| router)
     }
 
-    /// Sends a message. Returns false if the client has disconnected, or does not read.
+    /// Sends a message. Returns false if the client has disconnected or is not reading.
     pub(super) fn send(&mut self, peer: Peer, message: &Message) -> Result<bool, NetError> {
         let Some((router, _)) = &mut self.router else {
             return Ok(false);
@@ -119,17 +119,17 @@ impl DirectSockets {
         self.inbox.as_mut()?.take()
     }
 
-    /// Whether a connection waits for a free file descriptor.
+    /// Whether a connection is waiting for a free file descriptor.
     pub(super) fn is_inbox_stuck(&self) -> bool {
         self.inbox.as_ref().is_some_and(Inbox::is_stuck)
     }
 
-    /// From now on, listeners get an error. The connections that have arrived can still be taken.
+    /// Makes further handovers from listeners fail. Connections that already arrived can still be taken.
     pub(super) fn close_inbox(&self) {
         self.inbox.iter().for_each(Inbox::close);
     }
 
-    /// Replaces the socket for connections, at another path.
+    /// Replaces the socket for connections with one at a new path.
     pub(super) fn renew_inbox(&mut self) {
         if self.router.is_none() {
             return;
@@ -144,13 +144,12 @@ impl DirectSockets {
     }
 }
 
-/// Listens at a free port of the host's range, if it has one. All slots of the host share the range, and each begins
-/// its search at a different port. Returns the address for OPENED. Clients use its port, and the IP address of the
-/// broker.
+/// Listens on a free port in the host's range, if it has one. All slots on the host share the range, and each starts searching at a
+/// different port. Returns the address for OPENED; clients combine its port with the broker's IP address.
 fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<SocketAddr> {
     let (remote, ports) = worker.options.direct.as_ref()?;
     let Timing { interval, liveness, .. } = worker.options.timing;
-    // If this is unknown, the broker's log has the reason.
+    // If the addresses are unknown, the broker logs the reason.
     let places = remote.places().ok()?.addresses;
     let shown = remote.address.addresses().ok().and_then(|all| all.first().copied());
     let count = usize::from(ports.end() - ports.start()) + 1;
@@ -163,7 +162,7 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
         let mut is_bound = false;
         for place in &places {
             let address = SocketAddr::new(place.ip(), port);
-            // After this silence, the connection of a client counts as broken.
+            // A client's connection counts as broken after being silent for this long.
             match router.bind_to(address, &remote.keys, interval * liveness) {
                 Ok(()) => is_bound = true,
                 Err(error) => debug!(%slot, %address, %error, "cannot listen at this port"),

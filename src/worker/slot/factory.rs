@@ -1,5 +1,5 @@
-//! Provides the handlers of a slot: a new process, a builtin, a program that an earlier Hit has left (`--reuse`), or one that was started
-//! in advance (`--warm`).
+//! Provides a slot's handlers: a new process, a builtin, a program kept from an earlier Hit (`--reuse`), or one that was started in advance
+//! (`--warm`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
 use crate::worker::options::WorkerOptions;
 use crate::worker::shared::Worker;
 
-/// The answer to a Hit that needs a handler.
+/// The result of asking for a handler.
 pub(super) enum Provided {
     /// A handler for one request.
     Single(Box<dyn RunningHandler>),
     /// A handler for the whole Hit.
     Coprocess(Box<Coprocess>),
-    /// The kept program is still running `--reset`. Ask again when that has ended.
+    /// The kept program is still running `--reset`. Ask again once it has finished.
     Later,
 }
 
@@ -44,11 +44,11 @@ impl HandlerFactory {
         }
     }
 
-    /// The handler for a Hit that has none. If it cannot be started, it fails its request with the reason.
+    /// Provides a handler for a Hit that has none. A handler that cannot be started fails its request with the reason.
     pub(super) fn provide(&mut self, options: &Arc<WorkerOptions>, context: &RequestContext<'_>) -> Provided {
         let now = clock::now();
         let provided = match &options.handler {
-            // The slot has connected before it accepted the Hit, and the connection serves the whole Hit.
+            // The slot connected before it accepted the Hit, and that connection serves the whole Hit.
             Handler::Server(_) => Err("the connection to the server has ended".to_owned()),
             Handler::Coprocess { .. } => self.provide_coprocess(now, options, context),
             handler => Ok(Provided::Single(handler::start(handler, context, now))),
@@ -69,7 +69,7 @@ impl HandlerFactory {
         let spare = self.kept.take(options).or_else(|| self.warm.take(now, options));
         let program = match spare {
             Some(spare) => spare,
-            // It may outlive this Hit, so it must get nothing that belongs to the Hit.
+            // The program may outlive this Hit, so it must not receive anything that belongs to the Hit.
             None if options.handler.reuse().is_some() => self.warm.start(now, options)?,
             None => {
                 let program = Coprocess::start(&options.handler, context, now)?;
@@ -82,7 +82,7 @@ impl HandlerFactory {
         Ok(Provided::Coprocess(Box::new(program)))
     }
 
-    /// Takes the program of a Hit that is over, or returns it if it must end with that Hit.
+    /// Keeps the program of a finished Hit, or returns it if it must exit with that Hit.
     pub(super) fn keep(&mut self, program: Box<Coprocess>, options: &Arc<WorkerOptions>) -> Result<(), Box<Coprocess>> {
         self.kept.keep(clock::now(), program, options)
     }
@@ -97,19 +97,19 @@ impl HandlerFactory {
         self.kept.has_exiting_programs()
     }
 
-    /// Lets the programs without a Hit work.
+    /// Runs a turn for the programs that have no Hit.
     pub(super) fn turn(&mut self, now: Moment) {
         self.kept.turn(now);
         self.warm.turn(now);
     }
 
-    /// Starts a missing warm program. `expects_return`: the current Hit's program will be kept, and so counts as one.
+    /// Starts a warm program if one is missing. If `expects_return`, the current Hit's program will be kept and counts as a warm one.
     pub(super) fn keep_warm(&mut self, expects_return: bool) {
         let reused = usize::from(expects_return || self.kept.has_program());
         self.warm.replenish(reused);
     }
 
-    /// Ends all programs without a Hit, because the worker's grace is over.
+    /// Stops all programs that have no Hit, because the worker's grace period has expired.
     pub(super) fn abandon(&mut self, now: Moment, grace: Duration) {
         self.warm.clear();
         self.kept.abandon(now, grace);

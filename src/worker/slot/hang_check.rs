@@ -33,12 +33,12 @@ impl HangCheck {
         self.due_at <= now
     }
 
-    /// A request has ended, so the next one gets the whole patience.
+    /// Resets the stall timer, so that the next request has the full patience period.
     pub(super) fn on_request_end(&mut self, now: Moment) {
         self.stall = Stall::new(now, self.timing.patience);
     }
 
-    /// Checks the handler of a running request, and tells the Hit. Returns whether it hangs.
+    /// Checks the handler of a running request, and reports its state to the Hit. Returns whether it is hung.
     pub(super) fn of_handler(
         &mut self,
         now: Moment,
@@ -46,7 +46,7 @@ impl HangCheck {
         hit: &mut Hit,
         out: &mut Vec<Action>,
     ) -> bool {
-        // A handler that waits for the client does not hang. It may need more input, or room for its output.
+        // A handler that is waiting for the client, either for more input or for room for its output, is not hung.
         let is_waiting = hit.output_room() == 0 || (handler.wants_input() && !hit.has_input());
         let is_new = self.lent_request.take().is_some();
         let state = handler.state();
@@ -60,7 +60,7 @@ impl HangCheck {
         self.finish(now, state)
     }
 
-    /// Checks a server that has the connection of a page. Returns whether it hangs.
+    /// Checks a server that has borrowed a caller's connection. Returns whether it is hung.
     pub(super) fn of_loan(&mut self, now: Moment, loan: &Loan) -> bool {
         let request = loan.lent.request();
         let is_new = self.lent_request.replace(request) != Some(request);

@@ -10,10 +10,10 @@ use crate::worker::server::{Connecting, ServerConnection};
 /// The handler of a Hit.
 #[derive(Default)]
 pub(super) enum HitHandler {
-    /// The next request starts one, or a [`Loan`] has the connection to the server.
+    /// The next request will start one, or a [`Loan`] holds the connection to the server.
     #[default]
     None,
-    /// The slot connects to a server.
+    /// The slot is connecting to a server.
     Connecting(Connecting),
     /// A connection to a server, for the whole Hit.
     Server(Box<ServerConnection>),

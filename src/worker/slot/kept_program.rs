@@ -14,7 +14,7 @@ use crate::worker::shared::{ShutdownOrder, Worker};
 pub(super) struct KeptProgram {
     worker: Arc<Worker>,
     slot: SlotId,
-    /// With the options that it was started with.
+    /// The program, and the options that it was started with.
     kept: Option<(Coprocess, Arc<WorkerOptions>)>,
     exiting: Vec<Coprocess>,
 }
@@ -29,7 +29,7 @@ impl KeptProgram {
         }
     }
 
-    /// Takes the program of a Hit that is over, or returns it if it must end with that Hit.
+    /// Keeps the program of a finished Hit, or returns it if it must exit with that Hit.
     pub(super) fn keep(
         &mut self,
         now: Moment,
@@ -50,7 +50,7 @@ impl KeptProgram {
         Some(program)
     }
 
-    /// Reads and drops the programs' output, and retires the kept one if there is a reason.
+    /// Reads and discards the programs' output, and retires the kept program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
         if let Some((mut program, options)) = self.kept.take() {
             match program.check_kept(now, self.circumstances(&options)) {

@@ -1,4 +1,4 @@
-//! Clients of ended Hits that still read their last replies.
+//! Clients that are still reading their last replies after their Hits ended.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::os::{clock, flood};
 use crate::sockets::Leaving;
 use crate::worker::kept;
 
-/// If so many clients have not read everything, or the slot holds so many bytes for them, it takes no new Hit.
+/// The slot stops accepting Hits when this many clients have unread replies, or when it holds this many bytes for them.
 const READERS_MAX: usize = 128;
 const UNREAD_BYTES_MAX: usize = 8 << 20;
 
-/// How many connections stay open although their clients have got everything.
+/// The maximum number of connections that stay open after everything was sent to their clients.
 const FINISHED_MAX: usize = 16;
 
-/// A client that has got everything does not wake the slot for this long. The next client usually does that before.
+/// How long a client that was sent everything is kept from waking the slot. The next client usually wakes it sooner.
 const QUIET_FOR: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl LeavingClients {
         self.readers().count() >= READERS_MAX || bytes >= UNREAD_BYTES_MAX
     }
 
-    /// Writes and reads what is possible, and closes the connections that are finished.
+    /// Reads and writes as much as possible, and closes finished connections.
     pub(super) fn turn(&mut self, now: Moment) {
         self.0.retain_mut(|leaving| !leaving.turn(now));
         while self.is_full()
@@ -88,7 +88,7 @@ impl Drop for LeavingClients {
     }
 }
 
-/// Until when this client does not wake the slot; `None`: it does.
+/// The time until which this client must not wake the slot; `None` if it may do so now.
 fn quiet_until(leaving: &Leaving, now: Moment) -> Option<Moment> {
     Some(leaving.silent_since() + QUIET_FOR).filter(|until| now < *until && !leaving.is_unread())
 }

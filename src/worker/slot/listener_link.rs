@@ -1,4 +1,4 @@
-//! The link of a slot to the listener whose page it has served last: offers (rule O7), the ends of Hits, and connections that return.
+//! A slot's link to the listener whose caller it served last. It carries offers (rule O7), the ends of Hits, and returned connections.
 
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
@@ -12,34 +12,36 @@ use crate::net::{Interest, Poll};
 use crate::os::{WatchedProcess, clock, random_key};
 use crate::sockets::handover::{self, ListenerSender};
 
-/// How many ends of Hits to remember for listeners that do not read. Usually, such a listener is stopped.
+/// The maximum number of Hit endings to queue for listeners that are not reading, usually because they are stopped.
 const UNTOLD_MAX: usize = 64;
 
-/// The end of a Hit waits so long for the next offer, while the server cleans up. One message then wakes the listener, instead of two.
+/// How long the report of a Hit's end waits for the next offer while the server cleans up, so that one message wakes the listener instead
+/// of two.
 const END_WAITS_FOR: Duration = Duration::from_millis(5);
 
-/// The link. It names listeners by their process ids.
+/// The link, which identifies listeners by their process ids.
 pub(super) struct ListenerLink {
-    /// The process that opened the last Hit, or passed the current page. Its next Hit may come soon, and opening a pidfd takes longer than
-    /// a small request.
+    /// The process that opened the last Hit or passed the current caller's connection. It is cached because its next Hit may come soon, and
+    /// opening a pidfd takes longer than a small request.
     process: Option<WatchedProcess>,
     /// The next offer to this process.
     pub(super) offering: Offering,
-    /// The last leased Hit, and the process that opened it. Its page may have to go back before that process is [kept](Self::remember).
+    /// The last leased Hit, and the process that opened it. Its connection may have to be handed back before that process is
+    /// [remembered](Self::remember).
     pub(super) leased: Option<(HitKey, u32)>,
     /// The directory with the sockets of all listeners.
     members: PathBuf,
     sender: ListenerSender,
-    /// Ends of Hits that their listeners do not know yet.
+    /// Hit endings that have not been reported to their listeners yet.
     untold: Vec<(u32, Message)>,
-    /// Until when they wait for the next offer.
+    /// How long those reports wait for the next offer.
     ends_wait_until: Option<Moment>,
     /// Whether the listener of the last message had no room.
     had_no_room: bool,
 }
 
 impl ListenerLink {
-    /// The link of the slot that has this socket.
+    /// Creates the link for the slot that owns this socket.
     pub(super) fn beside(socket: &Path) -> Self {
         Self {
             process: None,
@@ -53,19 +55,19 @@ impl ListenerLink {
         }
     }
 
-    /// Keeps the process that has opened a Hit, if it is known.
+    /// Remembers the process that opened a Hit, if it is known.
     pub(super) fn remember(&mut self, opener: Option<WatchedProcess>) {
         self.process = opener.or(self.process.take());
     }
 
-    /// Forgets the last process, and returns it if it has opened the next Hit, too.
+    /// Forgets the last process, and returns it if it also opened the next Hit.
     pub(super) fn take_if_it_is(&mut self, opener: &ProcessIdentity) -> Option<WatchedProcess> {
         self.process
             .take()
             .filter(|known| known.is(opener.pid, opener.start_ticks))
     }
 
-    /// Offers the slot if that is due and it `has_room` for another page, and reports the ends of Hits.
+    /// Offers the slot if an offer is due and it `has_room` for another caller, and reports the Hits that have ended.
     pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, has_room: bool) {
         let (mut offering, pid) = (self.offering, self.process.as_ref().map(WatchedProcess::pid));
         let send = |offer| pid.is_none_or(|pid| self.offer(pid, offer));
@@ -83,8 +85,8 @@ impl ListenerLink {
         self.ends_wait_until
     }
 
-    /// Sends a message. If the process does not listen, it gets the same message from the broker. Returns false if the process must
-    /// first read others.
+    /// Sends a message. A process that is not listening receives the same message from the broker. Returns false if the process must read
+    /// other messages first.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
         self.had_no_room = !self.sender.tell(&self.members, pid, &message.encode().header);
         !self.had_no_room
@@ -107,8 +109,8 @@ impl ListenerLink {
         is_told
     }
 
-    /// Remembers the end of a Hit, which the broker may not know, for the next [`turn`](Self::turn). `closed`: why the slot has ended it.
-    /// That message is enough then, and few fit into the socket of a busy listener.
+    /// Queues the end of a Hit, which the broker may not know about, for the next [`turn`](Self::turn). If the slot ended the Hit, `closed`
+    /// says why and is the only message sent, because few messages fit into a busy listener's socket.
     pub(super) fn add_end(&mut self, hit: HitKey, closed: Option<Message>) {
         let closed =
             closed.filter(|closed| !matches!(closed, Message::Closed(end) if end.reason == ClosedReason::Done));
@@ -128,19 +130,19 @@ impl ListenerLink {
         }
     }
 
-    /// Whether a message has found no room since the last call.
+    /// Whether a message was held up by a full socket since the last call.
     pub(super) const fn take_no_room(&mut self) -> bool {
         std::mem::replace(&mut self.had_no_room, false)
     }
 
-    /// Ends the wait when the listener of the last message has room.
+    /// Makes `poll` return when the recipient of the last message has room.
     pub(super) fn wait_for_room<'a>(&'a self, poll: &mut Poll<'a>) {
         if let Some(socket) = self.sender.socket() {
             poll.fd(socket, Interest::WRITE);
         }
     }
 
-    /// Hands a page's connection back, with all that was read from it. Returns whether the listener has got it.
+    /// Hands a caller's connection back, along with everything that was read from it. Returns whether the listener received it.
     pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
         let listener = match self.leased {
             Some((leased, opener)) if leased == hit => Some(opener),

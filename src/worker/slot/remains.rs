@@ -1,4 +1,4 @@
-//! Ended handlers of a Hit that have left processes which cannot be killed. Until these have ended, the slot serves no other Hit.
+//! Finished handlers that left behind processes which cannot be killed. The slot serves no other Hit until those processes exit.
 
 use std::time::Duration;
 
@@ -11,7 +11,6 @@ use crate::worker::handler::RunningHandler;
 /// Pause between two attempts to kill the processes.
 const KILL_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
-/// The handlers.
 #[derive(Default)]
 pub(super) struct Remains {
     handlers: Vec<Box<dyn RunningHandler>>,
@@ -20,7 +19,7 @@ pub(super) struct Remains {
 }
 
 impl Remains {
-    /// Keeps an ended handler if it has left processes.
+    /// Keeps a finished handler if it left processes behind.
     pub(super) fn keep(&mut self, now: Moment, slot: SlotId, mut ended: Box<dyn RunningHandler>, hit: &mut Hit) {
         let Some(remains) = ended.remains() else { return };
         warn!(

@@ -33,10 +33,10 @@ use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
 use crate::worker::shared::{ShutdownOrder, Worker};
 
-/// Time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace is over.
+/// The time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace period expires.
 const LAST_GRACE: Duration = Duration::from_millis(500);
 
-/// While further requests are queued for a co-process, the slot collects replies for this long and sends them together. A message for each
+/// While more requests are queued for a co-process, the slot collects replies for this long and sends them together. One message per reply
 /// would wake three more threads, which costs more than a small query.
 const BATCH_SPAN: Duration = Duration::from_millis(1);
 
@@ -49,7 +49,7 @@ pub(super) struct Runner {
     /// The options for the current Hit, or the last one.
     options: Arc<WorkerOptions>,
     handler: HitHandler,
-    /// Results of the handler that the Hit has not got yet.
+    /// Handler results that have not been passed to the Hit yet.
     result: TurnResult,
     /// When to send the replies that are being collected.
     batch_until: Option<Moment>,
@@ -57,7 +57,7 @@ pub(super) struct Runner {
     remains: Remains,
     hang_check: HangCheck,
     scratch: Option<Arc<Scratch>>,
-    /// When the grace of the exiting worker was over.
+    /// When the exiting worker's grace period expired.
     abandoned_at: Option<Moment>,
     /// Whether the next Hit must go to another slot if the program cannot start. Only a lease can waive this (rule Q4).
     pub(super) needs_program: bool,
@@ -85,7 +85,7 @@ impl Runner {
         }
     }
 
-    /// Writes a step into the worker's state file before it is taken. Returns the journal of a Hit that has ended.
+    /// Writes a step to the worker's state file before it is taken. Returns the Hit's journal if the Hit has ended.
     pub(super) fn record(&mut self, step: Step) -> Option<Journal> {
         if let Step::Ended(_) = step {
             self.file.record_end(clock::now());
@@ -103,7 +103,7 @@ impl Runner {
             Step::Answered(_) => fault::at(Point::Answered),
             Step::Attached(_) | Step::Lent | Step::NotLent => {}
             Step::Ended(_) => {
-                // A Hit without a request has not used the connection that was reserved for it.
+                // A Hit without requests never used the connection that was reserved for it.
                 (self.scratch, self.handler, self.needs_program) = (None, HitHandler::None, true);
                 let mut journal = self.journal.take()?;
                 journal.on_last_handler_end();
@@ -123,7 +123,7 @@ impl Runner {
         }
     }
 
-    /// Another client has taken over the Hit. Its process is unknown, but a holder stays responsible for its clients.
+    /// Records that another client took over the Hit. Its process is unknown, but a holder remains responsible for its clients.
     pub(super) fn record_next_client(&mut self, hit: &Hit) {
         if !hit.has_holder() {
             self.file.set_client(0);
@@ -161,7 +161,7 @@ impl Runner {
         match connecting.is_established(clock::now()) {
             Some(true) => {
                 let (pid, started_at) = connecting.process();
-                // Rule O9: if this worker dies, the broker ends the server's remaining processes.
+                // Rule O9: if this worker dies, the broker kills the server's remaining processes.
                 self.file.set_group(pid, started_at);
                 let recorded = self.worker.options.record.as_ref().map_or(0, Recording::request_bytes);
                 self.handler =
@@ -183,7 +183,7 @@ impl Runner {
         }
     }
 
-    /// Lends a page's connection to the server. Returns it if the Hit's requests must pass the slot.
+    /// Lends a caller's connection to the server. Returns the connection if the Hit's requests must pass through the slot.
     pub(super) fn lend(
         &mut self,
         hit: &Hit,
@@ -191,7 +191,7 @@ impl Runner {
         idle_max: Option<Duration>,
         first_request_within: Option<Duration>,
     ) -> Result<Loan, OwnedFd> {
-        // A recorder needs all bytes.
+        // A recorder must see every byte.
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
         let server = match std::mem::take(&mut self.handler) {
             HitHandler::Server(server) if !is_recording && server.takes_loan() => server,
@@ -217,12 +217,12 @@ impl Runner {
         })
     }
 
-    /// A loan has ended, so the Hit's requests use this connection to the server.
+    /// Takes back the server connection after a loan, for the Hit's further requests.
     pub(super) fn after_loan(&mut self, connection: Box<ServerConnection>) {
         self.handler = HitHandler::Server(connection);
     }
 
-    /// The connection to the server, unless it is lent or has ended its request.
+    /// The connection to the server, unless it is lent out or has finished its request.
     pub(super) fn server(&mut self) -> Option<&mut ServerConnection> {
         match &mut self.handler {
             HitHandler::Server(connection) if self.result.end.is_none() => Some(connection),
@@ -230,13 +230,13 @@ impl Runner {
         }
     }
 
-    /// The connection to the server, if the pump may forward its bytes. A recorder needs all bytes.
+    /// The connection to the server, if the pump may forward its bytes. It may not while recording, because a recorder must see every byte.
     pub(super) fn quiet_stream(&self) -> Option<&Stream> {
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
         self.handler.server().filter(|_| !is_recording)?.quiet_stream()
     }
 
-    /// The time for a request for which the client allows `timeout`.
+    /// The effective time limit of a request whose client allows `timeout`.
     pub(super) fn limit(&self, timeout: Option<Duration>) -> Option<Duration> {
         timeout.into_iter().chain(self.options.timeout_max).min()
     }
@@ -276,14 +276,14 @@ impl Runner {
         }
         let Some(handler) = self.handler.get_mut() else { return };
         handler.begin(&context, began_at);
-        // Give the handler its request at once, so that it works while this thread does the rest.
+        // Feed the handler immediately, so that it can work while this thread does the rest.
         self.feed(hit, 0);
         let has_queue =
             matches!(self.options.handler, Handler::Coprocess { .. }) && hit.has_unread() && self.result.end.is_none();
         self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
     }
 
-    /// Fails a request that waits for `--reset` at its deadline, and begins it once the reset has ended.
+    /// Begins a request that is waiting for `--reset` once the reset finishes, or fails it at its deadline.
     fn await_reset(&mut self, hit: &mut Hit) {
         let HitHandler::AwaitingReset(request) = self.handler else {
             return;
@@ -297,13 +297,13 @@ impl Runner {
         }
     }
 
-    /// No program has seen the request, so the Hit's next one gets a handler as usual.
+    /// No program saw the request, so the Hit's next request is given a handler as usual.
     fn fail_waiting_request(&mut self, status: Status, note: String) {
         self.handler = HitHandler::None;
         self.result.end = Some(End::replied((status, note)));
     }
 
-    /// Ends the running request. If its client `stays`, the rest of the request will arrive, and a server keeps the Hit.
+    /// Stops the running request. If its client `stays`, the rest of the request will still arrive, and a server keeps the Hit.
     pub(super) fn stop(&mut self, stays: bool) {
         let now = clock::now();
         if let Some(connection) = self.server() {
@@ -325,14 +325,14 @@ impl Runner {
         }
     }
 
-    /// The client has stopped the request. An ordinary program needs nothing more, because it has got its signal.
+    /// Call this when the client has stopped the request. An ordinary program needs nothing more, because it was already signalled.
     pub(super) fn kill_unless_ended(&mut self) {
         if let Some(connection) = self.server() {
             connection.kill_unless_ended(clock::now());
         }
     }
 
-    /// Keeps the handler for another Hit or lets it exit, because its Hit is over and no request runs.
+    /// Keeps the handler for another Hit or lets it exit. Call this when its Hit is over and no request is running.
     pub(super) fn retire(&mut self) {
         self.handler = match std::mem::take(&mut self.handler) {
             HitHandler::Coprocess(program) => match self.factory.keep(program, &self.options) {
@@ -355,7 +355,7 @@ impl Runner {
         }
     }
 
-    /// Ends the handler because the worker's grace is over. The handler does not get another grace.
+    /// Stops the handler because the worker's grace period has expired. The handler is not given a second one.
     pub(super) fn abandon(&mut self) {
         let now = clock::now();
         let kill_at = *self.abandoned_at.get_or_insert(now) + LAST_GRACE;
@@ -375,7 +375,7 @@ impl Runner {
         self.remains
             .turn(clock::now(), self.worker.has_order(ShutdownOrder::Abandon), hit);
         if !hit.is_running_for_client() && self.handler.server().is_some_and(ServerConnection::is_cancel_due) {
-            // The rest of the cancelled request will not arrive any more.
+            // The rest of the cancelled request will never arrive.
             self.stop(false);
         }
         self.await_reset(hit);
@@ -425,8 +425,7 @@ impl Runner {
         hit.on_remark(remarks);
     }
 
-    /// Gives input to the handler and lets it work, with room for this many bytes of output. Returns whether anything
-    /// has happened.
+    /// Feeds input to the handler and runs a turn, with room for this many bytes of output. Returns whether anything happened.
     fn feed(&mut self, hit: &mut Hit, room: usize) -> bool {
         let mut moved = false;
         if let Some(handler) = self.handler.get_mut().filter(|_| self.result.end.is_none()) {
@@ -454,7 +453,7 @@ impl Runner {
         moved || taken > 0 || has_output || self.result.end.is_some()
     }
 
-    /// Reports to the Hit that its handler has ended the request, or itself.
+    /// Tells the Hit that its handler finished the request or exited.
     fn end(&mut self, hit: &mut Hit, mut end: End, out: &mut Vec<Action>) {
         let now = clock::now();
         self.hang_check.on_request_end(now);
@@ -462,7 +461,7 @@ impl Runner {
         if let Some((status, _)) = end.reply.as_mut().filter(|_| hit.may_kill())
             && status.code() == Status::Cancelled.code()
         {
-            // The server has noticed the stop. The log and the records must not show a failure.
+            // The server merely reacted to the stop, so the log and the recordings must not show a failure.
             *status = Status::Cancelled;
         }
         if let Some(journal) = &mut self.journal {
@@ -481,7 +480,7 @@ impl Runner {
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
         if has_frames && hit.lease().tell && matches!(end.next, Next::Nothing(_)) {
-            // To a page, a failed request means that the Hit goes on.
+            // A caller would take a failed request to mean that the Hit continues.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
         if let HitHandler::Coprocess(program) = &mut self.handler {
@@ -500,7 +499,7 @@ impl Runner {
         if let Some(why) = end.next.note_of_end()
             && end.reply.is_none()
             && !hit.is_over()
-            // In `zhit serve`, the listener writes the loss of its page into the same log.
+            // In `zhit serve`, the listener already reports its caller's lost Hit in the same log.
             && !(self.worker.foreground.is_some() && hit.lease().tell)
         {
             warn!(slot = %self.slot, hit = %hit.key().id(), "the Hit has ended: {why}");
@@ -508,7 +507,7 @@ impl Runner {
         hit.on_end(now, end, out);
     }
 
-    /// Checks whether the handler hangs: twice an interval, or `at_once`. The broker reads the result from the state file.
+    /// Checks whether the handler is hung, twice per interval or immediately if `at_once`. The broker reads the result from the state file.
     pub(super) fn check_hang(&mut self, at_once: bool, hit: &mut Hit, loan: Option<&Loan>, out: &mut Vec<Action>) {
         let now = clock::now();
         if !at_once && !self.hang_check.is_due(now) {
@@ -521,13 +520,13 @@ impl Runner {
         }
     }
 
-    /// Starts a missing warm co-process; at most one in each turn.
+    /// Starts a warm co-process if one is missing, at most one per turn.
     pub(super) fn keep_warm(&mut self) {
         let expects_return = matches!(&self.handler, HitHandler::Coprocess(program) if program.expects_another_hit());
         self.factory.keep_warm(expects_return);
     }
 
-    /// Lets the programs that have no Hit work.
+    /// Runs a turn for the programs that have no Hit.
     pub(super) fn turn_unused_programs(&mut self) {
         self.factory.turn(clock::now());
     }
@@ -537,8 +536,8 @@ impl Runner {
         self.factory.has_exiting_programs()
     }
 
-    /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server knows more: it still
-    /// runs a request whose deadline has passed, or has got requests over a lent connection.
+    /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server is still running a
+    /// request whose deadline has passed, or has received requests over a lent connection.
     pub(super) fn describe(&self, now: Moment, loan: Option<&Loan>, state: &mut State) {
         let server = loan.map(Loan::server).or_else(|| self.handler.server());
         let pid = server.map_or_else(|| self.handler.get()?.pid(), ServerConnection::pid);
@@ -559,7 +558,7 @@ impl Runner {
         }
     }
 
-    /// Adds the handler's events to `poll`. `room`: for how many bytes of output there is room.
+    /// Adds the handler's events to `poll`. `room` is the number of output bytes that can be accepted.
     pub(super) fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
         self.factory.wait_for(poll);
         if let HitHandler::Connecting(connecting) = &self.handler {
@@ -569,7 +568,7 @@ impl Runner {
         }
     }
 
-    /// When the next turn is due for the handler, or for the programs without a Hit. `hit`: the current Hit.
+    /// When the next turn is due for the handler or for the programs without a Hit. `hit` is the current Hit.
     pub(super) fn next_deadline(&self, hit: Option<&Hit>) -> Option<Moment> {
         let handler = match &self.handler {
             HitHandler::Connecting(connecting) => Some(connecting.give_up_at()),

@@ -1,4 +1,5 @@
-//! A page whose connection the slot's thread reads and writes. Its session and the slot's state machine exchange messages on this thread.
+//! A caller whose connection is read and written by the slot's thread. Its session and the slot's state machine exchange messages on this
+//! thread.
 
 use std::os::fd::OwnedFd;
 
@@ -19,26 +20,26 @@ use crate::sockets::{Caller, Stream, copy_first_bytes};
 use crate::worker::journal::Journal;
 use crate::worker::server::loan::Returned;
 
-/// After so many waits in a row that did not time out, the pump forwards the bytes.
+/// The pump takes over forwarding after this many consecutive waits that did not time out.
 const PUMP_AFTER: u32 = 8;
 
-/// The connection, and the page's state machine.
+/// A caller's connection and state machine.
 pub(super) struct Served {
     pub(super) caller: Caller,
     pub(super) session: Session,
     messages: Outbox,
     /// Until the first request begins: how many bytes the caller has copied from the connection.
     copied: Option<usize>,
-    /// How many waits in a row have ended because something happened.
+    /// The number of consecutive waits that ended with an event.
     busy_waits: u32,
-    /// Why the slot has ended the Hit. The listener logs it if the page has lost the Hit.
+    /// Why the slot ended the Hit. The listener logs it if the caller lost the Hit.
     pub(super) closed: Option<Message>,
-    /// The journal of the Hit, from the end of its handler until the page has got the reason.
+    /// The Hit's journal, held from the end of its handler until the caller has been told the reason.
     pub(super) journal: Option<Journal>,
 }
 
 impl Served {
-    /// The page of this Hit.
+    /// Starts serving this Hit's caller.
     pub(super) fn new(now: Moment, connection: OwnedFd, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
         let first = copy_first_bytes(&connection);
         let copied = Some(first.len());
@@ -49,7 +50,7 @@ impl Served {
             liveness: timing.liveness,
             routing: Routing::Direct,
             replies_max: SERVED_REPLY_BYTES_MAX,
-            // If the page speaks first, its first byte is here already, and this has no effect.
+            // If the caller speaks first, its first byte has already arrived and this has no effect.
             server_speaks_first: handover.framing == SocketFraming::Raw,
             ..Config::default()
         };
@@ -72,7 +73,7 @@ impl Served {
         }
     }
 
-    /// The page of a Hit that has [resumed](Hit::resume) after a loan.
+    /// Starts serving the caller of a Hit that [resumed](Hit::resume) after a loan.
     pub(super) fn after_loan(now: Moment, returned: Returned, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
         let mut served = Self::new(now, returned.connection, handover, timing, hit);
         if let Some(running) = returned.resume.running {
@@ -96,7 +97,7 @@ impl Served {
         served
     }
 
-    /// Tells the page at once that its Hit is lost. The slot serves others only when the handler has ended, too.
+    /// Tells the caller immediately that its Hit is lost. The slot serves no one else until the handler has finished too.
     fn cut(&mut self, now: Moment, why: &str, is_unknown: bool) -> String {
         let Self {
             caller,
@@ -124,16 +125,16 @@ impl Served {
         self.messages.drain(..).map(|(_, message)| message).collect()
     }
 
-    /// The first request begins. Until then, the connection has all bytes, so that the listener can pass it to another slot if this worker
-    /// dies. Returns false if another process has this request.
+    /// Begins the first request. Until now, all bytes were left in the connection so that the listener could pass it to another slot if
+    /// this worker died. Returns false if another process took this request.
     pub(super) fn begin(&mut self) -> bool {
         let Some(count) = self.copied.take() else { return true };
         handover::set_begun(&self.caller, true);
         self.caller.remove_copied(count)
     }
 
-    /// Begins if the copied bytes are only a part of the first request. Returns whether they are. Without any, the page is silent, and
-    /// [`interest`](Self::interest) waits for its first byte.
+    /// Begins the first request if the copied bytes are only part of it, and returns whether they are. If nothing was copied, the caller is
+    /// silent, and [`interest`](Self::interest) waits for its first byte.
     pub(super) fn begin_with_part(&mut self) -> bool {
         let has_part = self.copied.is_some_and(|count| count > 0);
         if has_part {
@@ -161,23 +162,23 @@ impl Served {
         self.caller.quiet_stream(&self.session).filter(|_| is_busy)
     }
 
-    /// A wait for events is over. `is_busy`: it has not timed out.
+    /// Records the end of a wait for events. `is_busy` means that it did not time out.
     pub(super) const fn on_waited(&mut self, is_busy: bool) {
         self.busy_waits = if is_busy { self.busy_waits.saturating_add(1) } else { 0 };
     }
 
-    /// Whether the slot has all that was read from the connection.
+    /// Whether the slot has received everything that was read from the connection.
     pub(super) fn is_all_taken(&self) -> bool {
         let (.., under_way) = self.session.buffered();
         under_way == 0 && !self.caller.has_unsent()
     }
 
-    /// The page has closed the connection.
+    /// Handles the caller closing the connection.
     pub(super) fn on_hangup(&mut self, now: Moment) {
         self.caller.on_hangup(now, &mut self.session, &mut self.messages);
     }
 
-    /// The events of the connection that need a turn.
+    /// The connection events that require a turn.
     pub(super) fn interest(&self) -> Interest {
         let (reads, writes) = self.caller.interests(&self.session);
         Interest::READ.when(reads || !self.has_begun()) | Interest::WRITE.when(writes)

@@ -1,4 +1,4 @@
-//! The loop of a slot. It waits for messages, pages and the handler, calls the state machines, and performs their actions.
+//! A slot's event loop. It waits for messages, callers and the handler, calls the state machines, and performs their actions.
 
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
@@ -27,13 +27,13 @@ use crate::sockets::pump::{self, Pumping};
 use crate::worker::journal::HitClient;
 use crate::worker::shared::{ShutdownOrder, Worker};
 
-/// Most bytes that one turn of the loop takes from a handler before it reads messages again (rule A1).
+/// The maximum number of bytes that one turn takes from a handler before reading messages again (rule A1).
 const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;
 
-/// Why a wait has ended.
+/// Why a wait ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Woken {
-    /// A page has come, and its server has the connection now. A turn would find nothing to do.
+    /// A caller arrived, and its connection was lent to the server. A turn would find nothing to do.
     OnlyToLend,
     ForTurn,
 }
@@ -43,23 +43,23 @@ struct Sources {
     broker: Key,
     /// The socket of the direct route.
     router: Option<Key>,
-    /// The socket at which the connections of pages arrive.
+    /// The socket on which callers' connections arrive.
     inbox: Option<Key>,
-    /// The connection of a served page.
+    /// The connection of a served caller.
     caller: Option<Key>,
     waker: Key,
     opener: Option<Key>,
-    /// A connection in the inbox waits for a free descriptor. No event tells when there is one.
+    /// A connection in the inbox is waiting for a free descriptor. No event signals when one becomes available.
     is_inbox_stuck: bool,
-    /// A message waits for room in the listener's socket.
+    /// A message is waiting for room in the listener's socket.
     waits_for_room: bool,
 }
 
-/// Whether a slot is one of its worker's slots.
+/// Whether a slot still counts toward its worker's slots.
 enum Membership {
     /// The worker counts the copies of this value.
     Counted { _ticket: Arc<()> },
-    /// The slot has deregistered. At this time it disconnects pages that still read their last replies.
+    /// The slot has deregistered. At the given time, it disconnects callers that are still reading their last replies.
     LeftUntil(Moment),
 }
 
@@ -67,22 +67,22 @@ enum Membership {
 pub(in crate::worker) struct SlotThread {
     worker: Arc<Worker>,
     slot: Slot,
-    /// What the state machines have asked for, and is not done yet.
+    /// Actions that the state machines requested and that have not been performed yet.
     actions: Vec<Action>,
     connection: CallerConnection<CallerIo>,
     io: CallerIo,
     broker: BrokerLink,
     direct: DirectSockets,
-    /// The process that opened the Hit, until the Hit ends or the connection of its page arrives.
+    /// The process that opened the Hit, until the Hit ends or its caller's connection arrives.
     opener: Option<WatchedProcess>,
-    /// A lease that waits for the connection to the server.
+    /// A lease that is waiting for the connection to the server.
     waiting_open: Option<Open>,
     waker: Waker,
     membership: Membership,
 }
 
 impl SlotThread {
-    /// A slot whose own socket will be at `socket`.
+    /// Creates a slot whose own socket will be at `socket`.
     pub(in crate::worker) fn new(
         me: Register,
         worker: Arc<Worker>,
@@ -111,10 +111,10 @@ impl SlotThread {
         })
     }
 
-    /// Runs until the slot has deregistered and its pages have read their last replies.
+    /// Runs until the slot has deregistered and its callers have read their last replies.
     ///
-    /// [`Self::wait`] receives the messages, and the turn after it does all that follows from them. Each step stands before the steps
-    /// that use its result. Otherwise that result could lie unused until the next event or timeout.
+    /// [`Self::wait`] receives the messages, and the following turn does all the work that results from them. Each step comes before the
+    /// steps that use its result; otherwise the result could sit unused until the next event or timeout.
     pub(in crate::worker) fn run(mut self) -> Result<(), NetError> {
         loop {
             let now = clock::now();
@@ -122,34 +122,35 @@ impl SlotThread {
             // Orders come first, so that a draining slot neither accepts the waiting lease nor offers itself.
             self.apply_orders(now)?;
             let may_offer = self.follow_host(now)?;
-            // A lease or a page may wait for the connection to a server. If that stands now, the steps below already serve the Hit.
+            // A lease or a caller may be waiting for a server connection. If it is now established, the steps below serve the Hit in this
+            // turn.
             if let Some(open) = self.waiting_open.take() {
                 self.on_open(open)?;
             }
             self.connect_caller()?;
-            // If the loan ends, this thread may have to serve the page, so the loan comes before the page.
+            // Handle the loan before the caller, because this thread may have to serve the caller if the loan ends.
             self.turn_loan(None)?;
-            // A request travels from the page through the state machine to the handler.
+            // A request travels from the caller through the state machine to the handler.
             self.turn_caller()?;
             self.turn_handler()?;
-            // The handler's turn may have shown that no server works. A page must return to its listener before the Hit ends, because
-            // the listener forgets a Hit that has ended. Then the handler's second turn ends the Hit as not begun (rule O3).
+            // The handler's turn may have shown that no server works. The connection must return to its listener before the Hit ends,
+            // because the listener forgets finished Hits. The handler's second turn then ends the Hit as not begun (rule O3).
             if self.connection.move_if_stranded(&mut self.slot, &mut self.io) {
                 self.turn_handler()?;
             }
-            // The reply, or the end of the Hit, travels back to the page in the same turn.
+            // The reply, or the end of the Hit, travels back to the caller in the same turn.
             self.turn_caller()?;
-            // Judge silence only now. The steps above have counted the signs of life of handler, page and loan.
+            // Check for silence only now that the steps above have recorded any activity of the handler, the caller and the loan.
             self.check_hang(false);
             self.act(Slot::on_tick)?;
-            // The steps above may have ended the Hit. The listener learns that before the wait, and can get an offer of the free slot.
+            // The steps above may have ended the Hit. Tell the listener before waiting, and offer it the free slot if possible.
             if self.io.listener.offering.is_over(now, &self.slot) {
                 self.withdraw_offer()?;
             }
             self.io
                 .listener
                 .turn(now, &mut self.slot, may_offer && !self.io.leaving.is_full());
-            // Pages of ended Hits get their last replies. `is_finished` must see which of them remain.
+            // Send the last replies to callers of finished Hits. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
             // It must also see whether a kept program is still exiting.
             self.io.runner.turn_unused_programs();
@@ -161,7 +162,7 @@ impl SlotThread {
             if !self.slot.is_running() {
                 self.io.runner.keep_warm();
             }
-            // A loan alone needs no turn. But the state file must show that the loop does not hang (rule A1).
+            // A loan alone needs no turn, but the state file must show that the loop is not hung (rule A1).
             while self.wait()? == Woken::OnlyToLend {
                 self.io.runner.file.record_turn(clock::now());
             }
@@ -201,7 +202,7 @@ impl SlotThread {
         Ok(may_offer)
     }
 
-    /// Whether the thread ends now.
+    /// Whether the thread should exit now.
     fn is_finished(&mut self, now: Moment) -> bool {
         if !self.slot.has_left() || self.io.runner.has_exiting_programs() {
             return false;
@@ -293,7 +294,7 @@ impl SlotThread {
             _ => {}
         }
         match (self.io.runner.record(step), self.connection.served_mut()) {
-            // The page gets the reason in its next turn.
+            // The caller is told the reason in its next turn.
             (Some(journal), Some(served)) if served.journal.is_none() => served.journal = Some(journal),
             (Some(journal), _) => journal.end(self.slot.why_ended()),
             (None, _) => {}
@@ -310,8 +311,8 @@ impl SlotThread {
         }
     }
 
-    /// Watches the process that opened the Hit, to notice its end at once. This is impossible for processes on other
-    /// hosts or in other containers; then only the client's silence ends the Hit.
+    /// Watches the process that opened the Hit, to notice immediately when it exits. This is impossible for processes on other hosts or in
+    /// other containers, where only the client's silence ends the Hit.
     fn watch(&mut self, process: ProcessIdentity) -> Result<(), NetError> {
         self.opener = self
             .io
@@ -322,7 +323,7 @@ impl SlotThread {
             self.io.listener.leased = self.slot.hit().map(|hit| (hit.key(), process.pid));
             self.slot.hit().map(Hit::on_process_watched);
         } else if has_ended(&process) {
-            // The process has ended while its Hit waited for this slot.
+            // The process exited while its Hit was waiting for this slot.
             self.on_opener_ended()?;
         }
         Ok(())
@@ -363,7 +364,7 @@ impl SlotThread {
         }
     }
 
-    // The page.
+    // The caller.
 
     /// Takes all connections that listeners have passed to this slot.
     fn take_connections(&mut self) -> Result<(), NetError> {
@@ -392,13 +393,13 @@ impl SlotThread {
         Ok(true)
     }
 
-    /// Gives a connection that has arrived to its server, as soon as the slot has one.
+    /// Hands a newly arrived connection to the server as soon as the slot has one.
     fn connect_caller(&mut self) -> Result<(), NetError> {
         if self
             .connection
             .connect(clock::now(), &mut self.slot, &mut self.io, &mut self.actions)
         {
-            // From now on, the connection shows whether the page lives. The opener is only the listener that accepted it.
+            // From now on, the connection shows whether the caller is alive. The opener is only the listener that accepted it.
             self.io.listener.remember(self.opener.take());
             self.io.listener.offering = Offering::Due;
             self.record_client();
@@ -406,7 +407,7 @@ impl SlotThread {
         self.perform()
     }
 
-    /// Looks at the loan, if there is one.
+    /// Checks on the loan, if there is one.
     fn turn_loan(&mut self, take_back: Option<TakeBack<'_>>) -> Result<(), NetError> {
         if self
             .connection
@@ -420,7 +421,7 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Carries messages between a served page and the slot's state machine until neither has more.
+    /// Passes messages between a served caller and the slot's state machine until neither has any left.
     fn turn_caller(&mut self) -> Result<(), NetError> {
         while let Some(served) = self.connection.served_mut() {
             let messages = served.turn(clock::now());
@@ -437,7 +438,7 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Takes the offer back, unless a page has come. If one has come and waits for a free file descriptor, the slot declines other Hits.
+    /// Withdraws the offer unless a caller has arrived. While that caller waits for a free file descriptor, the slot declines other Hits.
     fn withdraw_offer(&mut self) -> Result<(), NetError> {
         if self.slot.has_offered() && self.renew_inbox()? {
             self.slot.withdraw_offer();
@@ -445,8 +446,8 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Takes the connections that listeners have passed, and replaces the socket. A listener that uses the old one from now on
-    /// gets an error, and asks for another slot. Returns false if a connection waits for a free file descriptor.
+    /// Takes the connections that listeners have passed, and replaces the socket. A listener that still uses the old one receives an error
+    /// and asks for another slot. Returns false if a connection is waiting for a free file descriptor.
     fn renew_inbox(&mut self) -> Result<bool, NetError> {
         self.direct.close_inbox();
         self.take_connections()?;
@@ -458,7 +459,7 @@ impl SlotThread {
         Ok(true)
     }
 
-    /// The process of the Hit's client. That of a TCP client is unknown: the slot sees only its listener.
+    /// The process of the Hit's client. For a TCP client it is unknown, because the slot sees only the listener.
     fn client(&mut self) -> HitClient {
         if self.slot.hit().is_some_and(|hit| !hit.lease().origin.is_empty()) {
             return HitClient::default();
@@ -528,7 +529,7 @@ impl SlotThread {
 
     /// Accepts a new Hit only if a server takes it. Otherwise the broker can still give the Hit to another slot.
     fn on_open(&mut self, open: Open) -> Result<(), NetError> {
-        // OPENED names the slot's own sockets, so the slot must listen before it answers OPEN.
+        // OPENED announces the slot's own sockets, so the slot must listen before it answers OPEN.
         if self.direct.listen(&self.worker) {
             self.slot.set_endpoints(self.direct.endpoints());
         }
@@ -566,7 +567,7 @@ impl SlotThread {
                 if let Some(hit) = self.slot.hit().filter(|_| reserved == Reserved::Server) {
                     hit.on_handler_ready();
                 }
-                // The slot may have declined this lease, because it still serves another Hit.
+                // The slot may have declined this lease because it is still serving another Hit.
                 if self.slot.open_hit(key).is_some() {
                     self.record_client();
                 }
@@ -575,7 +576,7 @@ impl SlotThread {
         Ok(())
     }
 
-    /// The client may have given up while the slot connects to the server.
+    /// Handles a client that gives up while the slot is connecting to the server.
     fn on_early_close(&mut self, close: Close) -> Result<(), NetError> {
         self.slot
             .close_waiting(clock::now(), &mut self.waiting_open, &close, &mut self.actions);
@@ -585,7 +586,7 @@ impl SlotThread {
         self.act(|slot, now, out| slot.on_message(now, Message::Close(close), out))
     }
 
-    /// Answers a question about what the slot does.
+    /// Answers a query about what the slot is doing.
     fn on_probe(&mut self, probe: Probe) -> Result<(), NetError> {
         self.check_hang(true);
         let now = clock::now();
@@ -636,7 +637,7 @@ impl SlotThread {
         self.dispatch(&ready, &sources)
     }
 
-    /// Lists all that can end the wait. While the pump has the connections of page and server, this thread leaves them out.
+    /// Registers every event that can end the wait. The caller's and server's connections are left out while the pump holds them.
     fn register(&mut self, now: Moment, is_pumped: bool) -> (Poll<'_>, Sources) {
         let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let waits_for_room = self.io.listener.take_no_room();
@@ -678,7 +679,7 @@ impl SlotThread {
         (poll, sources)
     }
 
-    /// Saves the next turn a read from a socket that has nothing. After a timeout, or without a served page, it reads from both.
+    /// Lets the next turn skip reading from a socket that has no input. After a timeout, or without a served caller, it reads from both.
     fn note_input(&mut self, ready: &Ready, caller: Option<Key>) {
         let (mut from_caller, mut from_server) = (None, None);
         if let Some(caller) = caller
@@ -698,7 +699,7 @@ impl SlotThread {
         }
     }
 
-    /// Handles the events that have ended the wait. Those of the handler and of a loan need nothing but the next turn.
+    /// Handles the events that ended the wait. Handler and loan events only need the next turn.
     fn dispatch(&mut self, ready: &Ready, sources: &Sources) -> Result<Woken, NetError> {
         let is_ready = |key: Option<Key>| key.is_some_and(|key| ready.readable(key));
         if ready.readable(sources.waker) {
@@ -740,7 +741,7 @@ impl SlotThread {
         Ok(Woken::ForTurn)
     }
 
-    /// Lets the pump forward the bytes while this thread waits, if page and server are busy.
+    /// Lets the pump forward the bytes while this thread waits, if the caller and the server are busy.
     fn start_pump(&mut self) -> Option<Pumping> {
         let caller = self.connection.served()?.busy_stream()?;
         let server = self.io.runner.quiet_stream()?;
@@ -748,7 +749,7 @@ impl SlotThread {
         pump::start([caller, server], &self.waker)
     }
 
-    /// The wait is over. Takes the connections back from the pump.
+    /// Takes the connections back from the pump after the wait.
     fn end_pump(&mut self, pumping: Option<Pumping>, has_timed_out: bool) {
         let moved = pumping.map(Pumping::end);
         let Some(served) = self.connection.served_mut() else {

@@ -14,10 +14,10 @@ use crate::worker::options::WorkerOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::{ShutdownOrder, Worker};
 
-/// How often the warm co-processes are checked. A co-process that exits at once is replaced only this often.
+/// How often the warm co-processes are checked. One that exits immediately is replaced no more often than this.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long to wait before a used co-process is replaced. Starting another one at once would slow down the first reply.
+/// How long to wait before replacing a used co-process. Starting another one immediately would slow down the first reply.
 const REPLACE_AFTER: Duration = Duration::from_millis(5);
 
 /// The programs of a slot that no Hit has used yet.
@@ -31,7 +31,7 @@ pub(super) struct WarmPrograms {
     started: u64,
     /// How many reused programs counted as warm at the last check.
     reused: usize,
-    /// When to check them next; `None`: at once.
+    /// When to check them next; `None` means immediately.
     check_at: Option<Moment>,
 }
 
@@ -77,8 +77,7 @@ impl WarmPrograms {
         Coprocess::start(&options.handler, &context, now)
     }
 
-    /// Ends co-processes that were started with other options. After SIGHUP, even the same program may be a new
-    /// version.
+    /// Stops co-processes that were started with different options. After SIGHUP, even the same program may be a new version.
     fn drop_outdated(&mut self, options: &Arc<WorkerOptions>) {
         if !self.options.as_ref().is_some_and(|known| Arc::ptr_eq(known, options)) {
             self.programs.clear();
@@ -86,7 +85,7 @@ impl WarmPrograms {
         }
     }
 
-    /// Ends all warm co-processes.
+    /// Stops all warm co-processes.
     pub(super) fn clear(&mut self) {
         self.programs.clear();
         self.check_at = None;
@@ -136,7 +135,7 @@ impl WarmPrograms {
         }
     }
 
-    /// Returns whether there were any, and logs the cause.
+    /// Drops unusable programs and logs the cause. Returns whether there were any.
     fn drop_unusable(&mut self, now: Moment) -> bool {
         let before = self.programs.len();
         let too_large = self.programs.iter().find_map(Coprocess::memory_note);

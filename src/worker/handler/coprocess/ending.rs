@@ -15,7 +15,7 @@ use crate::worker::handler::running::RunningHandler as _;
 use crate::worker::handler::sent::SentRequest;
 
 impl Coprocess {
-    /// Ends the running request without stopping the process, if `--interrupt` allows that. Returns whether it does.
+    /// Interrupts the running request without stopping the process, if `--interrupt` allows it. Returns whether it did.
     pub(super) fn interrupt(&mut self, now: Moment, why: Status) -> bool {
         let Phase::Replying(sent, interruption) = &mut self.phase else {
             return false;
@@ -24,7 +24,7 @@ impl Coprocess {
             return false;
         }
         if !sent.is_written() {
-            // The program has not seen this request. One that is stuck at start-up has no state worth keeping.
+            // The program has not seen this request. A program that is stuck at start-up has no state worth keeping.
             let is_recovering = self.hidden.has(Purpose::Recovery);
             if is_recovering {
                 self.reply(
@@ -56,7 +56,7 @@ impl Coprocess {
         }
     }
 
-    /// The program has ended the reply to an interrupted request.
+    /// Handles the end of the reply to an interrupted request.
     pub(super) fn on_interrupted_reply(&mut self, now: Moment, interruption: Interruption) {
         self.reply(now, self.interrupted_reply(interruption.why, "interrupted"));
         let Ends::Marked(marks) = &self.framing else { return };
@@ -138,7 +138,7 @@ impl Coprocess {
         self.process.stop(now, Status::Cancelled, self.process.grace);
     }
 
-    /// Call this before stopping a process that was asked to exit. Warns once, unless the user has chosen `--exit-wait`.
+    /// Call this before stopping a process that was asked to exit. Warns once, unless the user set `--exit-wait`.
     pub(super) fn explain_exit_wait(&self) {
         if self.lifecycle.exit_wait.is_none() && self.process.is_running() && !self.process.is_stopping() {
             exit_wait::warn_once(&self.process.name);
@@ -183,7 +183,7 @@ impl Coprocess {
         self.process.memory_note(exit).unwrap_or_else(ended)
     }
 
-    /// The result of a request whose process has exited without a reply.
+    /// The result of a request whose process exited without replying.
     fn reply_after_exit(&self, exit: Exit) -> Reply {
         match self.process.reply_for(exit) {
             (Status::Ok, _) => {

@@ -27,7 +27,7 @@ pub(super) enum Purpose {
     Recovery,
 }
 
-/// A hidden request that has failed.
+/// A hidden request that failed.
 pub(super) struct Failure {
     pub(super) purpose: Purpose,
     /// Whether the program is still busy with it.
@@ -55,14 +55,14 @@ impl HiddenRequest {
             .drain(..self.printed.len().saturating_sub(PRINTED_BYTES_MAX));
     }
 
-    /// The last line that the program has printed, in quotes.
+    /// The last line that the program printed, in quotes.
     fn last_line(&self) -> Option<String> {
         let printed = [&self.printed, self.sent.held()].concat();
         let mut lines = printed.rsplit(|byte| *byte == b'\n');
         lines.find(|line| !line.trim_ascii().is_empty()).map(excerpt)
     }
 
-    /// How the program has failed this request; `None`: it has not, so far. Only the user's texts can have a bad status.
+    /// How the program failed this request, if it has so far. Only user-supplied requests can have a bad status.
     fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<String> {
         if let Some(Err(what)) = &self.result {
             return Some(format!("replied with {what}"));
@@ -114,7 +114,7 @@ impl HiddenRequests {
         self.0.iter().any(|request| request.purpose == purpose)
     }
 
-    /// Whether no output may reach a client now. Without `--init`, the first client sees what the program writes to stderr at start-up.
+    /// Whether output must be withheld from clients now. Without `--init`, the first client sees the program's start-up output on stderr.
     pub(super) fn is_muted(&self) -> bool {
         let is_running = self.0.front().is_some_and(|current| current.sent.is_written());
         is_running && self.0.iter().any(|request| request.purpose != Purpose::Greeting)
@@ -209,7 +209,7 @@ impl HiddenRequests {
         })
     }
 
-    /// Explains why the start-up may be stuck; `None`: it may only be slow.
+    /// Explains why the start-up may be stuck; `None` if it may just be slow.
     pub(super) fn hint(&self, process: &HandlerProcess) -> Option<String> {
         let current = self.0.front()?;
         let name = &process.name;

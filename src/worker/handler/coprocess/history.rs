@@ -14,25 +14,25 @@ use crate::worker::handler::notes::excerpt;
 pub enum Reason {
     /// The pool does not reuse its programs.
     NotReused,
-    /// A request has passed its deadline, even if the program survived an interrupt.
+    /// A request exceeded its deadline. This counts even if the program survived the interrupt.
     Deadline,
-    /// The same for a cancelled request.
+    /// A request was cancelled. This too counts even if the program survived.
     Cancelled,
-    /// A client has left during its request.
+    /// A client left during its request.
     ClientLeft,
-    /// It got several lines without an end command, so it may still be answering them.
+    /// It received several lines without an end command, so it may still be answering them.
     SeveralLines,
-    /// It has written this between two requests.
+    /// It wrote this between two requests.
     StrayOutput(String),
-    /// `--reset` has failed in this way.
+    /// `--reset` failed for this reason.
     ResetFailed(String),
-    /// It has exited or was killed, as this text says.
+    /// It exited or was killed, as this text describes.
     Ended(String),
     /// It has served `--max-hits`.
     MaxHits,
-    /// It has this many resident bytes, more than `--max-memory`.
+    /// Its resident memory, given here in bytes, exceeds `--max-memory`.
     MaxMemory(u64),
-    /// It has had no Hit for `--shrink-after`.
+    /// It has been idle for `--shrink-after`.
     Idle,
     /// The worker has reloaded since it started the program.
     Reloaded,
@@ -43,7 +43,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Whether the operator should learn of it, because it may defeat `--reuse` for every Hit.
+    /// Whether the operator should be told, because this may defeat `--reuse` for every Hit.
     pub const fn is_surprising(&self) -> bool {
         matches!(
             self,
@@ -75,7 +75,7 @@ impl fmt::Display for Reason {
     }
 }
 
-/// What the slot knows, and the program does not.
+/// Facts that the slot knows but the program does not.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Circumstances {
     /// The worker is shutting down.
@@ -103,7 +103,7 @@ impl Circumstances {
 /// The history of one process.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Hits that have ended.
+    /// The number of finished Hits.
     hits: u32,
     has_replied: bool,
     /// The events that rule out another Hit, in order, and at most one of each kind.
@@ -125,7 +125,7 @@ impl History {
         is_new
     }
 
-    /// A request has ended with this status. One that has merely failed leaves the program in a known state.
+    /// Records a request's final status. A request that merely failed leaves the program in a known state.
     pub(super) fn on_reply(&mut self, status: Status) {
         self.has_replied = true;
         match status {
@@ -135,7 +135,7 @@ impl History {
         }
     }
 
-    /// The program has written to this `stream` while no request ran. `bytes` is empty if they are unknown.
+    /// Records that the program wrote to `stream` while no request was running. `bytes` is empty if the output is unknown.
     pub(super) fn on_stray_output(&mut self, stream: &str, bytes: &[u8]) {
         let what = match bytes {
             [] => format!("to {stream}"),
@@ -148,7 +148,7 @@ impl History {
         self.has_replied
     }
 
-    /// The first event that has ruled out another Hit.
+    /// The first event that ruled out another Hit.
     pub(super) fn flaw(&self) -> Option<&Reason> {
         self.flaws.first()
     }
@@ -187,7 +187,7 @@ impl History {
         Ok(())
     }
 
-    /// Why a kept program must end now; `None`: it may stay.
+    /// Why a kept program must exit now; `None` if it may stay.
     pub(super) fn reason_to_end(&self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         if let Some(flaw) = self.flaw() {
             return Some(flaw.clone());

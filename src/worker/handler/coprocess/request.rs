@@ -109,7 +109,7 @@ impl Coprocess {
         self.reply(now, reply);
     }
 
-    /// Handles stdout that nobody has asked for.
+    /// Handles unsolicited output on stdout.
     fn on_stray_output(&mut self, now: Moment, bytes: &[u8]) {
         self.history.on_stray_output("stdout", bytes);
         if matches!(
@@ -184,7 +184,7 @@ impl Coprocess {
         }
     }
 
-    /// Explains, at most once for each request, why the reply may be missing.
+    /// Explains, at most once per request, why the reply may be missing.
     pub(super) fn hint_if_overdue(&mut self, now: Moment) {
         let Phase::Replying(sent, None) = &mut self.phase else {
             return;
@@ -203,7 +203,7 @@ impl Coprocess {
         }
     }
 
-    /// Output that was read and not passed on yet. Room must stay reserved for it.
+    /// Output that was read but not forwarded yet. Room must stay reserved for it.
     pub(super) fn held(&self) -> &[u8] {
         match &self.phase {
             Phase::Replying(sent, _) => sent.held(),
@@ -211,7 +211,7 @@ impl Coprocess {
         }
     }
 
-    /// Whether the process has read the whole request after its result.
+    /// Whether the request has a result and the process has since read all of it.
     pub(super) fn has_read_rest(&self) -> bool {
         matches!(self.phase, Phase::ReadingRest(..)) && self.process.is_running() && self.process.stdin.wants_more()
     }

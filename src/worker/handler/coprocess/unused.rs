@@ -11,15 +11,15 @@ use crate::worker::handler::running::{RunningHandler as _, TurnResult};
 use crate::worker::handler::sent::SentRequest;
 
 impl Coprocess {
-    /// Takes a turn, and drops the output.
+    /// Runs a turn and discards the output.
     pub fn turn_unused(&mut self, now: Moment) {
         self.turn(now, usize::MAX, &mut TurnResult::default());
     }
 
-    /// Whether a warm co-process can serve a Hit: it runs, and has written nothing to stdout but its banner.
+    /// Whether a warm co-process can serve a Hit: it is running, and has written nothing to stdout except its banner.
     pub fn is_usable(&mut self, now: Moment) -> bool {
         self.turn_unused(now);
-        // No Hit has used it, so its stderr so far cannot betray one.
+        // No Hit has used it, so its stderr so far cannot leak anything from one.
         self.history = History::default();
         self.process.is_running() && matches!(self.phase, Phase::Idle)
     }
@@ -34,12 +34,12 @@ impl Coprocess {
         self.hidden.has(Purpose::Reset)
     }
 
-    /// Whether it has ended with all its processes.
+    /// Whether it and all its processes have exited.
     pub const fn has_ended(&self) -> bool {
         self.process.exit().is_some()
     }
 
-    /// Why `--init` has failed; `None`: it has not.
+    /// Why `--init` failed, if it did.
     pub fn start_failure(&self) -> Option<&str> {
         match &self.phase {
             Phase::NotStarted { cause, .. } => Some(cause),
@@ -47,12 +47,12 @@ impl Coprocess {
         }
     }
 
-    /// Says that `--kill-memory` has ended the process; `None`: it has not.
+    /// A note that `--kill-memory` killed the process, if it did.
     pub fn memory_note(&self) -> Option<String> {
         self.process.memory_note(Exit::KILLED)
     }
 
-    /// The client of the running request has left, so nobody knows how far its work has come.
+    /// Records that the running request's client left, so nobody knows how far its work got.
     pub fn on_client_left(&mut self) {
         self.history.note(Reason::ClientLeft);
     }
@@ -63,10 +63,10 @@ impl Coprocess {
         reuse.is_some_and(|reuse| self.history.has_hits_left(reuse))
     }
 
-    /// Its Hit is over. Keeps it for another one and sends `--reset`.
+    /// Keeps the co-process for another Hit after the current one is over, and sends `--reset`.
     ///
     /// # Errors
-    /// The reason why it must end instead.
+    /// Returns the reason if it must exit instead.
     pub fn keep(&mut self, now: Moment, circumstances: Circumstances) -> Result<(), Reason> {
         let lifecycle = Arc::clone(&self.lifecycle);
         let Some(reuse) = &lifecycle.reuse else {
@@ -79,7 +79,7 @@ impl Coprocess {
         self.history.on_hit_end(now, reuse, circumstances, resident_bytes)?;
         self.phase = Phase::Kept;
         let Some(reset) = &reuse.reset else { return Ok(()) };
-        // Output that is already there must not pass for the reply to the reset.
+        // Pending output must not be mistaken for the reply to the reset.
         self.turn_unused(now);
         if self.history.flaw().is_none() && self.process.is_running() {
             let sent = SentRequest::hidden(&self.framing, reset).map_err(Reason::ResetFailed)?;
@@ -89,7 +89,7 @@ impl Coprocess {
         Ok(())
     }
 
-    /// Takes a turn of a kept co-process. Returns why it must end; `None`: it may stay.
+    /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
     pub fn check_kept(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         self.turn_unused(now);
         if let Some(cause) = self.start_failure() {

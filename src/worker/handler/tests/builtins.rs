@@ -1,4 +1,4 @@
-//! The builtins: their replies, with much and with little room for output.
+//! The builtins' replies, with plenty of room for output and with little.
 
 use super::*;
 

@@ -137,7 +137,7 @@ fn after_an_early_reply_the_server_must_read_the_rest_of_the_request() {
     }
     assert_eq!((taken, end), (BYTES as u64, Some(replied(Status::Ok))));
     server.read_exact(&mut buffer[..left]).unwrap();
-    // If the server does not read on, the connection is given up, and the client still gets the reply.
+    // If the server stops reading, the connection is abandoned, and the client still receives the reply.
     ask(&mut connection, now, vec![7; BYTES].into());
     server.write_all(&replies(&[b"early"])).unwrap();
     // The first turn may read nothing, because the socket was empty at the last read.
