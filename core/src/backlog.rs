@@ -1,53 +1,53 @@
-//! The pages of a listener that wait for one pool (rule O7).
+//! The callers that are waiting in a listener for one pool (rule O7).
 //!
-//! A page takes an offer or asks the broker. Only with the broker's permit does the listener *backlog* new pages: they wait here, and the first
-//! one takes the next offer. When the permit ends, all of them ask the broker. It ends if:
+//! A caller either takes an offer or asks the broker. With a permit from the broker, the listener may instead *backlog* new callers: they
+//! wait here, and the oldest takes the next offer. When the permit ends, they all ask the broker. The permit ends if:
 //!
 //! - the broker sends RECALL, or has not renewed the permit for [`PERMIT_LIFETIME`];
-//! - a page asks the broker, because it cannot wait any longer, or cannot take the offer that is there.
+//! - a caller asks the broker, because it cannot wait any longer or cannot take the available offer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::Moment;
 use crate::protocol::limits::PERMIT_LIFETIME;
 
-/// Where a page stands.
+/// How far a caller has come in its search for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// No broker knows it.
+    /// Waiting in the listener, unknown to any broker.
     InBacklog,
-    /// It asks brokers.
+    /// Asking brokers for a slot.
     Asking {
-        /// Whether it has waited, here or in the queue of a broker.
+        /// Whether the caller has had to wait, here or in a broker's queue.
         was_queued: bool,
     },
-    /// It has a slot, or has left.
+    /// The caller has a slot or has left.
     Gone,
 }
 
-/// What a page does when its turn has come.
+/// What a caller does when its turn comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// It takes an offer. If none fits, it asks the broker.
+    /// Take an offer, or ask the broker if none fits.
     Offer,
-    /// It asks the broker.
+    /// Ask the broker.
     Ask,
 }
 
-/// The state machine. The order of `K` is the order in which the pages have come.
+/// The state machine. `K` must sort callers in order of arrival.
 #[derive(Clone, Debug)]
 pub struct Backlog<K> {
     callers: BTreeSet<K>,
-    /// The pages that ask brokers, and whether they have waited.
+    /// The callers that are asking brokers, and whether each has had to wait.
     asking: BTreeMap<K, bool>,
-    /// How many of them have.
+    /// How many callers in `asking` have had to wait.
     queued: usize,
     /// When the permit ends.
     permit_until: Moment,
 }
 
 impl<K> Backlog<K> {
-    /// A backlog without pages and without a permit.
+    /// An empty backlog without a permit.
     pub const fn new() -> Self {
         Self {
             callers: BTreeSet::new(),
@@ -75,10 +75,10 @@ impl<K: Copy + Ord> Backlog<K> {
         self.permit_until = Moment::ZERO;
     }
 
-    /// What a new page does; `None`: it enters the backlog.
+    /// Decides what a new caller does. `None` means that it enters the backlog.
     pub fn arrival(&self, now: Moment, has_offer: bool) -> Option<Turn> {
         let has_permit = now < self.permit_until;
-        // With a permit, all slots have been busy. So each offer shows that the broker's queue has become empty since.
+        // A permit means that all slots were busy, so any offer shows that the broker's queue has emptied since.
         let is_first = self.callers.is_empty() && (has_permit || self.queued == 0);
         if has_offer && is_first {
             Some(Turn::Offer)
@@ -87,7 +87,7 @@ impl<K: Copy + Ord> Backlog<K> {
         }
     }
 
-    /// The backlogged page whose turn has come. [Set](Self::set) its new standing before the next call.
+    /// The backlogged caller whose turn has come. [Set](Self::set) its new standing before the next call.
     pub fn next(&self, now: Moment, has_offer: bool) -> Option<(K, Turn)> {
         let first = *self.callers.first()?;
         if self.permit_until <= now {
@@ -97,7 +97,7 @@ impl<K: Copy + Ord> Backlog<K> {
         }
     }
 
-    /// Notes where a page stands now.
+    /// Records a caller's new standing.
     pub fn set(&mut self, caller: K, standing: Standing) {
         self.callers.remove(&caller);
         let before = self.asking.remove(&caller);
@@ -115,12 +115,12 @@ impl<K: Copy + Ord> Backlog<K> {
         }
     }
 
-    /// The backlogged pages, the first one first.
+    /// The backlogged callers, oldest first.
     pub fn callers(&self) -> impl ExactSizeIterator<Item = K> {
         self.callers.iter().copied()
     }
 
-    /// Whether it knows nothing that a new backlog would not.
+    /// Whether this backlog is equivalent to a new one.
     pub fn is_idle(&self, now: Moment) -> bool {
         self.callers.is_empty() && self.asking.is_empty() && self.permit_until <= now
     }
@@ -138,7 +138,7 @@ mod tests {
     const NOW: Moment = Moment::from_micros(60_000_000);
     const QUEUED: Standing = Standing::Asking { was_queued: true };
 
-    /// Page 0 is in the broker's queue, and pages 1 to 5 are in the backlog.
+    /// Caller 0 is in the broker's queue, and callers 1 to 5 are in the backlog.
     fn full() -> Backlog<u8> {
         let mut backlog = Backlog::new();
         backlog.set(0, QUEUED);
@@ -150,7 +150,7 @@ mod tests {
         backlog
     }
 
-    /// The pages that ask the broker at this time.
+    /// The callers that ask the broker at this time.
     fn asking(backlog: &mut Backlog<u8>, now: Moment) -> Vec<u8> {
         let ask = || {
             let (caller, _) = backlog.next(now, false)?;

@@ -22,13 +22,13 @@ pub enum Exit {
     Refused,
     /// A deadline passed.
     Deadline,
-    /// Ended by this signal. `main` kills the process with the same signal, because a shell ends its loop only then.
+    /// Terminated by this signal. `main` kills the process with the same signal, because only that makes a shell break out of a loop.
     Signal(u8),
-    /// The exit code of the command of `client --hold` or `listen`.
+    /// The exit code of the command that `client --hold` or `listen` ran.
     Command(u8),
 }
 
-/// The exit code of a process that was ended by signal n is this plus n, as in shells.
+/// As in shells, a process that is terminated by signal n exits with this value plus n.
 const SIGNAL_BASE: u8 = 128;
 
 impl Exit {
@@ -49,7 +49,7 @@ impl Exit {
         ("128+n", "ended by signal n"),
     ];
 
-    /// The exit code after this signal.
+    /// The exit status of a process that this signal terminated.
     pub fn of_signal(signal: i32) -> Self {
         Self::Signal(u8::try_from(signal).unwrap_or(0))
     }

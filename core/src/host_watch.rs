@@ -1,7 +1,7 @@
 //! Which hosts serve which pools, for a listener on a machine without a broker (rule Q3). Pure.
 //!
-//! The listener asks each host itself, so that no page has to find out that a host has gone. A host counts from its first answer until
-//! it reports the end of the pool, loses its connection, or owes an answer for an interval.
+//! The listener polls each host itself, so that callers do not have to discover that a host is gone. A host counts as serving from its
+//! first answer until it stops reporting the pool, loses its connection, or leaves a query unanswered for an interval.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::protocol::mesh::Relay;
 use crate::protocol::message::Ping;
 use crate::protocol::{Message, Moment};
 
-/// How often in an interval the listener tries to ask a host to which it has no connection.
+/// How many times per interval the listener retries a host that it is not connected to.
 const ATTEMPTS_PER_INTERVAL: u32 = 4;
 
-/// Longest pause between two questions to a host that refuses the listener's key. Its broker logs each attempt.
+/// The longest pause between queries to a host that refuses the listener's key. That host's broker logs every attempt.
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ struct Host {
     ask_at: Moment,
     owes_since: Option<Moment>,
     is_silent: bool,
-    /// Whether its broker counts the pages of other machines. One up to release 0.5.0 does not.
+    /// Whether its broker counts callers that wait on other machines. Brokers up to release 0.5.0 do not.
     /// Needed by: listeners that watch a broker of 0.5.0 or older.
     counts_callers: bool,
     /// The current pause, while the host refuses the key.
@@ -40,7 +40,7 @@ pub struct HostWatch {
 }
 
 impl HostWatch {
-    /// Watches no host yet.
+    /// Creates a watch with no hosts.
     pub const fn new(interval: Duration) -> Self {
         Self {
             interval,
@@ -49,7 +49,7 @@ impl HostWatch {
         }
     }
 
-    /// Sets the hosts to watch. Hosts that were there before keep their state.
+    /// Sets the hosts to watch. Hosts that were already watched keep their state.
     pub fn set_hosts(&mut self, names: impl IntoIterator<Item = String>) {
         let mut before = std::mem::take(&mut self.hosts);
         for name in names {
@@ -67,7 +67,7 @@ impl HostWatch {
             .map(|(name, _)| name)
     }
 
-    /// The host that should count the pages that wait in the listener; if possible, one that serves this pool.
+    /// The host that should count the callers waiting in the listener, preferably one that serves this pool.
     pub fn counting(&self, pool: &str) -> Option<&String> {
         let able = self
             .hosts
@@ -82,21 +82,21 @@ impl HostWatch {
         std::mem::take(&mut self.is_changed)
     }
 
-    /// A page waits for an answer of this host.
+    /// Records that a caller is waiting for an answer from this host.
     pub fn on_asked(&mut self, now: Moment, name: &str) {
         if let Some(host) = self.hosts.get_mut(name) {
             host.owes_since.get_or_insert(now);
         }
     }
 
-    /// This host has a new connection, on which its broker does not know the listener yet.
+    /// Handles a new connection to this host, on which its broker does not know the listener yet.
     pub fn on_connected(&mut self, now: Moment, name: &str) {
         if let Some(host) = self.hosts.get_mut(name) {
             host.ask_at = now;
         }
     }
 
-    /// This host has no connection.
+    /// Records that there is no connection to this host.
     pub fn on_no_route(&mut self, now: Moment, name: &str) {
         if let Some(host) = self.hosts.get_mut(name) {
             self.is_changed |= !std::mem::take(&mut host.pools).is_empty();
@@ -107,7 +107,7 @@ impl HostWatch {
         }
     }
 
-    /// A question was not sent, because this host refuses the key. Returns whether that is new.
+    /// Records that a query was not sent because this host refuses the key. Returns whether the refusal is new.
     pub fn on_refused(&mut self, now: Moment, name: &str) -> bool {
         let Some(host) = self.hosts.get_mut(name) else {
             return false;
@@ -117,7 +117,7 @@ impl HostWatch {
         host.refused_pause.replace(pause).is_none()
     }
 
-    /// Call this for each message of a host's broker.
+    /// Call this for every message from a host's broker.
     pub fn on_message(&mut self, name: &str, message: &Message) {
         let Some(host) = self.hosts.get_mut(name) else { return };
         (host.owes_since, host.refused_pause) = (None, None);
@@ -128,7 +128,7 @@ impl HostWatch {
         }
     }
 
-    /// Finds silent hosts, and returns the questions that are due, each with its host.
+    /// Detects silent hosts, and returns the queries that are due, each with its host.
     pub fn on_tick(&mut self, now: Moment) -> Vec<(String, Message)> {
         let (period, mut questions) = (self.interval * period_factor(self.hosts.len()), Vec::new());
         for (name, host) in &mut self.hosts {
@@ -164,7 +164,7 @@ fn pools_in(message: &Message) -> Option<BTreeSet<String>> {
                 let staying = pong.workers.into_iter().filter(|worker| !worker.draining);
                 staying.map(|worker| worker.pool).collect()
             }
-            // Another host has got the address, and cannot deliver the question.
+            // Another host has taken over the address and cannot deliver the query.
             _ => BTreeSet::new(),
         },
         _ => return None,

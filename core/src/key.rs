@@ -1,4 +1,4 @@
-//! Public keys, and the text of all keys. It is Bech32m, whose checksum finds all typing errors.
+//! Public keys, and the text encoding of both kinds of key: Bech32m, whose checksum catches typos.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +17,7 @@ const SHORT_CHARS: usize = 12;
 /// Bytes of a public or secret key.
 pub const BYTES: usize = 32;
 
-/// A public key. It may be known to everyone.
+/// A public key, which is safe to share.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey([u8; BYTES]);
 
@@ -50,13 +50,13 @@ pub enum BadKey {
 
 /// Finds a key with this prefix in a text. `other` is the prefix of the other kind of key.
 pub fn parse(text: &str, prefix: &str, other: (&str, BadKey)) -> Result<[u8; BYTES], BadKey> {
-    // Word processors replace hyphens by dashes.
+    // Word processors replace hyphens with dashes.
     let text = text.to_ascii_lowercase().replace(is_dash, "-");
     let behind = |prefix: &str| text.split_once(&format!("{prefix}1")).map(|(_, rest)| rest);
     let Some(rest) = behind(prefix) else {
         return Err(behind(other.0).map_or(BadKey::Other, |_| other.1));
     };
-    // A key that was sent as a message can have line breaks inside.
+    // A key that was sent in a message may contain line breaks.
     let mut data: String = rest
         .chars()
         .filter(char::is_ascii_alphanumeric)
@@ -68,7 +68,7 @@ pub fn parse(text: &str, prefix: &str, other: (&str, BadKey)) -> Result<[u8; BYT
     bytes.try_into().map_err(|_| BadKey::Damaged)
 }
 
-/// The text of a key with this prefix.
+/// Encodes a key as text with this prefix.
 pub fn text(kind: &str, bytes: &[u8]) -> String {
     let text = Hrp::parse(kind).map(|kind| bech32::encode::<Bech32m>(kind, bytes));
     // This never fails: both prefixes are valid, and 32 bytes are short enough.
@@ -81,7 +81,7 @@ impl PublicKey {
         &self.0
     }
 
-    /// The key with these bytes; `None` if there are not 32 of them.
+    /// The key with these bytes, or `None` unless there are exactly 32.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }

@@ -1,22 +1,23 @@
-//! What a listener does for a page whose connection it has passed to a slot.
+//! Tracks a caller after the listener has passed its connection to a slot.
 //!
-//! The slot serves the page. The listener counts its Hit until the end, and keeps a copy of the connection while it may have to step in:
-//! until the first request has begun, or to the end if the page has a `--timeout`.
+//! The slot serves the caller. The listener counts the Hit until it ends, and keeps a copy of the connection for as long as it may have to
+//! step in: until the first request begins, or to the end if the caller has a `--timeout`.
 //!
 //! | event | *offered*: the broker may not know the Hit | *leased* | *orphaned*: the broker has reported the worker's death |
 //! |---|---|---|---|
 //! | slot ended | end | end | end |
 //! | handed back | move | move | move |
-//! | broker closed | end; *orphaned* if the worker has died and the page can move | the same | nothing |
-//! | worker ended | end if the client has left; move if the page can; else close the copy, *leased* | the same | the same, but stays *orphaned* |
+//! | broker closed | end; *orphaned* if the worker has died and the caller can move | the same | nothing |
+//! | worker ended | end if the client has left; move if the caller can; else close the copy, *leased* | the same | the same, but stays *orphaned* |
 //! | worker stopped | time out | time out | time out |
-//! | tick, after an interval | *leased* and ask, if the slot has turned | ask | end |
+//! | tick, after an interval | *leased* and ask, if the slot's loop has run | ask | end |
 //!
-//! A page *can move* to another slot if its first request has not begun, its client is still there, and the listener can see when the
-//! worker and all its servers are dead. The listener asks again at each tick, because a new broker does not know who waits for the end.
+//! A caller *can move* to another slot if its first request has not begun, it is still connected, and the listener can tell when the worker
+//! and all its servers are dead. The listener asks again on every tick, because a new broker does not know who is waiting for the Hit to
+//! end.
 //!
-//! The question about an offered Hit can reach the broker before the slot's own report does, or before the broker has read the state file of
-//! a dead worker. If the broker does not know such a Hit, the page is therefore *in doubt*, and the slot's record decides at the next tick.
+//! A query about an offered Hit can reach the broker before the slot's own report does, or before the broker has read a dead worker's state
+//! file. If the broker does not know such a Hit, the caller is therefore *in doubt*, and the slot's record decides on the next tick.
 
 use std::time::Duration;
 
@@ -25,44 +26,44 @@ use crate::protocol::message::{Closed, ClosedReason, Opened};
 use crate::protocol::{Attach, HitKey, Member, Moment, SlotId, SocketFraming, Timing};
 use crate::session::describe;
 
-/// Something that has happened to a page.
+/// An event that concerns a passed connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// The slot reports that the Hit has ended in order.
+    /// The slot reports that the Hit ended normally.
     SlotEnded,
-    /// The slot has handed the connection back, because no server has got anything of the Hit.
+    /// The slot handed the connection back, because no server received any part of the Hit.
     HandedBack,
     /// The broker or the slot has sent CLOSED. See [`may_overtake`].
     BrokerClosed(&'a Closed),
-    /// The worker has ended.
+    /// The worker has terminated.
     WorkerEnded {
         /// Whether all its servers are known to be dead, so that none can still read the connection.
         with_servers: bool,
     },
-    /// The slot has not turned for longer than a request may take, so it ends no request at its deadline.
+    /// The slot's loop has stalled for longer than a request may take, so it cannot enforce deadlines.
     WorkerStopped {
-        /// Whether it has started a request.
+        /// Whether the slot started a request.
         has_started: bool,
     },
     /// An interval has passed.
     Tick {
-        /// Whether the slot has turned since it got the connection. Before that, the broker does not know an offered Hit.
+        /// Whether the slot's loop has run since it received the connection. Until then, the broker does not know an offered Hit.
         has_turned: bool,
     },
 }
 
-/// What the listener must do. Each action but [`Ask`](Self::Ask) is the last one.
+/// What the listener must do. Every action except [`Ask`](Self::Ask) is final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Ask the broker to report the end of the Hit.
     Ask,
-    /// Forget the page. Log the reason, if its client has lost the Hit.
+    /// Forget the caller. If it lost the Hit, log the reason.
     End(Option<String>),
     /// Ask for another slot.
     Move,
-    /// Drop the client's unread bytes, and end its connection.
+    /// Discard the client's unread bytes and close its connection.
     TimeOut {
-        /// Whether the slot has started a request. Then it may have written a part of a frame.
+        /// Whether the slot started a request, in which case it may have written a partial frame.
         has_started: bool,
     },
 }
@@ -70,7 +71,7 @@ pub enum Action {
 /// What the listener sees through its copy of the connection. Each look costs system calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Look {
-    /// The connection has the mark of a first request that has begun.
+    /// The connection is marked to show that the first request has begun.
     pub has_begun: bool,
     /// The client has disconnected, and no server needs its bytes.
     pub has_left: bool,
@@ -83,11 +84,11 @@ pub struct SlotRecord {
     pub worker: Member,
     /// The number of the slot.
     pub number: u32,
-    /// Whether the worker has ended.
+    /// Whether the worker has terminated.
     pub has_ended: bool,
-    /// The last turn of the slot's loop.
+    /// When the slot's loop last ran.
     pub turned_at: Moment,
-    /// The Hit that it serves, and the last request that it has started.
+    /// The Hit that the slot is serving, and the last request it started.
     pub serves: Option<(HitKey, u64)>,
 }
 
@@ -97,7 +98,7 @@ enum State {
     Leased,
     /// The broker does not know this offered Hit: either not yet, or no longer.
     InDoubt,
-    /// The broker can notice a death before the listener does, and before the worker's servers end.
+    /// The broker can notice a worker's death before the listener does, and before the worker's servers exit.
     Orphaned {
         since: Moment,
         closed: Closed,
@@ -109,28 +110,29 @@ enum State {
 pub struct PassedConnection {
     key: HitKey,
     slot: SlotId,
-    /// The slot's worker, if the listener notices its death.
+    /// The slot's worker, if the listener can detect its death.
     watched: Option<Member>,
-    /// Whether the slot has offered the Hit. Then it may not have seen the page.
+    /// Whether the slot offered the Hit, in which case it may not have seen the caller yet.
     was_offered: bool,
     passed_at: Moment,
     framing: SocketFraming,
     interval: Duration,
-    /// The worker counts as stopped if the slot does not turn for this long; `None`: the page has no `--timeout`.
+    /// The worker counts as stopped if the slot's loop stalls for this long. `None` if the caller has no `--timeout`.
     silence_max: Option<Duration>,
     keeps_copy: bool,
     state: State,
 }
 
-/// Whether this CLOSED can arrive before the listener has noticed that the page can move. Then first deliver
-/// [`Event::HandedBack`] and [`Event::WorkerEnded`], if they are due.
+/// Whether this CLOSED can arrive before the listener has noticed that the caller can move. If so, first deliver [`Event::HandedBack`] and
+/// [`Event::WorkerEnded`], if they are due.
 pub fn may_overtake(closed: &Closed) -> bool {
     // An answer to `Action::Ask` has no attach number, and may not know how many requests were started.
     closed.started == 0 || closed.reason == ClosedReason::WorkerDied || closed.attach == Attach(0)
 }
 
 impl PassedConnection {
-    /// The slot that has sent `opened` has got the connection. `watched`: its worker, if the listener notices its death.
+    /// Starts tracking a connection that was passed to the sender of `opened`. `watched` is that slot's worker, if the listener can detect
+    /// its death.
     pub fn new(
         now: Moment,
         opened: &Opened,
@@ -164,7 +166,7 @@ impl PassedConnection {
         self.slot
     }
 
-    /// The worker, if the listener notices its death.
+    /// The worker, if the listener can detect its death.
     pub const fn watched(&self) -> Option<Member> {
         self.watched
     }
@@ -174,7 +176,7 @@ impl PassedConnection {
         self.keeps_copy
     }
 
-    /// Whether the page would get another slot if its worker died now.
+    /// Whether the caller would get another slot if its worker died now.
     pub fn can_move(&self, look: impl Fn() -> Look) -> bool {
         self.keeps_copy && self.watched.is_some() && look() == Look::default()
     }
@@ -193,7 +195,7 @@ impl PassedConnection {
         self.silence_max.is_some_and(|most| now.since(since) >= most)
     }
 
-    /// The event of this interval. `was_stopped`: the listener itself did not run, so it must not judge others (rule A3).
+    /// Derives this interval's event. `was_stopped` means that the listener itself was not running, so it must not judge others (rule A3).
     pub fn event_of_tick(&self, now: Moment, records: &[SlotRecord], was_stopped: bool) -> Event<'static> {
         let is_it = |record: &&SlotRecord| {
             SlotId::new(record.worker.worker, record.number) == self.slot
@@ -207,10 +209,10 @@ impl PassedConnection {
         if matches!(self.state, State::InDoubt) && !records.iter().any(serves_it) {
             return Event::SlotEnded;
         }
-        // Earlier workers with this number may have left their files.
+        // Earlier workers with this number may have left their files behind.
         let rank = |record: &&SlotRecord| (serves_it(record), !record.has_ended);
         let Some(record) = records.iter().filter(is_it).max_by_key(rank) else {
-            // The worker's file is gone, unless the caller has not read the files.
+            // Either the worker's file is gone, or the listener did not read the files.
             let has_turned = self.needs_records(now);
             return Event::Tick { has_turned };
         };
@@ -222,14 +224,14 @@ impl PassedConnection {
             Some(started) if is_silent && started != SEQ_UNKNOWN && !was_stopped => Event::WorkerStopped {
                 has_started: started > 0,
             },
-            // A watched worker ends with `Event::WorkerEnded`, when its servers are dead, too. Until then, the page must stay.
+            // A watched worker produces `Event::WorkerEnded` once its servers are dead too. The caller must stay until then.
             _ => Event::Tick {
                 has_turned: (record.has_ended && self.watched.is_none()) || record.turned_at > self.passed_at,
             },
         }
     }
 
-    /// Handles an event. Calls `look` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends in order.
+    /// Handles an event. Calls `look` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends normally.
     pub fn on_event(&mut self, now: Moment, event: Event<'_>, look: impl Fn() -> Look) -> Option<Action> {
         match event {
             Event::SlotEnded => Some(Action::End(None)),
@@ -253,13 +255,13 @@ impl PassedConnection {
 
     fn on_worker_ended(&mut self, with_servers: bool, look: impl Fn() -> Look) -> Option<Action> {
         if matches!(self.state, State::Offered) {
-            // The slot turns no more, so the broker knows all that it will ever know.
+            // The slot will never run again, so the broker has nothing more to learn.
             self.state = State::Leased;
         }
         match std::mem::take(&mut self.keeps_copy).then(look)? {
             Look { has_left: true, .. } => Some(Action::End(None)),
             Look { has_begun: false, .. } if with_servers => Some(Action::Move),
-            // Without the copy, the client notices the end. The broker has the reason for the log.
+            // Closing the copy lets the client notice the end. The broker will supply the reason for the log.
             _ => None,
         }
     }
@@ -283,8 +285,8 @@ impl PassedConnection {
     fn end(&self, closed: &Closed, look: impl Fn() -> Look) -> Action {
         let is_loss = match closed.reason {
             ClosedReason::Done | ClosedReason::Unknown | ClosedReason::Superseded | ClosedReason::HolderGone => false,
-            // A client that has left before its worker died misses nothing. In all other cases, the slot knows that, and the client may
-            // have left because it has got the error.
+            // A client that left before its worker died has missed nothing. In all other cases the slot knows whether the client had left,
+            // and it may have left because it received the error.
             ClosedReason::WorkerDied if self.keeps_copy && look().has_left => false,
             // With `raw`, a server ends its reply by closing the connection.
             _ => self.framing != SocketFraming::Raw || closed.answered == 0,

@@ -1,6 +1,6 @@
 //! The permissions of other hosts and of guests: a table of messages and roles. All other messages are refused. Pure.
 //!
-//! Processes of this host connect to its Unix sockets, whose directory belongs to one user. They may do everything.
+//! Local processes connect through the Unix sockets, whose directory belongs to one user. They have no restrictions.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -81,7 +81,7 @@ pub const TABLE: [(Command, AccessRole, &str); 17] = [
 ];
 
 impl AccessRole {
-    /// Whether it may send this message.
+    /// Whether this role may send the message.
     pub fn may_send(self, command: Command) -> bool {
         TABLE
             .iter()
@@ -106,16 +106,16 @@ pub struct Principal {
     pub name: String,
     /// Its role.
     pub role: AccessRole,
-    /// Whether all hosts that a name server lists have this key. Each of them has its own name.
+    /// Whether this key is shared by all the hosts that a name server lists. Each of them has its own name.
     pub is_shared: bool,
-    /// The pools of a client.
+    /// The pools that a client may use.
     pub pools: Vec<String>,
-    /// The most Hits of a client at a time, on each host.
+    /// A client's maximum number of concurrent Hits per host.
     pub hits_max: Option<u32>,
 }
 
 impl Principal {
-    /// Whether it may have slots of this pool.
+    /// Whether this principal may lease slots of the pool.
     pub fn may_use(&self, pool: &str) -> bool {
         self.role > AccessRole::Client || self.pools.iter().any(|one| one == pool)
     }

@@ -3,9 +3,9 @@
 //! It opens the Hit, sends requests and receives replies. If the broker dies, it resumes the Hit. At the end, it knows
 //! which requests were answered, which may have run, and which never ran.
 //!
-//! The machine is pure: its callers send the returned messages and read the clock. `phase.rs` has the phases,
-//! `exchange.rs` the requests and replies, `inbound.rs` the received messages, and `outbound.rs` the sent ones. `leaving.rs`
-//! gives up a host or slot, and `closing.rs` ends the Hit of another client.
+//! The machine is pure: the code that drives it sends the returned messages and reads the clock. `phase.rs` defines the phases,
+//! `exchange.rs` holds the requests and replies, `inbound.rs` handles received messages, and `outbound.rs` builds outgoing ones.
+//! `leaving.rs` gives up on a host or slot, and `closing.rs` ends another client's Hit.
 
 use std::time::Duration;
 
@@ -55,25 +55,25 @@ const REOPEN_WITHOUT_ROUTE: Duration = Duration::from_millis(20);
 pub struct Config {
     /// The pool.
     pub pool: String,
-    /// A name for the Hit, for `zhit ping`; empty: none.
+    /// A name for the Hit in `zhit ping`. May be empty.
     pub label: String,
-    /// The trace of the page.
+    /// The caller's trace id.
     pub trace: TraceId,
-    /// Who the TCP client of a listener is, such as `web1 at 10.0.0.5`; empty for other clients.
+    /// Identifies a listener's TCP client, such as `web1 at 10.0.0.5`. Empty for other clients.
     pub origin: String,
-    /// How long to wait for a slot. `None`: without a limit, but only for [`WAIT`](crate::protocol::limits::WAIT) if
-    /// there is no broker, or no worker of the pool.
+    /// How long to wait for a slot. `None` waits indefinitely, or for [`WAIT`](crate::protocol::limits::WAIT) if there is no broker or the
+    /// pool has no worker.
     pub wait: Option<Duration>,
-    /// The same while no server of the pool runs, and one wakes. Then `wait` begins anew. `None`: only `wait` counts.
+    /// How long to wait while the pool has no running server and one is waking up. `wait` restarts afterwards. If `None`, only `wait`
+    /// applies.
     pub start_wait: Option<Duration>,
     /// How long the Hit survives if the client is silent.
     pub ttl: Duration,
-    /// Deadline of each request. The slot should end the request then. If it does not, the client gives up one interval
-    /// later.
+    /// The deadline of each request, which the slot should enforce. If it does not, the client gives up one interval later.
     pub timeout: Option<Duration>,
-    /// Period of heartbeats.
+    /// The time between heartbeats.
     pub interval: Duration,
-    /// How many heartbeats may be missing.
+    /// How many heartbeats may be missed.
     pub liveness: u32,
     /// How this client leaves the Hit when it has finished.
     pub leave: Leave,
@@ -83,16 +83,15 @@ pub struct Config {
     pub routing: Routing,
     /// Hosts that the client may ask for a slot.
     pub hosts: Hosts,
-    /// Most bytes of replies that this process buffers.
+    /// The maximum number of reply bytes that this process buffers.
     pub replies_max: u64,
-    /// Whether this process is a listener that can pass its client's connection to the slot. The slot then also sends OPENED
-    /// directly to it.
+    /// Whether this process is a listener that can pass its client's connection to the slot. If so, the slot also sends it OPENED directly.
     pub is_listener: bool,
-    /// The random number of this listener, if the page can take an offer (rule O7); otherwise 0.
+    /// The random number of this listener, if the caller can take an offer (rule O7); otherwise 0.
     pub listener: u64,
     /// The first request starts before its first byte, because its server speaks first.
     pub server_speaks_first: bool,
-    /// Whether the user counts its own requests from 1, also in a Hit that earlier clients have used.
+    /// Whether the user numbers its requests from 1, even in a Hit that earlier clients have used.
     pub counts_from_one: bool,
 }
 
@@ -129,13 +128,13 @@ pub enum Leave {
     Close,
     /// The Hit waits for another client, up to its ttl.
     Detach,
-    /// The same, also if this client [abandons](Session::abandon) it: another one knows its key already.
+    /// Like `Detach`, even if this client [abandons](Session::abandon) the Hit, because another client already knows its key.
     Keep,
     /// This client keeps the Hit for other clients, until it [abandons](Session::abandon) the Hit.
     Hold,
 }
 
-/// Times that follow from the options.
+/// Durations derived from the options.
 impl Config {
     /// The defaults for these heartbeats. The ttl is long enough for the workers to replace a broker that hangs.
     pub fn with_timing(timing: Timing) -> Self {
@@ -145,7 +144,7 @@ impl Config {
         config
     }
 
-    /// The deadline of each request in milliseconds, as messages have it; 0: none.
+    /// The deadline of each request as it appears in messages: in milliseconds, or 0 for none.
     pub fn timeout_ms(&self) -> u32 {
         self.timeout.map_or(0, |timeout| milliseconds(timeout).max(1))
     }
@@ -166,12 +165,12 @@ impl Config {
         }
     }
 
-    /// The workers replace a hanging broker within this time.
+    /// The workers replace a hung broker within this time.
     fn broker_replaced_within(&self) -> Duration {
         TTL.max(self.silence_max() * BROKER_REPLACED_WITHIN)
     }
 
-    /// After this time, no broker is certain to remember an OPEN (rule O5).
+    /// After this time, a broker may have forgotten an OPEN (rule O5).
     fn remembered_for(&self) -> Duration {
         self.ttl.max(self.silence_max())
     }
@@ -189,11 +188,11 @@ impl Config {
 /// 1. Begin with [`open`](Self::open) for a new Hit, or with [`attach`](Self::attach) for the Hit of an earlier client.
 /// 2. Repeat until there is an [`outcome`](Self::outcome):
 ///    1. Pass on what has happened: [`on_message`](Self::on_message) for each message, and [`on_tick`](Self::on_tick).
-///    2. Take the replies with [`next_reply`](Self::next_reply), and report with [`consumed`](Self::consumed) what their reader has got.
+///    2. Take the replies with [`next_reply`](Self::next_reply), and report with [`consumed`](Self::consumed) what their reader received.
 ///    3. [`write`](Self::write) requests while there is [`room`](Self::room). After the last one, call [`complete`](Self::complete).
 ///    4. Call [`flush`](Self::flush), and send the messages in the outbox. Return to [`on_no_route`](Self::on_no_route) what you cannot send.
 ///    5. Wait for a message or for input, at most until [`next_deadline`](Self::next_deadline).
-/// 3. [`ledger`](Self::ledger) says which requests ran, and [`describe`] puts that into words. To end earlier, call
+/// 3. [`ledger`](Self::ledger) says which requests ran, and [`describe`] puts that into words. To stop earlier, call
 ///    [`abandon`](Self::abandon), and send the outbox.
 ///
 /// Each of the three users needs a few more methods:
@@ -201,11 +200,11 @@ impl Config {
 /// | user | when | methods |
 /// |---|---|---|
 /// | the driver, in `src/driver.rs` | around step 2.4 | for other hosts `wants_hosts`, `on_hosts`, `on_route`, `on_unreachable` and `take_farewell`; for the direct route `direct_endpoint` and `on_direct_*` |
-/// | a listener | before step 2 | `on_serving`; `on_backlog` if the page waits in the backlog; `add_earlier_wait` if it comes back from a slot |
+/// | a listener | before step 2 | `on_serving`; `on_backlog` if the caller waits in the backlog; `add_earlier_wait` if it comes back from a slot |
 /// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit` |
-/// | a slot that serves a page | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
+/// | a slot that serves a caller | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
 ///
-/// Methods with `&self` only answer questions, and may be called at any time.
+/// Methods that take `&self` are queries and may be called at any time.
 #[derive(Debug)]
 pub struct Session {
     /// The options. Another Hit of the same client can use them, too.
@@ -213,7 +212,7 @@ pub struct Session {
     key: HitKey,
     /// Counts the clients of the Hit, from 1. A holder has the number 0.
     attach: Attach,
-    /// Random number of a client that takes over the Hit; 0 for the client that has opened it.
+    /// The random id of a client that takes over the Hit, or 0 for the client that opened it.
     client: u64,
     /// Counts the OPENs or ATTACHs of this client.
     attempt: Attempt,
@@ -221,7 +220,7 @@ pub struct Session {
     selector: HostSelector,
     /// The last messages to a host that the client has left.
     farewell: Option<Farewell>,
-    /// How many slots have ended before the Hit has begun (rule O3).
+    /// How many slots were lost before the Hit began (rule O3).
     slots_ended: u32,
     silent_lease: Option<SilentLease>,
     /// When this machine last ran (rule A3).
@@ -229,13 +228,13 @@ pub struct Session {
     phase: Phase,
     /// When to send the message that the phase repeats: OPEN, ATTACH, WITHDRAW or KEEPALIVE.
     send_at: Moment,
-    /// Since when the broker and the slot are silent, although one of them owes an answer.
+    /// When the broker and the slot fell silent while one of them owed an answer.
     silent_since: Moment,
-    /// The newest OPENED of the slot that serves the Hit, or has served it. From then on, requests may have run.
+    /// The latest OPENED from the slot that serves or served the Hit. Once this is set, requests may have run.
     opened: Option<Opened>,
-    /// Why the pool has no slots, if the last broker has named a problem with a server.
+    /// Why the pool has no slots, if the last broker reported a problem with a server.
     trouble: String,
-    /// Whether the last broker has said that no server runs, and one wakes.
+    /// Whether the last broker reported that no server is running and one is waking up.
     is_waking: bool,
 }
 
@@ -268,15 +267,15 @@ impl Session {
         }
     }
 
-    /// Takes over a Hit that another client has opened. `client` is a random number.
+    /// Takes over a Hit that another client opened. `client` is a random number.
     ///
     /// # Panics
-    /// If `client` is zero, because that means the client that has opened the Hit.
+    /// If `client` is zero, which is reserved for the client that opened the Hit.
     pub fn attach(now: Moment, key: HitKey, client: u64, config: Config) -> Self {
         assert!(client != 0, "zero means the client that has opened the Hit");
         let mut session = Self::open(now, key, config);
         (session.attach, session.client) = (Attach(2), client);
-        // The slot's answer has the number of this client's first request. Until then, nothing may be written.
+        // The slot's answer contains the number of this client's first request. Nothing may be written before it arrives.
         session.exchange = Exchange::new(1, 0, session.config.replies_max);
         session
     }
@@ -301,7 +300,8 @@ impl Session {
         session
     }
 
-    /// The client has waited so long for an earlier slot, so it keeps its place in the queue. Call this before the first message.
+    /// Credits the time spent waiting for an earlier slot, so that the client keeps its place in the queue. Call this before the first
+    /// message.
     pub fn add_earlier_wait(&mut self, now: Moment, waited: Duration) {
         self.phase = Phase::Asking(Asking::new(now, waited));
     }
@@ -320,7 +320,7 @@ impl Session {
         self.phase.asking().is_some_and(|asking| asking.was_queued)
     }
 
-    /// Why the client still waits for a slot; `None`: it does not wait.
+    /// Why the client is still waiting for a slot, or `None` if it is not waiting.
     pub fn wait_reason(&self) -> Option<&NoSlot> {
         match &self.phase {
             Phase::Asking(asking) if asking.step != Step::Withdrawing => Some(&asking.why),
@@ -338,8 +338,8 @@ impl Session {
         self.key
     }
 
-    /// How the Hit has ended; `None`: it has not. From then on, the machine sends and accepts no messages. There may still be
-    /// replies to read.
+    /// How the Hit ended, or `None` if it has not. Once there is an outcome, the machine neither sends nor accepts messages, but there may
+    /// still be replies to read.
     pub const fn outcome(&self) -> Option<&Outcome> {
         match &self.phase {
             Phase::Ended { outcome, .. } => Some(outcome),
@@ -347,17 +347,17 @@ impl Session {
         }
     }
 
-    /// The host whose broker the client needs now; `None`: its own host. Close any connection to another broker.
+    /// The host whose broker the client needs now, or `None` for its own host. Close any connection to another broker.
     pub fn host(&self) -> Option<&str> {
         self.selector.other_host()
     }
 
-    /// The host and slot that serve the Hit, or have served it.
+    /// The host and slot that serve or served the Hit.
     pub fn slot(&self) -> Option<(&String, &SlotId)> {
         self.opened.as_ref().map(|opened| (&opened.host, &opened.slot))
     }
 
-    /// The newest OPENED of the slot that serves the Hit, or has served it.
+    /// The latest OPENED from the slot that serves or served the Hit.
     pub const fn last_opened(&self) -> Option<&Opened> {
         self.opened.as_ref()
     }
@@ -380,7 +380,7 @@ impl Session {
         Some(format!("{host}/{worker}"))
     }
 
-    /// The newest report of the slot.
+    /// The slot's latest report.
     pub fn work(&self) -> Option<&Working> {
         self.phase.open_hit()?.work.as_ref()
     }
@@ -416,7 +416,7 @@ impl Session {
         }
     }
 
-    /// How much lower the user's numbers of requests are than the numbers in the Hit.
+    /// What to subtract from the Hit's request numbers to get the user's.
     pub const fn number_offset(&self) -> u64 {
         if self.config.counts_from_one {
             self.exchange.first_seq.saturating_sub(1)
@@ -453,7 +453,7 @@ impl Session {
         self.phase.asking()?.sent
     }
 
-    /// Whether this client has opened the Hit. Otherwise it has taken over the Hit of another client, or tries to.
+    /// Whether this client opened the Hit, as opposed to taking over another client's Hit or trying to.
     pub const fn is_opener(&self) -> bool {
         self.client == 0
     }
@@ -463,7 +463,8 @@ impl Session {
         !self.is_opener() && !self.config.counts_from_one
     }
 
-    /// The user has not got the key of the Hit. If this client has opened the Hit, no other one can continue it, so it ends with this one.
+    /// Records that the user did not receive the Hit's key. If this client opened the Hit, no other client can continue it, so it ends with
+    /// this one.
     pub const fn on_key_missed(&mut self) {
         if self.is_opener() {
             self.config.leave = Leave::Close;
@@ -479,7 +480,7 @@ impl Session {
 
     // Time, connections, and decisions of the user.
 
-    /// A broker is connected again, so the next message can leave now.
+    /// A broker is connected again, so the next message can be sent now.
     pub const fn on_route(&mut self, now: Moment) {
         self.send_at = now;
     }
@@ -489,7 +490,7 @@ impl Session {
         self.config.hosts.may_join && self.wait_reason().is_some() && self.sent().is_none()
     }
 
-    /// These hosts are listed now. Only new ones count, so the client does not return to a host that forbids its key.
+    /// Updates the list of hosts. Only new hosts are added, so the client does not return to one that forbids its key.
     pub fn on_hosts<'a>(&mut self, listed: impl IntoIterator<Item = &'a String>) {
         if !self.wants_hosts() {
             return;
@@ -502,8 +503,8 @@ impl Session {
         }
     }
 
-    /// These hosts answer the client's listener, and serve the pool. If the client waits at a host that has dropped out, it leaves, as far
-    /// as rule O6 allows.
+    /// Sets the hosts that answer the client's listener and serve the pool. If the client is waiting at a host that has dropped out, it
+    /// leaves, provided that rule O6 allows it.
     pub fn on_serving<'a>(&mut self, now: Moment, hosts: impl IntoIterator<Item = &'a String>) {
         let hosts = hosts.into_iter().filter(|_| !is_off(Rule::UnwatchedHosts));
         if self.selector.set_serving(hosts.cloned().collect()) && self.wait_reason().is_some() {
@@ -517,8 +518,8 @@ impl Session {
             .filter(|_| self.phase.step() == Some(Step::Opening) && self.sent().is_some())
     }
 
-    /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this
-    /// at least every interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` go on.
+    /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this at least every
+    /// interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` keep running.
     fn check_clock(&mut self, now: Moment) {
         if self.outcome().is_some() {
             return;
@@ -545,14 +546,14 @@ impl Session {
         }
     }
 
-    /// This message could not be sent, because its route has no connection. If the broker of an open Hit has died, the
-    /// machine resumes the Hit through the next broker.
+    /// Handles a message that could not be sent because its route has no connection. If the broker of an open Hit has died, the machine
+    /// resumes the Hit through the next broker.
     pub fn on_no_route(&mut self, now: Moment, route: Route, message: &Message, out: &mut Outbox) {
         self.check_clock(now);
         if route == Route::Direct {
             self.on_direct_lost(now);
             if let Message::Close(_) = message {
-                // This is the last message of the client, so it has to go through the broker.
+                // This is the client's last message, so it has to go through the broker.
                 out.push((Route::Broker, message.clone()));
             }
             return;
@@ -593,8 +594,8 @@ impl Session {
         self.send_at = now;
     }
 
-    /// There has been no connection to the broker of [`host`](Self::host) for some time. The client asks another host,
-    /// unless this one may run its request (rule O6).
+    /// There has been no connection to the broker of [`host`](Self::host) for some time. The client asks another host, unless this one may
+    /// be running its request (rule O6).
     pub fn on_unreachable(&mut self, now: Moment, out: &mut Outbox) {
         if self.phase.step() != Some(Step::Withdrawing) {
             self.leave_host(now);
@@ -607,7 +608,7 @@ impl Session {
         matches!(self.phase, Phase::Holder)
     }
 
-    /// Ends the Hit at once, because of a signal, a closed output, or the end of `--hold`.
+    /// Ends the Hit immediately, because of a signal, a closed output, or the end of `--hold`.
     pub fn abandon(&mut self, out: &mut Outbox) {
         self.end_early(Outcome::Abandoned, out);
     }
@@ -627,7 +628,7 @@ impl Session {
         self.end(outcome);
     }
 
-    /// CLOSE without waiting for the answers. If other clients use the Hit too, it continues (rule O8).
+    /// Sends CLOSE without waiting for the answers. If other clients use the Hit too, it continues (rule O8).
     fn give_up(&mut self, out: &mut Outbox) {
         let (route, close) = self.close(match self.config.leave {
             Leave::Keep if self.is_open() => CloseReason::Detached,
@@ -657,7 +658,7 @@ impl Session {
         self.phase = Phase::Ended { outcome, ledger };
     }
 
-    /// Ends the Hit of a client that has got no slot. Nothing has run.
+    /// Ends the Hit of a client that never got a slot. Nothing has run.
     fn end_without_slot(&mut self) {
         if let Phase::Asking(asking) = &self.phase {
             self.end(Outcome::NoSlot(asking.why.clone()));
@@ -677,7 +678,7 @@ impl Session {
         });
     }
 
-    /// Does what is due. Calls that come too early have no effect.
+    /// Does whatever is due. An early call has no effect.
     pub fn on_tick(&mut self, now: Moment, out: &mut Outbox) {
         self.check_clock(now);
         let silence_max = self.config.silence_max();
@@ -688,7 +689,7 @@ impl Session {
             }
             Phase::Asking(asking) if asking.sent.is_some() => match asking.step {
                 Step::Waiting if silent >= silence_max => self.on_route_lost(now),
-                // A broker answers OPEN at once.
+                // A broker answers OPEN immediately.
                 Step::Opening if silent >= self.answer_within() => self.leave_host(now),
                 _ => {}
             },
@@ -710,7 +711,7 @@ impl Session {
         self.flush(now, out);
     }
 
-    /// How long a broker may need to answer OPEN. If the client could ask a third host, there must be time for that within `--wait`.
+    /// How long a broker may take to answer OPEN. If the client could ask a third host, this must leave time for that within `--wait`.
     fn answer_within(&self) -> Duration {
         let interval = self.config.interval;
         let wait = self.config.wait.filter(|_| self.selector.has_alternative());
@@ -732,7 +733,7 @@ impl Session {
         }
     }
 
-    /// When the client gives up the oldest request: an interval after the slot should have ended it.
+    /// When the client gives up on the oldest request: one interval after the slot should have ended it.
     fn request_deadline(&self) -> Option<Moment> {
         if let (Phase::Asking(_), Some(lease)) = (&self.phase, &self.silent_lease) {
             // Rule N6: the slot has not answered, so the deadline counts from the lease.
@@ -756,7 +757,7 @@ impl Session {
         others.into_iter().flatten().chain([always]).min()
     }
 
-    /// Whether a debugger has stopped the handler, according to the slot's newest report.
+    /// Whether a debugger has stopped the handler, according to the slot's latest report.
     pub fn is_held_by_debugger(&self) -> bool {
         self.work().is_some_and(|work| work.state == WorkState::Held)
     }

@@ -1,5 +1,4 @@
-//! The state machine of a slot. Its thread passes it messages and events of the handler, and performs the
-//! [`Action`]s that it returns.
+//! The state machine of a slot. The slot's thread feeds it messages and handler events, and performs the [`Action`]s that it returns.
 //!
 //! A slot serves one [`Hit`] at a time. See "Hits" in core/src/slot/README.md.
 
@@ -26,13 +25,13 @@ pub use hit::{End, Hit, Next, PassedClient, Reply, Resume, Running};
 pub use offering::Offering;
 use registration::Registration;
 
-/// The broker takes a slot for idle that has got a client by its own offer, but no longer than this. Most pages end earlier.
+/// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most such Hits end sooner.
 const UNKNOWN_TO_BROKER_MAX: Duration = Duration::from_millis(5);
 
-/// The same for a page that has waited. Its listener reports the busy slots meanwhile.
+/// The same limit for a caller that had to wait. Its listener reports the busy slots in the meantime.
 const UNKNOWN_IF_FULL_MAX: Duration = Duration::from_millis(100);
 
-/// How many ended Hits a slot remembers, to decline a late OPEN. Far fewer OPENs can be under way to one slot.
+/// How many ended Hits a slot remembers, to decline a late OPEN. Far fewer OPENs can be in flight to one slot.
 const ENDED_MAX: usize = 64;
 
 /// An action for the slot's thread.
@@ -50,20 +49,19 @@ pub enum Action {
     /// Write this step into the worker's state file before the next action. After [`Step::Ended`], remove the Hit's
     /// scratch directory.
     Record(Step),
-    /// The Hit has ended before its listener has passed the client's connection. If the connection has arrived, return it.
-    /// From now on, the listener must get an error. Both before the next action, which reports the end.
+    /// The Hit ended before its listener passed the client's connection. Return the connection if it has arrived, and make later attempts
+    /// by the listener fail. Both must happen before the next action, which reports the end.
     TurnAway,
     /// Start the handler for this request. [`Hit::next_input`] returns its input.
     Start {
         /// The request.
         seq: u64,
-        /// The longest time for it, from now.
+        /// The request's time limit, counted from now.
         timeout: Option<Duration>,
     },
-    /// End the running request: send SIGTERM to the handler, and SIGKILL after the grace. Then call [`Hit::on_end`].
+    /// End the running request: send SIGTERM to the handler, and SIGKILL after the grace period. Then call [`Hit::on_end`].
     Stop,
-    /// The Hit is over: let the handler that served all of it exit, and kill it after the grace. Then call
-    /// [`Hit::on_end`].
+    /// The Hit is over: let the handler that served all of it exit, and kill it after the grace period. Then call [`Hit::on_end`].
     Retire,
 }
 
@@ -83,20 +81,20 @@ pub struct Slot {
     registration: Registration,
     /// The current Hit. It stays here until its handler has ended.
     hit: Option<Box<Hit>>,
-    /// The lease of the Hit that the slot offers to a listener, until the listener's next client comes (rule O7).
+    /// The lease of the Hit that the slot offers to a listener, until the listener's next client arrives (rule O7).
     offer: Option<Box<Open>>,
     /// The newest Hit that has ended.
     last_hit: Option<Box<Hit>>,
-    /// When to report its end. The slot repeats this each interval until the broker answers RELEASED.
+    /// When to report its end. The slot repeats this every interval until the broker answers RELEASED.
     report_end_at: Option<Moment>,
-    /// Each with the attach number of its last client. A client that starts again has a higher one (rule O3).
+    /// Recently ended Hits, each with the attach number of its last client. A client that starts over has a higher one (rule O3).
     ended_hits: VecDeque<(HitKey, Attach)>,
     /// Addresses of the slot's own socket, which OPENED names.
     endpoints: Vec<String>,
 }
 
 impl Slot {
-    /// A slot that is not registered. `me` has the constant fields of its REGISTER.
+    /// Creates an unregistered slot. `me` holds the constant fields of its REGISTER.
     pub const fn new(me: Register, interval: Duration, liveness: u32) -> Self {
         Self {
             registration: Registration::new(me, interval, liveness),
@@ -114,12 +112,12 @@ impl Slot {
         self.registration.me.slot
     }
 
-    /// The current Hit, also if it is over and its handler has not ended.
+    /// The current Hit, even if it is over and only its handler is still running.
     pub fn hit(&mut self) -> Option<&mut Hit> {
         self.hit.as_deref_mut()
     }
 
-    /// Whether the handler runs a request.
+    /// Whether the handler is running a request.
     pub fn is_running(&self) -> bool {
         self.hit.as_ref().is_some_and(|hit| hit.is_running())
     }
@@ -129,8 +127,8 @@ impl Slot {
         self.hit.as_ref().map(|hit| (hit.key(), hit.is_over()))
     }
 
-    /// Offers a Hit to a listener, which passes its next client to this slot at once (rule O7). Returns OPENED for the
-    /// listener. `None`: the slot takes no Hits, or the broker may have another client for it.
+    /// Offers a Hit to a listener, which passes its next client straight to this slot (rule O7). Returns OPENED for the listener, or `None`
+    /// if the slot is not accepting Hits or the broker may have another client for it.
     ///
     /// Call this only after the Hit of one of the listener's clients. The next one usually expects the same deadline.
     pub fn offer(&mut self, key: impl FnOnce() -> Option<HitKey>) -> Option<Message> {
@@ -166,17 +164,17 @@ impl Slot {
         Some(Message::Opened(opened))
     }
 
-    /// Whether the slot waits for the client to whom it has offered a Hit.
+    /// Whether the slot has made an offer and is waiting for a client.
     pub const fn has_offered(&self) -> bool {
         self.offer.is_some()
     }
 
-    /// Takes the offer back, if no client has come. It leaves no trace.
+    /// Withdraws the offer if no client has arrived. The offer leaves no trace.
     pub fn withdraw_offer(&mut self) {
         self.offer = None;
     }
 
-    /// The client of this Hit has come. If the slot has only offered the Hit, it serves the Hit from now on. Its handler may not
+    /// Handles the arrival of this Hit's client. If the Hit was only an offer so far, the slot now starts serving it. The handler may not
     /// be ready yet.
     pub fn on_client_came(
         &mut self,
@@ -198,7 +196,7 @@ impl Slot {
         Some(hit)
     }
 
-    /// Why the last Hit has ended, for people; empty: its client has closed it, or has exited.
+    /// A human-readable reason why the last Hit ended. Empty if its client closed it or exited.
     pub fn why_ended(&self) -> &str {
         let over = self.last_hit.as_ref().and_then(|hit| hit.why_ended());
         over.map_or("", |(_, note)| note)
@@ -209,7 +207,7 @@ impl Slot {
         self.hit().filter(|hit| hit.key() == key && !hit.is_over())
     }
 
-    /// The answer to a question about what the slot does. The caller adds the processes.
+    /// Answers a probe about what the slot is doing. The calling code adds the processes.
     pub fn state(&self, now: Moment, probe: Probe) -> State {
         State {
             nonce: probe.nonce,
@@ -277,7 +275,7 @@ impl Slot {
         }
     }
 
-    /// Whether the slot would accept this lease. Then its thread connects to the server first. If that fails, it calls
+    /// Whether the slot would accept this lease. If so, its thread connects to the server first. If that fails, it calls
     /// [`decline`](Self::decline) instead of [`on_message`](Self::on_message).
     pub fn would_accept(&self, open: &Open) -> bool {
         let is_free = self.hit.is_none() && self.registration.broker.is_some();
@@ -285,7 +283,7 @@ impl Slot {
     }
 
     /// Whether the pool is private, and the client is on another host. Brokers of release 0.2.0 lease slots to such clients.
-    /// Needed by: workers below a broker of 0.2.0.
+    /// Needed by: workers that use a broker of 0.2.0.
     fn is_forbidden(&self, open: &Open) -> bool {
         self.registration.me.is_private && !(open.host.is_empty() && open.owner.is_empty())
     }
@@ -311,7 +309,7 @@ impl Slot {
             .as_ref()
             .is_some_and(|hit| hit.unknown_to_broker_until.is_some())
         {
-            // The broker learns of the Hit now, so it must learn the rest, too.
+            // The broker is about to learn of the Hit, so it needs the details too.
             self.register_again(now);
         }
         out.push(Action::Send(Message::Declined(Declined {
@@ -322,8 +320,8 @@ impl Slot {
         })));
     }
 
-    /// Handles CLOSE while a lease waits until the slot [can accept it](Self::would_accept). If the Hit has ended with it,
-    /// takes the lease, and reports the end. Otherwise the slot would wait for a client that has left.
+    /// Handles CLOSE while a lease is waiting for the slot to [be able to accept it](Self::would_accept). If the CLOSE ends that Hit, takes
+    /// the lease and reports the end. Otherwise the slot would wait for a client that has left.
     pub fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
         // The broker sends attach number 0.
         let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
@@ -366,11 +364,11 @@ impl Slot {
         out.extend(listener.map(|process| Action::SendToProcess(process, opened.clone())));
         out.push(Action::Send(opened));
         hit.start_next(now, out);
-        // Last, because the handler already works meanwhile.
+        // This comes last, so that the handler can work in the meantime.
         out.extend(process.map(Action::Watch));
     }
 
-    /// The fields of OPENED for this lease; `None`: the slot is not registered.
+    /// The fields of OPENED for this lease, or `None` if the slot is not registered.
     fn opened(&self, open: &Open) -> Option<Opened> {
         let broker = self.registration.broker.as_ref()?;
         let ttl = Duration::from_millis(open.ttl_ms.into()).clamp(self.registration.interval, TTL_MAX);
@@ -397,27 +395,27 @@ impl Slot {
         self.registration.register_within(now, Duration::ZERO);
     }
 
-    /// The slot has no connection to a broker. Clients cannot reach it, so their silence does not count (rule A4). It
-    /// registers when a broker is there.
+    /// The slot has no connection to a broker. Clients cannot reach it, so their silence does not count (rule A4). It registers when a
+    /// broker is available.
     pub fn on_no_route(&mut self, now: Moment) {
         if let Some(hit) = &mut self.hit {
             hit.restart_clocks(now);
         }
         self.registration.register_within(now, self.registration.interval);
-        // No broker can confirm that the slot leaves. So it leaves now, unless it still has to report the end of a Hit.
+        // No broker can confirm the slot's departure, so it leaves now, unless it still has to report the end of a Hit.
         if self.report_end_at.is_none() {
             self.registration.on_deregistered();
         }
     }
 
-    /// Takes no new Hits from now on. An idle slot deregisters.
+    /// Stops accepting new Hits. An idle slot deregisters.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.registration.drain(now);
         self.withdraw_offer();
         self.flush(now, out);
     }
 
-    /// The grace of the exiting worker is over: ends the Hit.
+    /// Ends the Hit, because the exiting worker's grace period is over.
     pub fn abandon(&mut self, now: Moment, out: &mut Vec<Action>) {
         if let Some(hit) = &mut self.hit {
             hit.end(ClosedReason::WorkerLeft, "the worker's grace is over".to_owned(), out);
@@ -437,8 +435,8 @@ impl Slot {
         self.flush(now, out);
     }
 
-    /// Sends what is due, and finishes a Hit whose handler has ended. After events of the handler, the caller must call
-    /// this once; the other methods do so themselves.
+    /// Sends whatever is due, and finishes a Hit whose handler has ended. Call this once after reporting handler events; the other methods
+    /// flush by themselves.
     pub fn flush(&mut self, now: Moment, out: &mut Vec<Action>) {
         if let Some(hit) = &mut self.hit {
             hit.flush(now, out);

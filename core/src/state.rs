@@ -11,11 +11,11 @@ use crate::protocol::{Attach, HitKey, Member, Moment};
 pub struct LeaseRecord {
     /// Key of the Hit.
     pub key: HitKey,
-    /// The worker, and the number of its slot. `None`: the lease was withdrawn, because the slot has never served it.
+    /// The worker and its slot number. `None` if the lease was withdrawn because the slot never served it.
     pub slot: Option<(Member, u32)>,
     /// Time of the lease.
     pub at: Moment,
-    /// How long the client may be silent. The broker remembers the key for two of these spans (rule O4).
+    /// How long the client may be silent. The broker remembers the key for twice this long (rule O4).
     pub ttl: Duration,
 }
 
@@ -35,13 +35,13 @@ pub enum Step {
     Attached(Attach),
     /// The slot is about to start the handler of this request.
     Started(u64),
-    /// The slot is about to lend the page's connection. Until the loan ends, it does not know which requests start.
+    /// The slot is about to lend the caller's connection. Until the loan ends, it does not know which requests start.
     Lent,
-    /// The loan has failed before the server got the connection, so no request has started.
+    /// The loan failed before the server received the connection, so no request has started.
     NotLent,
     /// The handler has completed the reply to this request.
     Answered(u64),
-    /// The Hit has ended, and its handler, too.
+    /// Both the Hit and its handler have ended.
     Ended(ClosedReason),
 }
 
@@ -75,13 +75,13 @@ pub struct RanBroadcast {
 pub struct WorkerState {
     /// The worker.
     pub member: Member,
-    /// Number of its process.
+    /// The worker's process id.
     pub pid: u32,
-    /// Start time of that process, in clock ticks since the boot.
+    /// Start time of that process, in clock ticks since boot.
     pub start_ticks: u64,
-    /// Whether that process runs. If this cannot be found out, it counts as running.
+    /// Whether that process is running. If this cannot be determined, it counts as running.
     pub alive: bool,
-    /// Whether the worker has exited in order.
+    /// Whether the worker exited cleanly.
     pub left: bool,
     /// Whether the worker votes on its broker.
     pub votes: bool,
@@ -91,8 +91,7 @@ pub struct WorkerState {
     pub pool: String,
     /// The last broadcasts that the worker has started (rule B2), in order.
     pub broadcasts: Vec<RanBroadcast>,
-    /// Process groups that serve no Hit, with the start times of their leaders: of a broadcast's handler, of servers,
-    /// and of spare processes.
+    /// Process groups that serve no Hit (a broadcast's handler, servers and spare processes), with the start times of their leaders.
     pub groups: Vec<(u32, u64)>,
     /// The last incident with a broker that this worker has recorded.
     pub incident: String,

@@ -9,7 +9,7 @@ fn at(second: u64) -> Moment {
     Moment::ZERO + Duration::from_secs(second)
 }
 
-/// A page that was passed at second 0. The interval is 1 s, and the patience 5 s.
+/// A connection that was passed at second 0. The interval is 1 s, and the patience 5 s.
 fn passed(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> PassedConnection {
     let opened = Opened {
         hit: KEY,
@@ -192,7 +192,7 @@ fn an_offered_caller_moves_although_a_tick_comes_between_the_ends_of_its_worker_
     assert_eq!(passed.on_event(at(6), ended, Look::default), Some(Action::Move));
 }
 
-/// The listener reads no records for a page that is younger than an interval, and may handle the event a moment later.
+/// The listener reads no records for a caller that is younger than an interval, and may handle the event a moment later.
 #[test]
 fn an_offered_caller_is_not_asked_about_without_a_look_at_its_slot() {
     let mut passed = passed(true, true, None);

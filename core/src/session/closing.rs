@@ -8,7 +8,7 @@ use crate::protocol::message::{CloseReason, ClosedReason, KeepAlive, Message};
 use crate::protocol::route::Route;
 
 impl Session {
-    /// Whether this client takes over the Hit only to end it.
+    /// Whether this client attaches to the Hit only to close it.
     pub(super) fn only_closes(&self) -> bool {
         let has_requests = self.written() >= self.exchange.first_seq;
         self.continues_numbering() && self.config.leave == Leave::Close && !has_requests

@@ -1,4 +1,4 @@
-//! Explains to users how a Hit has ended.
+//! Explains to users how a Hit ended.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -54,7 +54,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
     })
 }
 
-/// Explains which requests may have run, if a signal ends the client; `None`: no request is in doubt.
+/// Explains which requests may have run when a signal interrupts the client. Returns `None` if no request is in doubt.
 pub fn interruption(session: &Session) -> Option<String> {
     let is_in_doubt = session.is_outstanding() && session.ledger().maybe > 0;
     is_in_doubt.then(|| format!("interrupted; {}", ledger(session)))
@@ -68,7 +68,7 @@ pub fn silent_worker(session: &Session) -> Option<String> {
     ))
 }
 
-/// Describes the loss of a Hit, as its slot or broker has reported it to a process that no longer serves it.
+/// Describes the loss of a Hit, from the report that its slot or broker sent to a process that no longer serves it.
 pub fn loss(end: &Closed) -> String {
     let why = lost(&Lost::Closed(end.reason, end.note.clone()), "zhit");
     if end.started == SEQ_UNKNOWN {
@@ -83,7 +83,7 @@ pub fn loss(end: &Closed) -> String {
     format!("the Hit was lost: {why}; {}", results(&ledger, NONE_ANSWERED))
 }
 
-/// Whether the handler has certainly read the requests that its slot has given to it. This is unknown if the handler has ended.
+/// Whether the handler is certain to have read the requests that its slot gave it. This is unknown if the handler has ended.
 pub(super) fn has_read_requests(reason: ClosedReason) -> bool {
     reason != ClosedReason::HandlerEnded
 }
@@ -136,7 +136,7 @@ pub fn requests(first: u64, last: u64, what: &str) -> Option<String> {
     }
 }
 
-/// The time that the client has waited, for error messages.
+/// Describes how long the client waited, for error messages.
 fn within(session: &Session) -> String {
     match session.config.wait {
         Some(_) => "within --wait".to_owned(),
@@ -232,7 +232,7 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
     }
 }
 
-/// The cause of [`Exit::NoSlot`] for programs; `None`: the Hit has not ended with this code.
+/// The machine-readable cause of [`Exit::NoSlot`], or `None` if the Hit did not end with that code.
 pub fn busy(session: &Session) -> Option<Busy> {
     use RefusalReason::{Forbidden, Leaving, NoWorker};
     let Outcome::NoSlot(why) = session.outcome()? else {
@@ -253,7 +253,7 @@ pub fn busy(session: &Session) -> Option<Busy> {
 fn lost(why: &Lost, zhit: &str) -> String {
     match why {
         Lost::Closed(reason, note) if note.is_empty() => closed(*reason).to_owned(),
-        // The note names who has ended it.
+        // The note says who ended the Hit.
         Lost::Closed(ClosedReason::Done | ClosedReason::HandlerEnded, note) => one_line(note).into_owned(),
         Lost::Closed(reason, note) => format!("{} ({})", closed(*reason), one_line(note)),
         Lost::Silence(ttl) => format!("no broker answered for {} s", ttl.as_secs_f32()),

@@ -18,15 +18,15 @@ pub(super) enum Direct {
     Unused,
     /// The client waits before it connects. The Hit may end soon, or the last attempt has failed.
     Paused { until: Moment },
-    /// The client connects, and then resumes the Hit on this connection. `resume_at`: when to send the next OPEN;
-    /// `None`: there is no connection yet.
+    /// The client is connecting, and will resume the Hit on the new connection. `resume_at` is when to send the next OPEN, or `None` while
+    /// there is no connection yet.
     Connecting { until: Moment, resume_at: Option<Moment> },
     /// The slot has resumed the Hit on this connection.
     Up,
 }
 
 impl Session {
-    /// The socket to connect to; `None`: no direct connection is needed now.
+    /// The socket to connect to, or `None` if no direct connection is needed now.
     pub fn direct_endpoint(&self) -> Option<&str> {
         let is_wanted = matches!(self.phase.open_hit()?.direct, Direct::Connecting { .. } | Direct::Up);
         self.slot_socket().filter(|_| is_wanted)
@@ -39,7 +39,7 @@ impl Session {
         endpoints.find(|one| one.starts_with(kind)).map(String::as_str)
     }
 
-    /// The socket to which a listener can pass its client's connection; `None`: the slot has none or is on another host, or
+    /// The socket to which a listener can pass its client's connection. Returns `None` if the slot has none or is on another host, or if
     /// the Hit can have other clients before or after this one.
     pub fn handover(&self) -> Option<&Path> {
         let is_own = self.is_open() && self.is_opener() && self.config.leave != Leave::Keep;
@@ -106,7 +106,7 @@ impl Session {
         }
     }
 
-    /// Ends the Hit as the broker has reported, if the slot has had its time or its connection is lost.
+    /// Ends the Hit as the broker reported, once the wait for the slot's last bytes is over or the direct connection is lost.
     pub(super) fn end_as_reported(&mut self, now: Moment) {
         let is_direct = self.is_direct();
         let Some(hit) = self.phase.open_hit_mut() else { return };
@@ -143,14 +143,14 @@ impl Session {
         }
     }
 
-    /// How long the slot may be silent on the direct route. An idle client sends KEEPALIVE less often. After the ttl, the
-    /// slot would end the Hit, so the client must return to the broker's route before.
+    /// How long the slot may be silent on the direct route. An idle client sends KEEPALIVE less often. After the ttl, the slot would end
+    /// the Hit, so the client must return to the broker's route before then.
     pub(super) fn direct_silence_max(&self) -> Duration {
         let limits = if self.is_outstanding() { 1 } else { 2 };
         (self.config.silence_max() * limits).min(self.config.ttl * 2 / 3)
     }
 
-    /// How long the slot may need to answer on a new direct connection.
+    /// How long the slot may take to answer on a new direct connection.
     fn direct_patience(&self) -> Duration {
         if self.is_direct_only() {
             self.config.wait.unwrap_or(WAIT)
@@ -159,7 +159,7 @@ impl Session {
         }
     }
 
-    /// When something is due for the direct route; `None`: nothing.
+    /// When the direct route next needs attention, if at all.
     fn direct_due(&self) -> Option<Moment> {
         let hit = self.phase.open_hit()?;
         match hit.direct {

@@ -12,17 +12,17 @@ use crate::protocol::{Moment, Status};
 pub(super) struct Exchange {
     /// Number of this client's first request. Earlier ones belong to other clients.
     pub(super) first_seq: u64,
-    /// The requests of earlier clients (rule O8), until the caller has taken this.
+    /// What became of earlier clients' requests (rule O8), until `take_earlier_requests` returns it.
     pub(super) left: Option<Left>,
     pub(super) requests: Sender,
     pub(super) replies: Receiver,
-    /// The request that a server has begun during a loan; 0: none. It runs although this client has sent no byte of it.
+    /// The request that a server began during a loan, or 0. It is running even though this client has sent none of its bytes.
     pub(super) resumed: u64,
-    /// Whether there will be no more requests.
+    /// Set once there will be no more requests.
     pub(super) is_complete: bool,
-    /// Number of the request to cancel; 0: none. And when to send the next CLOSE for it.
+    /// The number of the request to cancel (0 for none), and when to send the next CLOSE for it.
     pub(super) cancelled: (u64, Moment),
-    /// Number of the last request that was not only cancelled, but stopped.
+    /// The number of the last request that was stopped rather than just cancelled.
     pub(super) stopped: u64,
 }
 
@@ -49,7 +49,7 @@ impl Session {
         self.exchange.left.take().map(|left| (left, self.exchange.first_seq))
     }
 
-    /// How many bytes of the current request can be written now; `None`: none, and no new request can begin.
+    /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new request can begin.
     pub fn room(&self) -> Option<usize> {
         if self.exchange.is_complete || self.outcome().is_some() {
             None
@@ -63,13 +63,13 @@ impl Session {
         self.exchange.requests.seq()
     }
 
-    /// Raises the credit for replies, as a connection between hosts needs it.
+    /// Raises the credit for replies to what a connection between hosts needs.
     pub fn raise_reply_credit(&mut self, now: Moment) {
         self.exchange.replies.raise_window(now, WINDOW_BYTES);
     }
 
-    /// Writes bytes of the current request, at most [`room`](Self::room). `end`: the request ends with them. Then call
-    /// [`flush`](Self::flush) to send them.
+    /// Writes up to [`room`](Self::room) bytes of the current request. Set `end` if they complete the request. Call [`flush`](Self::flush)
+    /// afterwards to send them.
     pub fn write(&mut self, now: Moment, bytes: Bytes, end: bool) {
         if !self.is_outstanding()
             && let Some(hit) = self.phase.open_hit_mut()
@@ -81,7 +81,8 @@ impl Session {
         self.exchange.requests.write(Channel::Body, bytes, end);
     }
 
-    /// The server has begun the next request during a loan. Only its rest is written here, unless the server `has_all` of it.
+    /// Continues a request that the server began during a loan. Only the remainder is written here, unless the server already `has_all` of
+    /// it.
     pub fn resume_request(&mut self, now: Moment, has_all: bool) {
         self.exchange.resumed = self.seq();
         if has_all {
@@ -89,8 +90,8 @@ impl Session {
         }
     }
 
-    /// Writes as many of these bytes as possible and removes them from `bytes`. `last`: the request ends with them.
-    /// Returns whether all bytes are written.
+    /// Writes as much as possible and removes it from `bytes`. Set `last` if `bytes` completes the request. Returns whether everything was
+    /// written.
     pub fn write_part(&mut self, now: Moment, bytes: &mut Bytes, last: bool) -> bool {
         let Some(room) = self.room() else { return false };
         let part = bytes.split_to(bytes.len().min(room));
@@ -101,14 +102,14 @@ impl Session {
         is_whole
     }
 
-    /// Whether the current request has started, and has no end yet.
+    /// Whether the current request has been started but not yet finished.
     pub const fn is_mid_request(&self) -> bool {
         // If the server speaks first, the first request starts before its first byte.
         let starts_empty = self.config.server_speaks_first && self.seq() == self.exchange.first_seq;
         starts_empty || self.seq() == self.exchange.resumed || self.exchange.requests.is_mid_message()
     }
 
-    /// Whether the whole reply to the current request has arrived before the end of this request.
+    /// Whether the whole reply to the current request arrived before the request was fully written.
     pub fn is_answered_early(&self) -> bool {
         self.is_mid_request() && self.exchange.replies.next().0 > self.seq()
     }
@@ -118,7 +119,7 @@ impl Session {
         self.exchange.is_complete
     }
 
-    /// There will be no more requests.
+    /// Declares that there will be no more requests.
     pub const fn complete(&mut self) {
         self.exchange.is_complete = true;
     }
@@ -129,7 +130,7 @@ impl Session {
         self.exchange.replies.take()
     }
 
-    /// The reader has taken these bytes of a reply. `ended`: also the end of the reply.
+    /// Reports that the reader consumed this many bytes of a reply. Set `ended` if it also reached the end of the reply.
     pub fn consumed(&mut self, bytes: u64, ended: bool) {
         self.exchange.replies.consumed(bytes, ended);
     }
@@ -144,7 +145,7 @@ impl Session {
         self.seq() - !self.is_mid_request() as u64
     }
 
-    /// The last request with a complete reply; 0: none.
+    /// The last request with a complete reply, or 0.
     pub fn answered(&self) -> u64 {
         self.written().min(self.exchange.replies.next().0 - 1)
     }
@@ -154,13 +155,13 @@ impl Session {
         self.is_complete() && !self.is_outstanding()
     }
 
-    /// Cancels this request as soon as it is complete, and the oldest one without a reply. The slot still answers it, and the
-    /// Hit continues.
+    /// Cancels this request as soon as it is fully written and is the oldest unanswered one. The slot still answers it, and the Hit
+    /// continues.
     pub const fn cancel(&mut self, request: u64) {
         self.exchange.cancelled = (request, Moment::ZERO);
     }
 
-    /// Like [`cancel`](Self::cancel), and the slot kills the server unless the request ends soon. The request may be incomplete.
+    /// Like [`cancel`](Self::cancel), but the slot kills the server unless the request ends soon. The request may be incomplete.
     pub const fn stop_request(&mut self, request: u64) {
         if self.exchange.stopped != request {
             self.cancel(request);
@@ -168,8 +169,7 @@ impl Session {
         }
     }
 
-    /// The buffered data: pieces and bytes of replies that were not read, and bytes of requests without an
-    /// acknowledgement.
+    /// The buffered data: the pieces and bytes of unread replies, and the unacknowledged request bytes.
     pub fn buffered(&self) -> (usize, u64, usize) {
         let (pieces, bytes) = self.exchange.replies.unread();
         (pieces, bytes, self.exchange.requests.kept_bytes())

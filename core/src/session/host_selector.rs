@@ -29,9 +29,9 @@ impl Hosts {
 /// The next step of the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// It asks the chosen host at once.
+    /// Ask the chosen host immediately.
     Ask,
-    /// It has asked all hosts, and starts again after a pause.
+    /// All hosts were asked, so start again after a pause.
     Pause,
 }
 
@@ -41,11 +41,11 @@ pub(super) struct HostSelector {
     chosen: String,
     /// Whether the client joins the queue if no slot is idle.
     pub(super) joins_queue: bool,
-    /// The refusal of each host; `None`: no broker was connected, so the client sent nothing.
+    /// Each host's refusal. `None` means that no broker was connected, so the client sent nothing.
     tried: BTreeMap<String, Option<RefusalReason>>,
     /// Hosts that serve the pool, according to the last refusal, and their idle slots.
     hints: BTreeMap<String, u32>,
-    /// The hosts that answer the client's listener and serve the pool. The client asks others last (rule Q3). Empty: unknown.
+    /// The hosts that answer the client's listener and serve the pool. The client asks others last (rule Q3). Empty if unknown.
     serving: BTreeSet<String>,
     /// The hosts whose queue the client has left, because they no longer serve the pool.
     sent_away_by: BTreeSet<String>,
@@ -72,7 +72,7 @@ impl HostSelector {
         }
     }
 
-    /// The chosen host; `None`: the client's own.
+    /// The chosen host, or `None` for the client's own.
     pub(super) fn other_host(&self) -> Option<&str> {
         (self.chosen != self.hosts.here).then_some(self.chosen.as_str())
     }
@@ -84,7 +84,7 @@ impl HostSelector {
     /// A host has joined the cluster.
     pub(super) fn add(&mut self, host: &String) {
         if self.hosts.only.is_none() && *host != self.hosts.here && !self.hosts.others.contains(host) {
-            // Without other hosts, the client would have joined the queue at once.
+            // Without other hosts, the client would have joined the queue immediately.
             self.joins_queue &= self.has_others();
             self.hosts.others.push(host.clone());
         }
@@ -106,7 +106,7 @@ impl HostSelector {
         self.other_host().is_some() && self.hosts.others.len() > 1
     }
 
-    /// Whether the client has chosen another host without knowing which hosts have idle slots. That host's broker knows it.
+    /// Whether the client has chosen another host without knowing which hosts have idle slots. That host's broker does know.
     pub(super) fn spreads(&self) -> bool {
         self.other_host().is_some() && self.has_others() && self.hints.is_empty() && !self.joins_queue
     }
@@ -121,7 +121,7 @@ impl HostSelector {
         };
     }
 
-    /// The chosen host has answered before, and now it cannot be reached.
+    /// Handles the loss of the chosen host, which answered earlier but is now unreachable.
     pub(super) fn on_lost(&mut self, key: HitKey) -> Next {
         if self.chosen == *self.hosts.first() {
             return self.choose_next(None, key);
@@ -137,8 +137,8 @@ impl HostSelector {
         self.choose_next(None, key)
     }
 
-    /// The chosen host has refused the client, and leases nothing. Returns `None` if the client's key may not use the
-    /// pool there, and no other host serves it.
+    /// The chosen host refused the client and has leased nothing. Returns `None` if the client's key may not use the pool there, and no
+    /// other host serves it.
     pub(super) fn on_refused(&mut self, reason: RefusalReason, hints: &[Hint], key: HitKey) -> Option<Next> {
         if reason == RefusalReason::Forbidden {
             let chosen = &self.chosen;
@@ -171,11 +171,11 @@ impl HostSelector {
         self.tried.insert(self.chosen.clone(), answer);
         let has_ended =
             (answer == Some(RefusalReason::NoWorker) && !self.hints.is_empty()) || !self.is_preferred(&self.chosen);
-        // Only once for each host, because two hosts with old news could name each other.
+        // Only once per host, because two hosts with stale news could point to each other.
         let changes_queue = queued && has_ended && self.sent_away_by.insert(self.chosen.clone());
         let is_untried = |host: &String| !self.tried.contains_key(host);
         let has_answer = self.tried.values().any(Option::is_some);
-        // The host to which a broker moves the client has just reported its slot, so it lives.
+        // The host that a broker moves the client to has just reported its slot, so it is alive.
         let is_promising = |host: &String| is_untried(host) && (self.is_moved || self.is_preferred(host));
         let idle = |host: &String| self.hints.get(host).copied().filter(|_| is_promising(host));
         let mut next = self.choose(key, |host| idle(host).unwrap_or(0));
@@ -204,8 +204,8 @@ impl HostSelector {
         Next::Pause
     }
 
-    /// One of the hosts. The choice is random, in proportion to the weights. Otherwise all clients with the same news would
-    /// choose the same host, and clients without a broker of their own, too.
+    /// Picks a host at random, in proportion to the weights. Otherwise all clients with the same news would choose the same host, as would
+    /// clients without a broker of their own.
     fn choose(&self, key: HitKey, weight: impl Fn(&String) -> u32) -> Option<String> {
         let hosts = || std::iter::once(self.hosts.first()).chain(&self.hosts.others);
         let weights = hosts().map(|host| u64::from(weight(host)));
@@ -219,7 +219,7 @@ impl HostSelector {
         None
     }
 
-    /// One of the hosts that fit; if possible, a preferred one.
+    /// Picks one of the hosts that fit, a preferred one if possible.
     fn choose_among(&self, key: HitKey, fits: impl Fn(&String) -> bool) -> Option<String> {
         self.choose(key, |host| u32::from(fits(host) && self.is_preferred(host)))
             .or_else(|| self.choose(key, |host| u32::from(fits(host))))

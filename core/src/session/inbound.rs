@@ -16,8 +16,8 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::{Attach, Moment};
 
-/// How often a client asks for another slot, if each one ends before the Hit has begun. Without a limit, a client without
-/// `--wait` could go on for ever.
+/// How many times a client asks for another slot if each one is lost before the Hit begins. Without a limit, a client without `--wait`
+/// could retry forever.
 const SLOTS_ENDED_MAX: u32 = 20;
 
 impl Session {
@@ -31,7 +31,7 @@ impl Session {
         }
         self.check_clock(now);
         match message {
-            // Rule R1: other bytes are no sign of a loss.
+            // Rule R1: out-of-order bytes on the other route do not indicate a loss.
             Message::Data(data) if route != self.route() && !self.exchange.replies.continues_with(&data.packet) => {}
             Message::Data(data) if self.is_mine(data.attach) && data.direction == Direction::ToClient => {
                 self.on_data(now, &data);
@@ -64,8 +64,8 @@ impl Session {
         self.flush(now, out);
     }
 
-    /// Whether CLOSED with this attach number ends the Hit for this client. The client's earlier slots have lower numbers
-    /// (rule O3), and so has the answer to WITHDRAW.
+    /// Whether CLOSED with this attach number ends the Hit for this client. The client's earlier slots have lower numbers (rule O3), and so
+    /// does the answer to WITHDRAW.
     fn ends_by(&self, attach: Attach) -> bool {
         let may_be_lower = !self.is_opener() || self.phase.step() == Some(Step::Withdrawing);
         attach == self.attach || (attach < self.attach && may_be_lower)
@@ -77,7 +77,7 @@ impl Session {
         attach == self.attach && !self.is_attaching()
     }
 
-    /// Whether the client asks for a Hit that another client has opened.
+    /// Whether the client is asking for a Hit that another client opened.
     const fn is_attaching(&self) -> bool {
         !self.is_opener() && matches!(self.phase, Phase::Asking(_))
     }
@@ -113,7 +113,7 @@ impl Session {
         if let Phase::Asking(asking) = &self.phase {
             self.phase = Phase::Open(Box::new(OpenHit::new(now, Some(now.since(asking.began_at)))));
         }
-        // The old route may have lost it.
+        // The old route may have lost the cancellation.
         self.exchange.cancelled.1 = now;
         let requests = &mut self.exchange.requests;
         let taken = requests.on_new_route(now, opened.ack, opened.takes_late && old_route_works);
@@ -126,7 +126,7 @@ impl Session {
         if is_direct {
             (hit.direct, hit.direct_failures) = (Direct::Up, 0);
         } else if hit.direct == Direct::Up || (hit.direct == Direct::Unused && may_connect) {
-            // A listener passes the client's connection to the slot at once, and connects itself only if that fails.
+            // A listener passes the client's connection to the slot immediately, and connects itself only if that fails.
             let pause = if self.config.is_listener {
                 self.config.interval
             } else {
@@ -182,8 +182,7 @@ impl Session {
             let last = hit.work.as_ref().map(|work| work.state);
             let is_or_was_held = [Some(working.state), last].contains(&Some(WorkState::Held));
             if runs_earlier_request || is_or_was_held {
-                // The deadline begins when the request of an earlier client has ended, and anew when a debugger lets the handler
-                // go on.
+                // The deadline starts when the earlier client's request ends, and restarts when a debugger resumes the handler.
                 hit.oldest_request_at = now;
             }
             hit.work = Some(working);
@@ -208,11 +207,11 @@ impl Session {
             | ClosedReason::WorkerDied
             | ClosedReason::Unknown
             | ClosedReason::ClientSilent => true,
-            // The server has ended before it has got the request. A handler that ends the Hit without a request would do the
-            // same in each slot.
+            // The server exited before it received the request. A handler that ends the Hit without a request would do the same in every
+            // slot.
             ClosedReason::HandlerEnded => closed.started == 0 && has_sent_request,
-            // Without a slot, this client cannot have closed the Hit. So its broker could not reach it, or no longer knows what
-            // happened, unless a note says who has ended it.
+            // Without a slot, this client cannot have closed the Hit. So its broker could not reach it, or no longer knows what happened,
+            // unless a note says who ended it.
             ClosedReason::Done => !self.is_open() && closed.note.is_empty(),
             _ => false,
         };
@@ -232,7 +231,7 @@ impl Session {
         if may_start_over && self.exchange.requests.restart() {
             return self.start_over(now);
         }
-        // A broker may remember only that the Hit has ended, and does not tell the reason to a sender of ATTACH.
+        // A broker may remember only that the Hit has ended, and does not give the reason in answer to ATTACH.
         let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(|hit| hit.is_resuming);
         let is_remembered = closed.reason == ClosedReason::Done
             && closed.note.is_empty()
@@ -301,7 +300,7 @@ impl Session {
     }
 
     fn on_placement(&mut self, now: Moment, placement: &Placement, out: &mut Outbox) {
-        // After a WITHDRAW, the earlier answer says more.
+        // After a WITHDRAW, the earlier answer is more informative.
         if placement.refusal != Some(RefusalReason::Withdrawn) {
             self.trouble.clone_from(&placement.trouble);
             self.is_waking = placement.is_waking;
@@ -333,7 +332,7 @@ impl Session {
                 }
             }
         } else if is_newest && asking.step == Step::Opening && placement.silent_slot.is_none() {
-            // The Hit has a slot, which answers itself.
+            // The Hit has a slot, which will send its own answer.
             self.repeat_farewells(out);
         }
     }

@@ -8,19 +8,18 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::Route;
 use crate::protocol::{Attach, Moment};
 
-/// For how many of its earlier attach numbers a returning client repeats CLOSE. It gives up about one per interval, and a slot that
-/// still serves an older one soon reaches the ttl.
+/// The maximum number of earlier attach numbers for which a returning client repeats CLOSE. A client gives up about one number per
+/// interval, and a slot that still serves an older one will soon reach the ttl.
 const CLOSES_REPEATED_MAX: u32 = 8;
 
 impl Session {
-    /// The messages by which the client withdraws its OPEN from a host that it has left. If the host does not get them, a
-    /// slot there may wait for the client until the ttl is over.
+    /// Takes the messages that withdraw the client's OPEN from a host it has left. If they do not arrive, a slot on that host may wait for
+    /// the client until the ttl expires.
     pub const fn take_farewell(&mut self) -> Option<Farewell> {
         self.farewell.take()
     }
 
-    /// Asks another host, because this one does not answer. Stays if there is no other, or if this one may run a request
-    /// (rule O6).
+    /// Asks another host, because this one does not answer. Stays if there is no other, or if this one may be running a request (rule O6).
     pub(super) fn leave_host(&mut self, now: Moment) {
         if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
             return;
@@ -58,8 +57,8 @@ impl Session {
         }
     }
 
-    /// The Hit has ended before it has begun, so the client asks for another slot (rule O3). A higher attach number
-    /// distinguishes the new slot from the old one.
+    /// The Hit ended before it began, so the client asks for another slot (rule O3). A higher attach number distinguishes the new slot from
+    /// the old one.
     pub(super) fn start_over(&mut self, now: Moment) {
         let next = match &mut self.phase {
             Phase::Asking(asking) if asking.step == Step::Withdrawing => return self.end_without_slot(),

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::protocol::HitKey;
 use crate::protocol::ids::is_name;
 
-/// Name of a Hit, which gives access to it: `HOST/HEX`.
+/// The name of a Hit, in the form `HOST/HEX`. Knowing it gives access to the Hit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HitName {
     /// The host of its slot.

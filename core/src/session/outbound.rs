@@ -12,8 +12,8 @@ use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Moment};
 
 impl Session {
-    /// Sends what is due. Methods with `out` call this themselves. After [`write`](Self::write) and
-    /// [`consumed`](Self::consumed), the caller does so, once for several calls.
+    /// Sends whatever is due. Methods that take `out` flush by themselves. Call this after [`write`](Self::write) and
+    /// [`consumed`](Self::consumed); one flush can cover several calls.
     pub fn flush(&mut self, now: Moment, out: &mut Outbox) {
         self.check_clock(now);
         self.end_as_reported(now);
@@ -92,7 +92,7 @@ impl Session {
                 attempt: self.attempt,
                 client: self.client,
                 timeout_ms: self.config.timeout_ms(),
-                // A page without a label must not get the label of the page before it.
+                // A caller without a label must not inherit the previous caller's label.
                 label: (self.config.counts_from_one || !self.config.label.is_empty())
                     .then(|| self.config.label.clone()),
                 trace: self.config.trace,
@@ -109,9 +109,9 @@ impl Session {
         };
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
         let (term, dir) = lease.unwrap_or_default();
-        // Only hosts that come and go can get each other's address.
+        // Only hosts that come and go can end up with each other's addresses.
         let wanted_host = self.host().filter(|_| config.hosts.may_join);
-        // Rule N6: a new broker may have no record of so old a lease, and must not lease a second slot.
+        // Rule N6: a new broker may have no record of such an old lease, and must not lease a second slot.
         let is_old = |sent: Sent| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
         Open {
             hit: self.key,
@@ -122,7 +122,7 @@ impl Session {
             term,
             dir,
             queue: self.selector.joins_queue,
-            // If the last move has led nowhere, the client stays in the queue until it repeats OPEN.
+            // If the last move led nowhere, the client stays in the queue until it repeats OPEN.
             moves: self.selector.has_others() && !(self.selector.is_misled && self.phase.step() == Some(Step::Opening)),
             spreads: self.selector.spreads(),
             host: self.host().map_or_else(String::new, |_| config.hosts.here.clone()),
@@ -187,8 +187,8 @@ impl Session {
         )
     }
 
-    /// The message by which a broker counts this client, if it has got no slot, or gives up now after a broker had none for it. Only the
-    /// client knows this, because it may ask several hosts.
+    /// The message that makes a broker count this client as turned away: it got no slot, or is giving up now after a broker had none for
+    /// it. Only the client knows this, because it may ask several hosts.
     pub fn turned_away(&self) -> Option<Message> {
         let why = match &self.phase {
             Phase::Asking(asking) if asking.why != NoSlot::Unknown => &asking.why,
@@ -254,7 +254,8 @@ impl Session {
         out.push((self.route(), Message::KeepAlive(KeepAlive { hit, attach, ack })));
     }
 
-    /// All replies have arrived: ends the Hit, leaves it, or starts to hold it. So the slot serves others while the user still reads.
+    /// Closes, leaves or starts holding the Hit once all replies have arrived. This lets the slot serve others while the user is still
+    /// reading.
     fn finish(&mut self, now: Moment, out: &mut Outbox) {
         if self.only_closes() && !is_off(Rule::H2) {
             return self.begin_closing(now, out);
@@ -266,7 +267,7 @@ impl Session {
         out.push(self.close(reason));
         if self.config.leave == Leave::Hold {
             (self.phase, self.attach, self.silent_since) = (Phase::Holder, Attach(0), now);
-            // At once, so that the broker knows the holder.
+            // Send a heartbeat immediately, so that the broker knows the holder.
             self.send_at = now;
             self.keep_alive(now, out);
         } else {

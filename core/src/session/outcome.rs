@@ -1,20 +1,20 @@
-//! How a Hit has ended for its client.
+//! How a Hit ended, from the client's point of view.
 
 use std::time::Duration;
 
 use crate::protocol::message::{ClosedReason, RefusalReason};
 
-/// How a Hit has ended for its client.
+/// How a Hit ended, from the client's point of view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// All requests are answered.
+    /// All requests were answered.
     Done,
     /// The client reached no broker, so nothing ran.
     NoBroker,
     /// The client got no slot in time, and nothing ran. Either a broker has confirmed this, or no broker had the
     /// request.
     NoSlot(NoSlot),
-    /// The Hit was lost. [`Session::ledger`](super::Session::ledger) returns which requests ran.
+    /// The Hit was lost. [`Session::ledger`](super::Session::ledger) says which requests ran.
     Lost(Lost),
     /// The client gave up.
     Abandoned,
@@ -70,17 +70,17 @@ pub enum Lost {
     Closed(ClosedReason, String),
     /// Slot and broker were silent for this long.
     Silence(Duration),
-    /// No broker answered whether an OPEN has a slot.
+    /// No broker confirmed whether a slot was leased for an OPEN.
     Unconfirmed,
-    /// `--close` has sent CLOSE, but has not learned that the Hit has ended.
+    /// `--close` sent CLOSE but received no confirmation that the Hit ended.
     CloseUnconfirmed,
     /// The slot broke the protocol.
     Violation(String),
-    /// The broker or worker on this host has an older release, which does not know servers that speak first. Nothing ran.
+    /// The broker or worker on this host runs an older release, which does not support servers that speak first. Nothing ran.
     /// Needed by: clients with `--server-speaks-first` on such a host.
     OldHost(String),
-    /// The client may only use the direct route, and the slot's socket did not answer for this long. `None`: the slot
-    /// has no socket that this client can reach.
+    /// The client may only use the direct route, and the slot's socket did not answer for this long. `None` means that the slot has no
+    /// socket that this client can reach.
     NoDirect(Option<Duration>),
 }
 
@@ -93,6 +93,6 @@ pub struct Ledger {
     pub answered: u64,
     /// Requests after `answered` and up to this one may have run.
     pub maybe: u64,
-    /// Whether the slot has confirmed `maybe`. Then these requests did run.
+    /// Whether the slot confirmed `maybe`, in which case those requests did run.
     pub exact: bool,
 }

@@ -2,14 +2,14 @@
 //!
 //! | phase | data | ends when |
 //! |---|---|---|
-//! | `Asking` | the step (ask, wait in the queue, or withdraw), the OPENs that may have got a slot, why there is none yet, and since when the client waits | a slot answers: `Open`; the client has waited too long: `Ended` |
-//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; since when the oldest request waits for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Holder` with `--hold`, `Closing` with `--close`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
-//! | `Holder` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user ends it, or the slot: `Ended` |
+//! | `Asking` | the step (ask, wait in the queue, or withdraw), the OPENs that may have obtained a slot, why there is none yet, and when the client began to wait | a slot answers: `Open`; the client has waited too long: `Ended` |
+//! | `Open` | how long the client has waited for slots; when the slot last sent a message, and its last report; when the oldest request began to wait for its reply; the direct connection and its failures; whether the client must resume the Hit; a CLOSED that has overtaken the last reply | all replies have arrived: `Holder` with `--hold`, `Closing` with `--close`, otherwise `Ended`; the slot has left before anything ran: `Asking` (rules O3 and O6); the Hit is lost: `Ended` |
+//! | `Holder` | none: the client has finished, and keeps the Hit for others (`--hold`) | the user or the slot ends it: `Ended` |
 //! | `Closing` | none: the client repeats CLOSE (rule H2) | the slot or the broker confirms the end, or both stay silent: `Ended` |
-//! | `Ended` | how the Hit has ended, and which requests have run | |
+//! | `Ended` | how the Hit ended, and which requests ran | |
 //!
-//! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, since when the
-//! broker or the slot owes an answer, and the time of the next message. These are in [`Session`](super::Session).
+//! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, how long the broker or
+//! the slot has owed an answer, and the time of the next message. These are in [`Session`](super::Session).
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(super) enum Phase {
     Holder,
     /// The client has told the slot to end the Hit, and waits for the confirmation.
     Closing,
-    /// The client knows how the Hit has ended. There may still be replies to read.
+    /// The client knows how the Hit ended. There may still be replies to read.
     Ended { outcome: Outcome, ledger: Ledger },
 }
 
@@ -39,46 +39,46 @@ pub(super) struct Asking {
     pub(super) step: Step,
     /// When the client began to wait for a slot. If it starts over, its earlier waits count, too.
     pub(super) began_at: Moment,
-    /// When a broker last reported that the pool has slots; at first, when the client began to ask. Without `--wait`, the client
-    /// waits for a limited time after that.
+    /// When a broker last reported that the pool has slots, or initially when the client began to ask. Without `--wait`, the client waits
+    /// for a limited time after that.
     pub(super) last_hope_at: Moment,
     /// The last reason why there is no slot.
     pub(super) why: NoSlot,
     /// Whether the client has been in the queue of a broker or a listener.
     pub(super) was_queued: bool,
-    /// `None`: no broker can have leased a slot, because nothing was sent, or no broker has the Hit any more.
+    /// `None` if no broker can have leased a slot, because nothing was sent or no broker has the Hit any more.
     pub(super) sent: Option<Sent>,
     /// A refusal that counts only when the broker has confirmed WITHDRAW (rule N4).
     pub(super) refusal: Option<Box<Placement>>,
-    /// Whether the pool has no server, and one wakes.
+    /// Whether the pool has no running server and one is waking up.
     pub(super) is_waking: bool,
-    /// When the client has learned that this is over.
+    /// When the client learned that the pool was no longer waking up.
     pub(super) woken_at: Moment,
 }
 
 /// What a client without a slot does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It repeats OPEN until a broker or a slot answers; or ATTACH, if another client has opened the Hit.
+    /// Repeats OPEN (or ATTACH, if another client opened the Hit) until a broker or a slot answers.
     #[default]
     Opening,
-    /// It is in the queue of a broker, and repeats OPEN to keep its place.
+    /// Waits in a broker's queue, and repeats OPEN to keep its place.
     Waiting,
-    /// It has waited long enough, and repeats WITHDRAW until a broker confirms that no slot is leased.
+    /// Has waited long enough, and repeats WITHDRAW until a broker confirms that no slot is leased.
     Withdrawing,
 }
 
-/// The messages by which the client may have got a slot.
+/// The messages that may have obtained a slot for the client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     /// The first attempt that a broker may know.
     pub(super) attempt: Attempt,
-    /// A broker may have leased a slot since then: since the first OPEN, or since the broker's last message that the client is
-    /// in the queue.
+    /// The earliest time at which a broker may have leased a slot: the first OPEN, or the broker's last confirmation that the client is
+    /// queued.
     pub(super) since: Moment,
     /// When the client sent the first OPEN, or the broker last reported a lease at a silent worker (rule N6).
     pub(super) confirmed_at: Moment,
-    /// Whether the first OPEN carried a request that a slot may have got. A broker drops the request when it puts the Hit into its
+    /// Whether the first OPEN carried a request that a slot may have received. A broker drops the request when it puts the Hit into its
     /// queue. While this is true, the client must not ask another host (rule O6).
     pub(super) may_have_run: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
@@ -99,22 +99,20 @@ pub(super) struct SilentLease {
 /// A Hit that a slot serves.
 #[derive(Debug, Default)]
 pub(super) struct OpenHit {
-    /// How long the client has waited for slots in total. `None`: it cannot ask for another one, because another process has
-    /// opened the Hit.
+    /// How long the client has waited for slots in total. `None` if it cannot ask for another slot, because another process opened the Hit.
     pub(super) waited: Option<Duration>,
-    /// Whether the slot or the broker does not answer. Then the client repeats OPEN or ATTACH until the slot does.
+    /// Set while the slot or the broker is not answering. The client repeats OPEN or ATTACH until the slot answers.
     pub(super) is_resuming: bool,
     /// When the slot last sent a message.
     pub(super) last_message_at: Moment,
-    /// The newest report of the slot.
+    /// The slot's latest report.
     pub(super) work: Option<Working>,
-    /// When the oldest request without a reply began to wait. Without one, it has no meaning.
+    /// When the oldest unanswered request began to wait. Meaningless if there is no such request.
     pub(super) oldest_request_at: Moment,
     pub(super) direct: Direct,
     /// Failures of the direct route since it last worked.
     pub(super) direct_failures: u32,
-    /// The end of the Hit as the broker has reported it, and until when the client waits for the slot's last bytes on the
-    /// direct route.
+    /// The end of the Hit as reported by the broker, and the deadline for the slot's last bytes on the direct route.
     pub(super) reported_end: Option<(Closed, Moment)>,
 }
 
@@ -146,7 +144,7 @@ impl Phase {
         }
     }
 
-    /// How long the client has waited for a slot; `None`: it cannot ask for one.
+    /// How long the client has waited for a slot, or `None` if it cannot ask for one.
     pub(super) fn waited(&self, now: Moment) -> Option<Duration> {
         match self {
             Self::Asking(asking) => Some(now.since(asking.began_at)),
@@ -156,7 +154,7 @@ impl Phase {
 }
 
 impl Asking {
-    /// A client that asks for a slot, after it has `waited` so long for earlier ones.
+    /// Starts asking for a slot. `waited` is the time already spent waiting for earlier ones.
     pub(super) fn new(now: Moment, waited: Duration) -> Self {
         Self {
             began_at: now.before(waited),
@@ -165,11 +163,11 @@ impl Asking {
         }
     }
 
-    /// A broker or a slot has explained why the client must wait. `has_hints`: it has named other hosts that serve the
+    /// Records a broker's or slot's reason why the client must wait. `has_hints` is set if the answer named other hosts that serve the
     /// pool.
     pub(super) fn note(&mut self, now: Moment, why: NoSlot, has_hints: bool) {
         let says_less = match (&self.why, &why) {
-            // This only confirms that the client waits no longer.
+            // This only confirms that the client is no longer waiting.
             (_, NoSlot::Refused(RefusalReason::Withdrawn)) => true,
             // The key has reached its limit on one host, and the others have no slots.
             (NoSlot::Refused(RefusalReason::Limit), _) => {
@@ -188,7 +186,7 @@ impl Asking {
         }
     }
 
-    /// A broker has said whether the pool has no server, and one wakes.
+    /// Records a broker's report of whether the pool has no running server and one is waking up.
     pub(super) const fn on_waking(&mut self, now: Moment, is_waking: bool) {
         if self.is_waking && !is_waking {
             self.woken_at = now;
@@ -196,7 +194,7 @@ impl Asking {
         self.is_waking = is_waking;
     }
 
-    /// When the client stops waiting for a slot; `None`: it does not wait.
+    /// When the client stops waiting for a slot, or `None` if it is not waiting.
     pub(super) fn waits_until(&self, config: &Config) -> Option<Moment> {
         Some(match config.wait {
             _ if self.step == Step::Withdrawing => return None,
@@ -205,7 +203,7 @@ impl Asking {
                 Some(_) => self.began_at.max(self.woken_at) + longest,
                 None => self.began_at + longest,
             },
-            // If a broker has the OPEN and is silent, it may hang. Then the workers replace it.
+            // A broker that has the OPEN and stays silent may be hung, in which case the workers will replace it.
             None if self.sent.is_some() && !self.why.has_no_slots() => {
                 self.last_hope_at + config.broker_replaced_within()
             }
@@ -215,7 +213,7 @@ impl Asking {
 }
 
 impl OpenHit {
-    /// A Hit that a slot serves since now.
+    /// A Hit that a slot has just started to serve.
     pub(super) fn new(now: Moment, waited: Option<Duration>) -> Self {
         Self {
             waited,

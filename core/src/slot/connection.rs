@@ -1,4 +1,4 @@
-//! Who has the connection of a page, and what happens to it if its server dies. A page is a client of a listener on this host.
+//! Tracks who holds a caller's connection, and what happens to it if the server dies. A caller is a client of a listener on this host.
 //!
 //! The listener has the connection until it passes it to the slot. From then on:
 //!
@@ -7,16 +7,16 @@
 //! | `Connecting` | the slot, which reads nothing yet | the slot hands it back | the listener finds another slot |
 //! | `Lent`, the first request has not begun | the server's thread, which has read nothing | the slot hands it back | the same |
 //! | `Lent`, later | the server's thread, which reads and writes it | the slot takes it: `Served` | `X` says which requests may have run |
-//! | `Served`, no server has got a byte | the slot's thread | another server of the worker gets the Hit | without one, the slot hands the connection back, with the bytes that it has read |
+//! | `Served`, no server has received a byte | the slot's thread | another server of the worker gets the Hit | without one, the slot hands the connection back, with the bytes that it has read |
 //! | `Served`, later | the slot's thread, which passes requests and replies on | the Hit ends | `X` says which requests may have run |
 //! | `None` | the listener again, or the slot's clients that still read their last replies | nothing | |
 //!
-//! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended. If the listener
-//! has exited or does not read, the page gets `X`, or waits here for a server, for up to a minute. It also waits here if it has sent more
-//! than one request, or more than 192 KiB. If the whole worker dies, the listener decides, by its own copy of the connection
+//! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended. If the listener has
+//! exited or does not read, the caller gets `X`, or waits here for a server, for up to a minute. It also waits here if it has sent more
+//! than one request, or more than 192 KiB. If the whole worker dies, the listener decides, using its own copy of the connection
 //! ([`passed_connection`](crate::passed_connection)).
 //!
-//! Only servers with `zhit.h` get loans, and never those of `raw` or recorded Hits.
+//! Connections are lent only to servers that use `zhit.h`, and never for `raw` or recorded Hits.
 //!
 //! This type decides, and an [`Io`] moves the connection. [`lender`](crate::lender) decides when a loan ends.
 
@@ -30,16 +30,16 @@ use crate::protocol::{HitKey, Moment};
 /// Why a loan must end now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeBack<'a> {
-    /// Something else ends the Hit. If the page is lost, it gets this text.
+    /// Something else is ending the Hit. If that makes the caller lose the Hit, it receives this text.
     Because(&'a str),
     /// Another client takes the Hit over, or closes it without a note.
     WithoutNote,
 }
 
-/// The connection of the slot's page.
+/// The connection of the slot's caller.
 #[derive(Default)]
 pub enum CallerConnection<I: Io> {
-    /// The slot has no connection of a page. It may serve a client that sends messages.
+    /// The slot has no caller's connection. It may be serving a client that sends messages.
     #[default]
     None,
     /// The connection has arrived, and waits until the slot has connected to a server.
@@ -55,9 +55,9 @@ pub enum CallerConnection<I: Io> {
 pub enum Reserved {
     /// The slot has connected to a server.
     Server,
-    /// The handler is no server, and starts with the first request.
+    /// The handler is not a server, and starts with the first request.
     NotNeeded,
-    /// The connection to the server does not stand yet.
+    /// The connection to the server is not established yet.
     Later,
     /// No server works.
     No,
@@ -65,7 +65,7 @@ pub enum Reserved {
     NoProgram,
 }
 
-/// What a slot can do with the connection of a page.
+/// The operations that a slot can perform on a caller's connection.
 pub trait Io {
     /// A connection that a listener has passed.
     type Connection;
@@ -82,13 +82,13 @@ pub trait Io {
     /// Connects to a server, if the Hit needs one and has none.
     fn reserve_server(&mut self) -> Reserved;
 
-    /// Lends the connection to the server. Returns it if the server takes no loans.
+    /// Lends the connection to the server. Gives it back if the server does not accept loans.
     fn lend(&mut self, hit: &Hit, connection: Self::Connection) -> Result<Self::Loan, Self::Connection>;
 
     /// Begins to serve the connection on the slot's thread.
     fn serve(&mut self, hit: &Hit, connection: Self::Connection) -> Self::Served;
 
-    /// Looks at a loan, and ends it if necessary.
+    /// Checks a loan, and ends it if necessary.
     fn turn_loan(
         &mut self,
         hit: &Hit,
@@ -99,17 +99,17 @@ pub trait Io {
     /// Closes the connection of a Hit that is over, and needs no `X`.
     fn close(&mut self, returned: Self::Returned);
 
-    /// Begins to serve the connection on the slot's thread, where the server has stopped.
+    /// Starts serving the connection on the slot's thread, from where the server stopped.
     fn serve_after_loan(&mut self, hit: &Hit, returned: Self::Returned) -> Self::Served;
 
-    /// Hands a connection back to its listener. If that fails, tells the page that nothing ran.
+    /// Hands a connection back to its listener. If that fails, tells the caller that nothing ran.
     fn turn_away(&mut self, connection: Self::Connection);
 
     /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has it.
     fn hand_back(&mut self, served: &Self::Served) -> bool;
 
-    /// Gives up the search for another server, if none has got a byte of the Hit and none works now. A connection must first return to its
-    /// listener, with the bytes that the slot has read. Returns whether the handler now ends the Hit as not begun.
+    /// Abandons the search for another server, if none has received a byte of the Hit and none is working now. A connection must first
+    /// return to its listener, with the bytes that the slot has read. Returns whether the handler now ends the Hit as not begun.
     fn give_up_search(&mut self, served: Option<&Self::Served>) -> bool;
 }
 
@@ -131,7 +131,7 @@ impl<I: Io> CallerConnection<I> {
         }
     }
 
-    /// Gives a connection that waits to its server, or serves it here. Returns whether that has happened now.
+    /// Lends a waiting connection to its server, or serves it here. Returns whether this call did either.
     pub fn connect(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) -> bool {
         let connection = match std::mem::take(self) {
             Self::Connecting(connection) => connection,
@@ -166,7 +166,7 @@ impl<I: Io> CallerConnection<I> {
         true
     }
 
-    /// Looks at the loan, if there is one. Returns whether the loan has ended.
+    /// Checks the loan, if there is one. Returns whether the loan has ended.
     pub fn turn_loan(
         &mut self,
         now: Moment,
@@ -177,7 +177,7 @@ impl<I: Io> CallerConnection<I> {
     ) -> bool {
         let Some(hit) = slot.hit() else { return false };
         let Some(loan) = self.take_loan() else { return false };
-        // The connection itself shows whether the page lives.
+        // The connection itself shows whether the caller is alive.
         hit.restart_clocks(now);
         let (end, resume, returned) = match io.turn_loan(hit, loan, take_back) {
             ControlFlow::Break(end) => end,
@@ -199,19 +199,20 @@ impl<I: Io> CallerConnection<I> {
         true
     }
 
-    /// The grace of the exiting worker is over, so the Hit ends next. A page whose first request has not begun gets another slot.
+    /// Prepares to end the Hit, because the exiting worker's grace period is over. A caller whose first request has not begun gets another
+    /// slot.
     pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
         let why = "its worker was asked to end (the worker's grace is over)";
         self.turn_loan(now, Some(TakeBack::Because(why)), slot, io, out);
         self.hand_back(io);
     }
 
-    /// Lets the Hit move to another slot if it has lost its server before it has begun (rule O3). Returns whether it does.
+    /// Lets the Hit move to another slot if it lost its server before it began (rule O3). Returns whether it moves.
     pub fn move_if_stranded(&mut self, slot: &mut Slot, io: &mut I) -> bool {
         let Some(hit) = slot.hit() else { return false };
         let moves = match self {
             Self::None => hit.client_can_start_over() && io.give_up_search(None),
-            // The page may have sent its next request already.
+            // The caller may have sent its next request already.
             Self::Served(served) => !hit.has_unread() && io.give_up_search(Some(served)),
             Self::Connecting(_) | Self::Lent(_) => false,
         };
@@ -221,14 +222,15 @@ impl<I: Io> CallerConnection<I> {
         moves
     }
 
-    /// The process that opened the Hit has ended. This ends the Hit, unless that was a listener that has passed the connection.
+    /// Handles the exit of the process that opened the Hit. This ends the Hit, unless the process was a listener that already passed the
+    /// connection.
     pub fn on_opener_ended(&self, slot: &mut Slot, out: &mut Vec<Action>) {
         if let Some(hit) = slot.hit().filter(|_| self.is_none()) {
             hit.on_process_ended(out);
         }
     }
 
-    /// Takes the served connection if its Hit `is_over` for the page. The slot can serve others while the page reads its last reply.
+    /// Takes the served connection if its Hit `is_over` for the caller. The slot can serve others while the caller reads its last reply.
     pub fn release_if(&mut self, is_over: impl FnOnce(&I::Served) -> bool) -> Option<I::Served> {
         match std::mem::take(self) {
             Self::Served(served) => {
@@ -255,7 +257,7 @@ impl<I: Io> CallerConnection<I> {
         self.release_if(|served| io.hand_back(served)).is_some()
     }
 
-    /// Whether the slot has no connection of a page.
+    /// Whether the slot has no caller's connection.
     pub const fn is_none(&self) -> bool {
         matches!(self, Self::None)
     }
@@ -268,7 +270,7 @@ impl<I: Io> CallerConnection<I> {
         }
     }
 
-    /// The same, to read and write it.
+    /// Mutable access to the served connection.
     pub const fn served_mut(&mut self) -> Option<&mut I::Served> {
         match self {
             Self::Served(served) => Some(served),
@@ -285,7 +287,7 @@ impl<I: Io> CallerConnection<I> {
     }
 }
 
-/// Ends a Hit whose page has got back to its listener.
+/// Ends a Hit whose caller was handed back to its listener.
 fn end_unbegun(now: Moment, hit: &mut Hit, out: &mut Vec<Action>) {
     let next = Next::NotBegun("no server works".to_owned());
     hit.on_end(now, End { reply: None, next }, out);

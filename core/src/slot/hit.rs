@@ -31,8 +31,8 @@ use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
 use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
 use crate::state::Step;
 
-/// The end of a reply: the request's status, and a note for people. After a success, the note is empty or the
-/// [hint about newlines](crate::text::NEWLINE_HINT).
+/// The end of a reply: the request's status, and a human-readable note. After a success, the note is empty or the [hint about
+/// newlines](crate::text::NEWLINE_HINT).
 pub type Reply = (Status, String);
 
 /// The end of a request, of a handler, or of both.
@@ -62,16 +62,16 @@ pub enum Next {
     New,
     /// The same handler, because it serves the whole Hit.
     Same,
-    /// None: the handler of the whole Hit has ended for this reason. The Hit ends, too, when the client has all replies.
+    /// None, because the handler of the whole Hit ended for this reason. The Hit ends, too, when the client has all replies.
     Nothing(String),
-    /// None: the handler of the whole Hit has ended in order. The Hit ends in the same way.
+    /// None, because the handler of the whole Hit ended normally. The Hit ends as it does with `Nothing`.
     Done,
     /// None, because no handler could take the last request. That request never ran, and the Hit ends for this reason.
     NotBegun(String),
 }
 
 impl Next {
-    /// If the handler of the whole Hit has ended, the note for people about it.
+    /// A human-readable note on why the handler of the whole Hit ended, if it has.
     pub fn note_of_end(&self) -> Option<&str> {
         match self {
             Self::Nothing(why) => Some(why),
@@ -81,7 +81,7 @@ impl Next {
     }
 }
 
-/// Where a Hit goes on after its connection was lent to the server.
+/// Where a Hit continues after its connection was lent to the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Resume {
     /// The last request that the server has answered.
@@ -90,28 +90,28 @@ pub struct Resume {
     pub running: Option<Running>,
     /// When this request began, or else when the last one ended.
     pub since: Moment,
-    /// When the page sent its first request, if the server has not begun it.
+    /// When the caller sent its first request, if the server has not begun it.
     pub asked_at: Option<Moment>,
 }
 
-/// A request that a server has begun during a loan.
+/// A request that a server began during a loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Running {
-    /// Whether the server has all of it.
+    /// Whether the server has received the whole request.
     pub is_complete: bool,
     /// Bytes of the request, and of its reply so far.
     pub bytes: [u64; 2],
 }
 
-/// Why a Hit has ended, with a note for people. The note is empty if its client has closed it, or has exited.
+/// Why a Hit ended, with a human-readable note. The note is empty if the client closed the Hit or exited.
 pub(super) type Over = (ClosedReason, String);
 
-/// The phases of a Hit. After its end, the Hit stays until no process of its handlers runs.
+/// The phases of a Hit. An ended Hit is kept until all processes of its handlers have exited.
 #[derive(Clone, Debug)]
 enum Phase {
     /// No request runs. This handler will serve the next one.
     Idle(Next),
-    /// The handler runs a request.
+    /// The handler is running a request.
     Running(Request),
     /// The Hit is over, and the handler must end: first its request, if it runs one, then the handler itself.
     Ending(Over, Option<Request>),
@@ -140,7 +140,7 @@ impl Request {
         }
     }
 
-    /// The same, and [allows a kill](Hit::may_kill). The request may have been cancelled before.
+    /// Like `stop`, but also [allows a kill](Hit::may_kill). The request may already have been cancelled.
     fn kill(&mut self, out: &mut Vec<Action>) {
         if !std::mem::replace(&mut self.may_kill, true) {
             self.report.state = WorkState::Ending;
@@ -176,39 +176,38 @@ impl Phase {
 #[derive(Clone, Debug)]
 pub struct Hit {
     phase: Phase,
-    /// The lease by which it was opened, without the request. The deadline is that of the current client.
+    /// The lease that opened the Hit, without the request. The deadline is that of the current client.
     lease: Open,
-    /// The fields of OPENED: key, attach number and newest attempt of the client, ttl, and the requests that the previous client
-    /// has left.
+    /// The fields of OPENED: key, attach number and newest attempt of the client, ttl, and the requests that the previous client left
+    /// behind.
     opened: Opened,
     began_at: Moment,
     /// When the last request ended, or the Hit began.
     idle_since: Moment,
-    /// When the holder (`--hold`) last sent a message. `None`: the slot watches the holder's process instead, because a
-    /// stopped holder is silent but alive.
+    /// When the holder (`--hold`) last sent a message. `None` if the slot watches the holder's process instead, because a stopped holder is
+    /// silent but alive.
     holder_heard_at: Option<Moment>,
     client: Client,
     requests: Receiver,
     replies: Sender,
-    /// Numbers of the newest started and of the newest answered request; 0: none.
+    /// The numbers of the latest started request and the latest answered request, or 0 for none.
     started: u64,
     answered: u64,
-    /// When the next request arrived, if it has waited during a loan.
+    /// When the next request arrived, if it had to wait during a loan.
     asked_at: Option<Moment>,
     /// Whether a listener will pass the client's connection to this slot, or proxy it. Until then, a reply would go to the
     /// wrong process.
     pub(super) awaits_connection: bool,
-    /// The slot itself has offered the Hit (rule O7), and must report it to the broker at this time. `None`: the broker knows the Hit.
+    /// When the slot must report a Hit that it offered itself (rule O7) to the broker. `None` once the broker knows the Hit.
     pub(super) unknown_to_broker_until: Option<Moment>,
     /// When [`check_for_pause`](Self::check_for_pause) was last called.
     checked_at: Moment,
-    /// Whether processes of its handlers still run although they were killed. Until they have ended, the slot serves no
-    /// other Hit.
+    /// Whether killed processes of its handlers are still running. The slot serves no other Hit until they have exited.
     has_remains: bool,
 }
 
 impl Hit {
-    /// The Hit that this lease opens. `opened` has the fields of the answer.
+    /// The Hit that this lease opens. `opened` holds the fields of the answer.
     pub(super) fn new(now: Moment, mut lease: Open, opened: Opened, out: &mut Vec<Action>) -> Self {
         let packet = std::mem::take(&mut lease.packet);
         let mut hit = Self {
@@ -239,12 +238,12 @@ impl Hit {
         hit
     }
 
-    /// Its key.
+    /// The Hit's key.
     pub const fn key(&self) -> HitKey {
         self.opened.hit
     }
 
-    /// The answer that the client has got when the Hit was opened.
+    /// The answer that the client received when the Hit was opened.
     pub const fn as_opened(&self) -> &Opened {
         &self.opened
     }
@@ -254,8 +253,8 @@ impl Hit {
         &self.lease
     }
 
-    /// The host, guest or TCP client that opened it, for people; empty: a process of this host. If several hosts have one key, their owner
-    /// is an entry in the layout. Brokers vouch for host and owner, so these come first.
+    /// The display name of the host, guest or TCP client that opened the Hit; empty for a local process. If several hosts share a key,
+    /// their owner is an entry in the layout. Brokers vouch for the host and the owner, so these take precedence.
     pub fn origin(&self) -> &str {
         let Open {
             host, owner, origin, ..
@@ -276,7 +275,7 @@ impl Hit {
         matches!(self.phase, Phase::Ending(..) | Phase::Ended(_))
     }
 
-    /// Why the Hit is over; `None`: it is not, or its handler still runs.
+    /// Why the Hit ended, or `None` if it is not over or its handler is still running.
     pub(super) const fn why_ended(&self) -> Option<&Over> {
         match &self.phase {
             Phase::Ended(over) => Some(over),
@@ -289,17 +288,18 @@ impl Hit {
         self.why_ended().is_some() && !self.has_remains
     }
 
-    /// Reports whether processes of ended handlers still run.
+    /// Records whether processes of ended handlers are still running.
     pub const fn set_remains(&mut self, has_remains: bool) {
         self.has_remains = has_remains;
     }
 
-    /// Whether the handler runs a request.
+    /// Whether the handler is running a request.
     pub const fn is_running(&self) -> bool {
         self.phase.request().is_some()
     }
 
-    /// Whether the handler runs a request for a client that is still there. So all of the request will arrive, also after a cancel.
+    /// Whether the handler is running a request for a client that is still attached. If so, the whole request will arrive, even after a
+    /// cancellation.
     pub fn is_running_for_client(&self) -> bool {
         matches!(&self.phase, Phase::Running(request) if request.left_input.is_none())
     }
@@ -309,7 +309,7 @@ impl Hit {
         self.phase.request().is_some_and(|request| request.may_kill)
     }
 
-    /// The number of the running request, when it began, and the bytes of it and of its reply so far.
+    /// The running request's number and start time, and the sizes of the request and its reply so far, in bytes.
     pub fn running(&self) -> Option<(u64, Moment, [u64; 2])> {
         let Request { started_at, report, .. } = self.phase.request()?;
         Some((self.started, *started_at, [report.bytes_in, report.bytes_out]))
@@ -317,7 +317,7 @@ impl Hit {
 
     // Requests and the handler.
 
-    /// Starts the oldest waiting request if no other runs.
+    /// Starts the oldest waiting request unless another is running.
     pub(super) fn start_next(&mut self, now: Moment, out: &mut Vec<Action>) {
         if !matches!(self.phase, Phase::Idle(Next::New | Next::Same)) {
             return;
@@ -339,7 +339,7 @@ impl Hit {
         self.start(seq, started_at, [0, 0], out);
     }
 
-    /// Starts a request, of which so many bytes have moved in each direction.
+    /// Starts a request, given the number of bytes already transferred in each direction.
     fn start(&mut self, seq: u64, started_at: Moment, [bytes_in, bytes_out]: [u64; 2], out: &mut Vec<Action>) {
         self.started = seq;
         self.phase = Phase::Running(Request {
@@ -370,7 +370,7 @@ impl Hit {
         requests.peek().is_some_and(|piece| piece.seq == self.started)
     }
 
-    /// Whether bytes of any request wait here.
+    /// Whether any request bytes are buffered here.
     pub fn has_unread(&self) -> bool {
         self.requests.peek().is_some()
     }
@@ -386,8 +386,7 @@ impl Hit {
         Some(piece)
     }
 
-    /// The running handler has read this many bytes. This gives the client new credit, unless another client has sent
-    /// them.
+    /// Records that the running handler read this many bytes. This gives the client new credit, unless another client sent them.
     pub fn on_taken(&mut self, bytes: u64) {
         let Some(request) = self.phase.request_mut() else {
             return;
@@ -398,12 +397,12 @@ impl Hit {
         }
     }
 
-    /// Whether no bytes of the running request or of its reply wait here.
+    /// Whether a request is running and none of its input or reply is buffered here.
     pub fn is_quiet(&self) -> bool {
         self.is_running() && !self.has_input() && !self.replies.has_unsent()
     }
 
-    /// The pump has forwarded so many bytes of the running request, and of its reply.
+    /// Records how many bytes of the running request and of its reply the pump forwarded.
     pub fn on_pumped(&mut self, [bytes_in, bytes_out]: [u64; 2]) {
         if let Some(Request { report, .. }) = self.phase.request_mut() {
             report.bytes_in += bytes_in;
@@ -441,8 +440,8 @@ impl Hit {
         }
     }
 
-    /// The handler's state and progress (rule A2). The next WORKING reports them. If a debugger holds the handler, or no longer
-    /// does, the client must know it at once. Otherwise it could give up the request.
+    /// Records the handler's state and progress (rule A2) for the next WORKING. The client is told immediately when a debugger pauses or
+    /// resumes the handler, because it might otherwise give up on the request.
     pub fn on_handler_state(&mut self, state: WorkState, progress: Option<&Progress>, out: &mut Vec<Action>) {
         let Some(Request { report, .. }) = self.phase.request_mut() else {
             return;
@@ -463,8 +462,8 @@ impl Hit {
         }
     }
 
-    /// The handler has ended the running request, or itself, and reads no more input of it. The next request starts at
-    /// once. The next flush sends the end of the reply, so that many short replies share a packet.
+    /// The handler has finished the running request or has exited, and reads no more of its input. The next request starts immediately. The
+    /// next flush sends the end of the reply, so that many short replies share a packet.
     pub fn on_end(&mut self, now: Moment, End { reply, next }: End, out: &mut Vec<Action>) {
         let next = match next {
             Next::NotBegun(why) => {
@@ -490,7 +489,7 @@ impl Hit {
         self.start_next(now, out);
     }
 
-    /// The request has a reply: writes its end, unless the client has left.
+    /// Writes the end of the request's reply, unless the client has left.
     fn end_reply(&mut self, now: Moment, request: &Request, (status, note): Reply, out: &mut Vec<Action>) {
         if request.left_input.is_none() {
             if status.is_ok() && !note.is_empty() {
@@ -512,7 +511,7 @@ impl Hit {
 
     // The end of the Hit.
 
-    /// Ends the Hit, and its handler with it. If the Hit is already over, the first reason stays.
+    /// Ends the Hit, and its handler with it. If the Hit is already over, the first reason is kept.
     pub(super) fn end(&mut self, reason: ClosedReason, note: String, out: &mut Vec<Action>) {
         let over = (reason, note);
         (self.requests, self.replies) = Default::default();
@@ -531,7 +530,7 @@ impl Hit {
         };
     }
 
-    /// Client and handler have both ended the Hit in order, while the connection was lent.
+    /// Records that both the client and the handler ended the Hit normally while the connection was lent.
     pub fn finish(&mut self) {
         self.phase = match self.phase.take() {
             Phase::Ending(over, _) | Phase::Ended(over) => Phase::Ended(over),
@@ -546,7 +545,7 @@ impl Hit {
             return;
         }
         self.start_next(now, out);
-        // The client is on this thread and may wait for credit. The message costs nothing here, so acknowledge at once.
+        // The client is on this thread and may wait for credit. The message costs nothing here, so acknowledge immediately.
         if self.client.route == Some(Peer::SAME_THREAD) && self.requests.has_unsent_credit() {
             self.requests.ack_within(now, Duration::ZERO);
         }

@@ -1,4 +1,4 @@
-//! When a slot offers itself to the listener whose page it has served last (rule O7).
+//! Decides when a slot offers itself to the listener whose caller it served last (rule O7).
 
 use super::Slot;
 use crate::protocol::limits::OFFER_MAX;
@@ -7,17 +7,18 @@ use crate::protocol::{HitKey, Message, Moment};
 /// The next offer of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Offering {
-    /// None is due. Only a page never asks for its Hit again, so after other clients the next broker needs the last lease.
+    /// No offer is due. Only a listener's caller never asks for its Hit again; after any other client, the next broker needs the last
+    /// lease.
     #[default]
     No,
-    /// The slot has got a page. It offers itself as soon as it is idle.
+    /// The slot has received a caller, and will offer itself as soon as it is idle.
     Due,
-    /// The slot has made its last offer at this time.
+    /// The slot made its last offer at this time.
     MadeAt(Moment),
 }
 
 impl Offering {
-    /// Makes the offer if it is due. `send` returns false if the listener has no room for it. Then this returns false, too, and the next
+    /// Makes the offer if it is due. If `send` returns false because the listener has no room for it, this also returns false, and the next
     /// call tries again.
     pub fn make(
         &mut self,
@@ -38,7 +39,7 @@ impl Offering {
         is_sent
     }
 
-    /// Whether the slot has waited long enough for a page, and must take its offer back.
+    /// Whether the slot has waited long enough for a caller and must withdraw its offer.
     pub fn is_over(self, now: Moment, slot: &Slot) -> bool {
         slot.has_offered() && matches!(self, Self::MadeAt(at) if now.since(at) >= OFFER_MAX)
     }

@@ -13,7 +13,7 @@ enum Stage {
     Serving,
     /// Takes no new Hits.
     Draining,
-    /// Has told the broker at this time that it leaves, and waits for DISCONNECT.
+    /// Told the broker at this time that it is leaving, and is waiting for DISCONNECT.
     Deregistering(Moment),
     Left,
 }
@@ -48,7 +48,7 @@ impl Registration {
         self.interval * self.liveness
     }
 
-    /// The term of the broker; 0: the slot has not registered yet.
+    /// The broker's term, or 0 if the slot has not registered yet.
     pub(super) fn term(&self) -> Term {
         self.broker.as_ref().map_or(Term(0), |broker| broker.term)
     }
@@ -95,7 +95,7 @@ impl Registration {
         }
     }
 
-    /// The broker has confirmed that the slot leaves, or there is no broker.
+    /// The broker has confirmed the slot's departure, or there is no broker.
     pub(super) fn on_deregistered(&mut self) {
         if matches!(self.stage, Stage::Deregistering(_)) {
             self.stage = Stage::Left;

@@ -580,7 +580,7 @@ fn a_handler_that_exits_ends_its_hit_after_the_last_reply() {
     assert_eq!(bench.done(), ["*record*", "DATA"], "the second request never starts");
     bench.receive(ack(1, client_ack(2)));
     assert_eq!(bench.done(), ["*record end*", "CLOSED (HandlerEnded)"]);
-    // Without a reply, the Hit ends at once.
+    // Without a reply, the Hit ends immediately.
     let mut bench = Bench::running();
     bench.done();
     bench.replied(None, gone("it hung up"));
@@ -588,7 +588,7 @@ fn a_handler_that_exits_ends_its_hit_after_the_last_reply() {
     assert_eq!(bench.done(), ["*record end*", "CLOSED (HandlerEnded)"]);
 }
 
-/// The place up to which the client may send.
+/// The position up to which the client may send.
 #[test]
 fn a_request_that_has_reached_no_server_has_not_started() {
     for (next, started) in [(gone("it hung up"), 1), (Next::NotBegun("it ended".to_owned()), 0)] {

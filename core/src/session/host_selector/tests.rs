@@ -55,7 +55,7 @@ fn a_client_asks_idle_hosts_before_it_joins_its_own_queue() {
     let two = hints(&[("gamma", 3), ("beta", 0)]);
     assert_eq!(selector.on_refused(RefusalReason::Busy, &two, key(1)), Some(Next::Ask));
     assert_eq!((selector.other_host(), selector.joins_queue), (Some("gamma"), false));
-    // Another client has got the slot.
+    // Another client took the slot.
     let now_beta = hints(&[("beta", 1)]);
     assert_eq!(
         selector.on_refused(RefusalReason::Busy, &now_beta, key(1)),

@@ -22,7 +22,7 @@ const GIVEN_BACK: LoanEnd = LoanEnd {
     phase: Phase::Given,
 };
 
-/// Answers as the test says, and notes what happens to the connection.
+/// Answers as the test dictates, and records what happens to the connection.
 struct Script {
     reserved: Reserved,
     takes_loans: bool,
@@ -89,7 +89,7 @@ impl Io for Script {
     }
 }
 
-/// A slot with a lease of a listener.
+/// A slot that is leased to a listener.
 struct Bench {
     connection: CallerConnection<Script>,
     slot: Slot,

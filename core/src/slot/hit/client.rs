@@ -22,9 +22,9 @@ type ProtocolCheck = Result<(), Violation>;
 pub struct PassedClient<'a> {
     /// Its name for the Hit.
     pub label: &'a str,
-    /// The trace of its page, unless OPEN or ATTACH has brought it.
+    /// The caller's trace id, unless OPEN or ATTACH already carried it.
     pub trace: TraceId,
-    /// Who it is, if it has connected over TCP.
+    /// The client's identity, if it connected over TCP.
     pub origin: &'a str,
     /// How long it has waited in the listener, in milliseconds.
     pub waited_ms: u32,
@@ -33,12 +33,12 @@ pub struct PassedClient<'a> {
 /// The client that is attached, or was attached last.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
-    /// Its connection to the slot's own socket; `None`: it uses the broker.
+    /// Its connection to the slot's own socket, or `None` if it uses the broker.
     pub(super) route: Option<Peer>,
     last_message_at: Moment,
     /// When its ttl began: at its last message, plus the slot's pauses since then.
     ttl_from: Moment,
-    /// Until when a pause has left it or its holder time for a heartbeat. Later pauses only postpone this.
+    /// The deadline that a pause granted the client or holder for its next heartbeat. Later pauses only postpone it.
     heartbeat_due_at: Option<Moment>,
     has_left: bool,
     /// Whether its listener has passed its connection, which may still wait for the server.
@@ -69,13 +69,13 @@ impl Hit {
         self.opened.attach == attach && !self.client.has_left
     }
 
-    /// Whether the client still has all that it has sent, and would ask for another slot (rule O3).
+    /// Whether the client still has a copy of everything it sent, and would ask for another slot (rule O3).
     pub fn client_can_start_over(&self) -> bool {
         let is_at_start = self.answered == 0 && self.requests.received() <= REPEATABLE_BYTES_MAX;
         is_at_start && self.lease.starts_over && self.opened.client == 0
     }
 
-    /// Whether the process that opened it holds it for other clients.
+    /// Whether the process that opened the Hit holds it for other clients.
     pub const fn has_holder(&self) -> bool {
         self.lease.hold
     }
@@ -93,7 +93,7 @@ impl Hit {
         let attach = message.head().attach;
         let result = match message {
             Message::Open(_) | Message::Attach(_) | Message::KeepAlive(_) if self.is_over() => {
-                // The handler has not ended yet. Without an answer, the client and the holder would take the slot for silent.
+                // The handler has not ended yet. Without an answer, the client and the holder would consider the slot silent.
                 if self.is_attached(attach) || (attach == Attach(0) && self.has_holder()) {
                     out.push(Action::send_by(route, self.working(attach)));
                 }
@@ -122,7 +122,7 @@ impl Hit {
         let is_other_route = self.client.route != route;
         self.awaits_connection = false;
         match message {
-            // Rule R1: other bytes are no sign of a loss.
+            // Rule R1: out-of-order bytes on the other route do not indicate a loss.
             Message::Data(data) if is_other_route && !self.requests.continues_with(&data.packet) => return Ok(()),
             Message::Data(Data { packet, gap, .. }) => {
                 self.replies.on_ack(now, packet.ack, *gap)?;
@@ -260,8 +260,8 @@ impl Hit {
         Ok(())
     }
 
-    /// Handles the client's departure (rule O8): a complete request that runs goes on, an incomplete one is stopped,
-    /// and waiting ones are dropped. The next client starts with the next free request number.
+    /// Handles the client's departure (rule O8): a running request that arrived completely continues, an incomplete one is stopped, and
+    /// waiting ones are dropped. The next client starts with the next free request number.
     fn detach(&mut self, out: &mut Vec<Action>) {
         if self.client.has_left {
             return;
@@ -289,8 +289,8 @@ impl Hit {
         self.client.has_come = true;
     }
 
-    /// A listener has passed the client's connection to this thread. From now on, the client uses only
-    /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin come only here.
+    /// A listener has passed the client's connection to this thread. From now on, the client uses only [`Peer::SAME_THREAD`]. After an
+    /// offer, and from listeners of earlier releases, label and origin arrive only this way.
     /// Needed by: today's listeners, after each offer.
     pub fn on_client_passed(&mut self, client: PassedClient<'_>) {
         self.lease.waited_ms = self.lease.waited_ms.max(client.waited_ms);
@@ -304,20 +304,21 @@ impl Hit {
         self.begin_streams_of_caller(self.opened.first_seq);
     }
 
-    /// Begins the requests and replies of a client on this thread. Their bytes wait in its socket, and not here.
+    /// Sets up the request and reply streams for a client on this thread. Their bytes are buffered in its socket rather than here.
     fn begin_streams_of_caller(&mut self, first_seq: u64) {
         self.opened.first_seq = first_seq;
         self.requests = Receiver::new(first_seq, CALLER_BYTES_MAX as u64, true);
         self.replies = Sender::new(first_seq, SERVED_REPLY_BYTES_MAX);
     }
 
-    /// The longest time for each request of the client.
+    /// The time limit for each of the client's requests.
     pub fn timeout(&self) -> Option<Duration> {
         let timeout = Duration::from_millis(self.lease.timeout_ms.into());
         Some(timeout).filter(|timeout| !timeout.is_zero())
     }
 
-    /// The server has served the page's own connection. The next requests, and the rest of a running one, come from this thread.
+    /// Takes over after the server has served the caller's connection directly. Later requests, and the rest of a running one, come from
+    /// this thread.
     pub fn resume(&mut self, resume: Resume, out: &mut Vec<Action>) {
         let Resume {
             answered,
@@ -345,7 +346,7 @@ impl Hit {
         }
     }
 
-    /// The slot can see the end of the process that opened the Hit.
+    /// Records that the slot can detect the exit of the process that opened the Hit.
     pub const fn on_process_watched(&mut self) {
         self.holder_heard_at = None;
     }
@@ -359,7 +360,7 @@ impl Hit {
         }
     }
 
-    /// Starts all silence limits anew, because the slot could not receive messages (rule A4).
+    /// Restarts all silence timers, because the slot could not receive messages (rule A4).
     pub fn restart_clocks(&mut self, now: Moment) {
         self.client.on_heard(now);
         self.holder_heard_at = self.holder_heard_at.map(|_| now);
@@ -386,7 +387,7 @@ impl Hit {
         self.checked_at = now;
     }
 
-    /// When the Hit ends unless its holder sends something, or its client, if there is no holder.
+    /// When the Hit ends unless a message arrives from its holder, or from its client if there is no holder.
     fn expires_at(&self) -> Option<Moment> {
         let is_held = self.has_holder() && !is_off(Rule::IdleHold);
         let silent_since = if is_held {
@@ -397,8 +398,8 @@ impl Hit {
         Some(silent_since + self.silence_max())
     }
 
-    /// How long the client or holder may be silent. A listener passes its page at once, unless it is stopped. It has more pages in the
-    /// queue then, and each of them would keep a slot for the ttl.
+    /// How long the client or holder may be silent. A listener passes its caller's connection immediately, unless it is stopped. A stopped
+    /// listener has more callers in the queue, and each of them would occupy a slot for the whole ttl.
     fn silence_max(&self) -> Duration {
         if self.awaits_connection && !self.client.has_come && self.lease.listener != 0 {
             PASSED_WITHIN

@@ -30,7 +30,7 @@ impl Hit {
         })
     }
 
-    /// State, progress and sizes of the request that runs.
+    /// State, progress and sizes of the running request.
     fn work(&self) -> State {
         let request = self.phase.request();
         let report = request.map(|request| request.report.clone()).unwrap_or_default();
@@ -58,7 +58,7 @@ impl Hit {
         }
     }
 
-    /// The Hit and its requests so far, for the slot's next REGISTER. From that, the broker learns of the Hit.
+    /// The Hit and its requests so far, for the slot's next REGISTER. This is how the broker learns of the Hit.
     pub(in crate::slot) fn report(&mut self) -> LastHit {
         self.unknown_to_broker_until = None;
         LastHit {
@@ -115,7 +115,7 @@ impl Hit {
     }
 
     /// CLOSED on the client's direct connection, if it is due now. A client that may start over would ask the broker for another slot, so
-    /// it gets this message only when the broker has confirmed the end (rule O3). Other clients get it before.
+    /// it gets this message only when the broker has confirmed the end (rule O3). Other clients get it before that confirmation.
     pub(in crate::slot) fn closed_directly(&self, is_confirmed: bool) -> Option<Action> {
         let ((reason, note), peer) = (self.why_ended()?, self.client.route?);
         let is_slot_gone = matches!(reason, ClosedReason::HandlerEnded | ClosedReason::WorkerLeft);

@@ -11,7 +11,7 @@ fn opened(bench: &mut Bench) -> Opened {
     sent.expect("OPENED")
 }
 
-/// Rule O8: after the client has left, only a complete request that already runs goes on.
+/// Rule O8: after the client has left, only a complete request that is already running continues.
 #[test]
 fn when_a_client_leaves_only_its_complete_running_request_goes_on() {
     let mut bench = Bench::running();

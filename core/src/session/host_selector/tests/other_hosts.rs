@@ -323,7 +323,7 @@ fn a_waiting_client_asks_a_host_that_is_listed_later() {
     assert_eq!((asked.wanted_host.as_str(), asked.queue), ("beta", false));
 }
 
-/// All hosts are overloaded. The page leaves one, and returns before that host has read the farewell.
+/// All hosts are overloaded. The caller leaves one, and returns before that host has read the farewell.
 #[test]
 fn a_caller_that_returns_to_a_slow_host_survives_its_own_farewell() {
     let (mut now, mut out) = (Moment::from_micros(1), Vec::new());
