@@ -120,17 +120,20 @@ impl HostWatch {
     /// Call this for every message from a host's broker.
     pub fn on_message(&mut self, name: &str, message: &Message) {
         let Some(host) = self.hosts.get_mut(name) else { return };
-        (host.owes_since, host.refused_pause) = (None, None);
+        host.owes_since = None;
+        host.refused_pause = None;
         self.is_changed |= std::mem::take(&mut host.is_silent);
         if let Some(pools) = pools_in(message) {
             self.is_changed |= pools != host.pools;
-            (host.pools, host.counts_callers) = (pools, matches!(message, Message::News(_)));
+            host.pools = pools;
+            host.counts_callers = matches!(message, Message::News(_));
         }
     }
 
     /// Detects silent hosts, and returns the queries that are due, each with its host.
     pub fn on_tick(&mut self, now: Moment) -> Vec<(String, Message)> {
-        let (period, mut questions) = (self.interval * period_factor(self.hosts.len()), Vec::new());
+        let period = self.interval * period_factor(self.hosts.len());
+        let mut questions = Vec::new();
         for (name, host) in &mut self.hosts {
             if host.owes_since.is_some_and(|since| now.since(since) >= self.interval) {
                 self.is_changed |= !std::mem::replace(&mut host.is_silent, true);

@@ -238,8 +238,10 @@ impl PassedConnection {
             Event::HandedBack => Some(Action::Move),
             Event::BrokerClosed(_) if matches!(self.state, State::Orphaned { .. }) => None,
             Event::BrokerClosed(closed) if closed.reason == ClosedReason::WorkerDied && self.can_move(&look) => {
-                let (since, closed) = (now, closed.clone());
-                self.state = State::Orphaned { since, closed };
+                self.state = State::Orphaned {
+                    since: now,
+                    closed: closed.clone(),
+                };
                 None
             }
             Event::BrokerClosed(closed) if closed.reason == ClosedReason::Unknown && self.was_offered => {

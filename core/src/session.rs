@@ -7,6 +7,7 @@
 //! `exchange.rs` holds the requests and replies, `inbound.rs` handles received messages, and `outbound.rs` builds outgoing ones.
 //! `leaving.rs` gives up on a host or slot, and `closing.rs` ends another client's Hit.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::protocol::limits::{
@@ -138,8 +139,11 @@ pub enum Leave {
 impl Config {
     /// The defaults for these heartbeats. The ttl is long enough for the workers to replace a broker that hangs.
     pub fn with_timing(timing: Timing) -> Self {
-        let mut config = Self::default();
-        (config.interval, config.liveness) = (timing.interval, timing.liveness);
+        let mut config = Self {
+            interval: timing.interval,
+            liveness: timing.liveness,
+            ..Self::default()
+        };
         config.ttl = config.broker_replaced_within();
         config
     }
@@ -274,7 +278,8 @@ impl Session {
     pub fn attach(now: Moment, key: HitKey, client: u64, config: Config) -> Self {
         assert!(client != 0, "zero means the client that has opened the Hit");
         let mut session = Self::open(now, key, config);
-        (session.attach, session.client) = (Attach(2), client);
+        session.attach = Attach(2);
+        session.client = client;
         // The slot's answer contains the number of this client's first request. Nothing may be written before it arrives.
         session.exchange = Exchange::new(1, 0, session.config.replies_max);
         session
@@ -286,7 +291,8 @@ impl Session {
         let ttl = Duration::from_millis(opened.ttl_ms.into());
         let mut session = Self::open(now, opened.hit, Config { ttl, ..config });
         // The Hit may have started over (rule O3).
-        (session.attach, session.attempt) = (opened.attach, opened.attempt);
+        session.attach = opened.attach;
+        session.attempt = opened.attempt;
         session.opened = Some(opened.clone());
         session.exchange = Exchange {
             first_seq: 1,
@@ -364,8 +370,8 @@ impl Session {
 
     /// The name of the Hit, once it has a slot.
     pub fn name(&self) -> Option<HitName> {
-        let (host, key) = (self.slot()?.0.clone(), self.key);
-        Some(HitName { host, key })
+        let host = self.slot()?.0.clone();
+        Some(HitName { host, key: self.key })
     }
 
     /// The host and slot as text, such as `alpha/w3/2`; empty if there is no slot yet.
@@ -392,7 +398,10 @@ impl Session {
 
     /// How long the slot has been silent, if its answer is overdue.
     pub fn silence(&self, now: Moment) -> Option<Duration> {
-        let hit = self.phase.open_hit().filter(|_| self.is_outstanding())?;
+        let hit = self.phase.open_hit()?;
+        if !self.is_outstanding() {
+            return None;
+        }
         let silent = now.since(hit.last_message_at);
         (silent >= self.config.silence_max()).then_some(silent)
     }
@@ -402,7 +411,8 @@ impl Session {
         if let Phase::Ended { ledger, .. } = &self.phase {
             return *ledger;
         }
-        let (answered, last_sent) = (self.answered(), self.exchange.requests.last_sent());
+        let answered = self.answered();
+        let last_sent = self.exchange.requests.last_sent();
         let maybe = if self.may_have_run() {
             last_sent.max(answered).max(self.exchange.resumed)
         } else {
@@ -506,16 +516,20 @@ impl Session {
     /// Sets the hosts that answer the client's listener and serve the pool. If the client is waiting at a host that has dropped out, it
     /// leaves, provided that rule O6 allows it.
     pub fn on_serving<'a>(&mut self, now: Moment, hosts: impl IntoIterator<Item = &'a String>) {
-        let hosts = hosts.into_iter().filter(|_| !is_off(Rule::UnwatchedHosts));
-        if self.selector.set_serving(hosts.cloned().collect()) && self.wait_reason().is_some() {
+        let serving = if is_off(Rule::UnwatchedHosts) {
+            BTreeSet::new()
+        } else {
+            hosts.into_iter().cloned().collect()
+        };
+        if self.selector.set_serving(serving) && self.wait_reason().is_some() {
             self.leave_host(now);
         }
     }
 
     /// The other host that has not answered the client's OPEN yet.
     pub fn asked_host(&self) -> Option<&str> {
-        self.host()
-            .filter(|_| self.phase.step() == Some(Step::Opening) && self.sent().is_some())
+        let awaits_answer = self.phase.step() == Some(Step::Opening) && self.sent().is_some();
+        if awaits_answer { self.host() } else { None }
     }
 
     /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this at least every
@@ -714,8 +728,10 @@ impl Session {
     /// How long a broker may take to answer OPEN. If the client could ask a third host, this must leave time for that within `--wait`.
     fn answer_within(&self) -> Duration {
         let interval = self.config.interval;
-        let wait = self.config.wait.filter(|_| self.selector.has_alternative());
-        wait.map_or(interval, |wait| (wait / 2).clamp(interval / 4, interval))
+        match self.config.wait {
+            Some(wait) if self.selector.has_alternative() => (wait / 2).clamp(interval / 4, interval),
+            _ => interval,
+        }
     }
 
     /// The wait for a slot is over. If a broker may have leased a slot, the client must first withdraw its OPEN (rule
@@ -727,7 +743,8 @@ impl Session {
             self.end(Outcome::NoBroker);
         } else if asking.sent.is_some() && is_opener && !is_off(Rule::O6) {
             asking.step = Step::Withdrawing;
-            (self.silent_since, self.send_at) = (now, now);
+            self.silent_since = now;
+            self.send_at = now;
         } else {
             self.end_without_slot();
         }
@@ -739,8 +756,10 @@ impl Session {
             // Rule N6: the slot has not answered, so the deadline counts from the lease.
             return Some(lease.since + (self.config.timeout? + self.config.interval).max(PATIENCE));
         }
-        let counts = self.is_outstanding() && !self.is_held_by_debugger();
-        let hit = self.phase.open_hit().filter(|_| counts)?;
+        if !self.is_outstanding() || self.is_held_by_debugger() {
+            return None;
+        }
+        let hit = self.phase.open_hit()?;
         Some(hit.oldest_request_at + self.config.timeout? + self.config.interval)
     }
 

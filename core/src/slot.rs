@@ -354,14 +354,16 @@ impl Slot {
             let why = format!("pool {} serves only its own host", self.registration.me.pool);
             return self.refuse(now, open, why, out);
         }
-        (self.offer, self.report_end_at) = (None, None);
+        self.offer = None;
+        self.report_end_at = None;
         let Open {
             attempt, process, tell, ..
         } = open;
         let hit = self.hit.insert(Box::new(Hit::new(now, open, opened, out)));
         let opened = hit.opened(attempt);
-        let listener = process.filter(|_| tell);
-        out.extend(listener.map(|process| Action::SendToProcess(process, opened.clone())));
+        if tell && let Some(listener) = process {
+            out.push(Action::SendToProcess(listener, opened.clone()));
+        }
         out.push(Action::Send(opened));
         hit.start_next(now, out);
         // This comes last, so that the handler can work in the meantime.

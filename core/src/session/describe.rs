@@ -145,7 +145,8 @@ fn within(session: &Session) -> String {
 }
 
 fn no_broker(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> String {
-    let (socket, within) = (socket.display(), within(session));
+    let socket = socket.display();
+    let within = within(session);
     match session.host() {
         _ if session.selector.has_others() => format!(
             "no broker reached {within}, neither on this host at {socket}, nor on another host of the layout; wait longer (--wait 1m), \

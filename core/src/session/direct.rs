@@ -29,7 +29,7 @@ impl Session {
     /// The socket to connect to, or `None` if no direct connection is needed now.
     pub fn direct_endpoint(&self) -> Option<&str> {
         let is_wanted = matches!(self.phase.open_hit()?.direct, Direct::Connecting { .. } | Direct::Up);
-        self.slot_socket().filter(|_| is_wanted)
+        if is_wanted { self.slot_socket() } else { None }
     }
 
     /// The slot's own socket that this client can reach.
@@ -43,7 +43,10 @@ impl Session {
     /// the Hit can have other clients before or after this one.
     pub fn handover(&self) -> Option<&Path> {
         let is_own = self.is_open() && self.is_opener() && self.config.leave != Leave::Keep;
-        let opened = self.opened.as_ref().filter(|_| is_own && self.host().is_none())?;
+        if !is_own || self.host().is_some() {
+            return None;
+        }
+        let opened = self.opened.as_ref()?;
         opened.endpoints.iter().find_map(|one| handover_path(one))
     }
 
@@ -95,9 +98,10 @@ impl Session {
     /// through the broker, at the byte where the direct route stopped.
     pub(super) fn fall_back(&mut self, now: Moment) {
         let silence_max = self.config.silence_max();
-        let Some(hit) = self.phase.open_hit_mut().filter(|_| !is_off(Rule::R1)) else {
+        let Some(hit) = self.phase.open_hit_mut() else { return };
+        if is_off(Rule::R1) {
             return;
-        };
+        }
         hit.direct_failures = (hit.direct_failures + 1).min(DIRECT_FAILURES_MAX);
         let until = now + silence_max * hit.direct_failures;
         let last = std::mem::replace(&mut hit.direct, Direct::Paused { until });
@@ -120,7 +124,8 @@ impl Session {
         if self.direct_due().is_none_or(|at| at > now) {
             return;
         }
-        let (patience, is_direct_only) = (self.direct_patience(), self.is_direct_only());
+        let patience = self.direct_patience();
+        let is_direct_only = self.is_direct_only();
         let Some(hit) = self.phase.open_hit_mut() else { return };
         match &mut hit.direct {
             Direct::Connecting { until, .. } if *until <= now => {

@@ -74,7 +74,8 @@ impl Session {
         if !self.is_outstanding()
             && let Some(hit) = self.phase.open_hit_mut()
         {
-            (hit.oldest_request_at, hit.last_message_at) = (now, now);
+            hit.oldest_request_at = now;
+            hit.last_message_at = now;
             self.send_at = self.send_at.min(now + self.config.interval);
         }
         let end = end.then_some(Status::Ok);

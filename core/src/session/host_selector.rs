@@ -177,11 +177,16 @@ impl HostSelector {
         let has_answer = self.tried.values().any(Option::is_some);
         // The host that a broker moves the client to has just reported its slot, so it is alive.
         let is_promising = |host: &String| is_untried(host) && (self.is_moved || self.is_preferred(host));
-        let idle = |host: &String| self.hints.get(host).copied().filter(|_| is_promising(host));
-        let mut next = self.choose(key, |host| idle(host).unwrap_or(0));
+        let idle = |host: &String| match self.hints.get(host) {
+            Some(&slots) if is_promising(host) => slots,
+            _ => 0,
+        };
+        let mut next = self.choose(key, idle);
         if next.is_none() && self.is_moved {
             // The client does not know the host with the idle slot, so it returns to the queue.
-            (self.is_moved, self.is_misled, self.joins_queue) = (false, true, true);
+            self.is_moved = false;
+            self.is_misled = true;
+            self.joins_queue = true;
             return Next::Ask;
         }
         if next.is_none() && (!queued || changes_queue) {

@@ -124,7 +124,8 @@ impl Session {
         let Some(hit) = self.phase.open_hit_mut() else { return };
         hit.is_resuming = false;
         if is_direct {
-            (hit.direct, hit.direct_failures) = (Direct::Up, 0);
+            hit.direct = Direct::Up;
+            hit.direct_failures = 0;
         } else if hit.direct == Direct::Up || (hit.direct == Direct::Unused && may_connect) {
             // A listener passes the client's connection to the slot immediately, and connects itself only if that fails.
             let pause = if self.config.is_listener {
@@ -253,7 +254,8 @@ impl Session {
                 asking.note(now, NoSlot::Occupied, false);
                 self.send_at = now + self.config.interval / 4;
                 if current >= self.attach {
-                    (self.attach, self.send_at) = (Attach(current.0.saturating_add(1)), now);
+                    self.attach = Attach(current.0.saturating_add(1));
+                    self.send_at = now;
                 }
             }
             // This client was silent for too long, and another one has taken over the Hit (rule O8).
@@ -327,8 +329,10 @@ impl Session {
                 // Only the first OPEN carried the request. But a later attempt may have a slot by now.
                 sent.may_have_run = false;
                 if is_newest && asking.step != Step::Withdrawing {
-                    (sent.attempt, sent.since) = (placement.attempt, now);
-                    (asking.step, self.silent_since) = (Step::Waiting, now);
+                    sent.attempt = placement.attempt;
+                    sent.since = now;
+                    asking.step = Step::Waiting;
+                    self.silent_since = now;
                 }
             }
         } else if is_newest && asking.step == Step::Opening && placement.silent_slot.is_none() {
@@ -357,7 +361,8 @@ impl Session {
         if asking.step == Step::Withdrawing {
             return self.end_without_slot();
         }
-        let earlier = asking.refusal.take().filter(|_| reason == Withdrawn);
+        let pending = asking.refusal.take();
+        let earlier = if reason == Withdrawn { pending } else { None };
         let Placement { refusal, hints, .. } = earlier.as_deref().unwrap_or(placement);
         match self.selector.on_refused(refusal.unwrap_or(reason), hints, self.key) {
             Some(next) => self.start_again(now, next),
@@ -375,7 +380,8 @@ impl Session {
             Next::Pause => now + self.config.interval / 4,
         };
         if let Phase::Asking(asking) = &mut self.phase {
-            (asking.step, asking.sent) = (Step::Opening, None);
+            asking.step = Step::Opening;
+            asking.sent = None;
         } else {
             self.phase = Phase::Asking(Asking::new(now, waited));
         }

@@ -63,7 +63,8 @@ impl Session {
         if self.phase.step() != Some(Step::Waiting) {
             self.attempt.0 = self.attempt.0.saturating_add(1);
         }
-        let (mut packet, is_direct_only) = (None, self.is_direct_only());
+        let is_direct_only = self.is_direct_only();
+        let mut packet = None;
         if let Phase::Asking(asking) = &mut self.phase
             && asking.sent.is_none()
         {
@@ -110,7 +111,7 @@ impl Session {
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
         let (term, dir) = lease.unwrap_or_default();
         // Only hosts that come and go can end up with each other's addresses.
-        let wanted_host = self.host().filter(|_| config.hosts.may_join);
+        let wanted_host = if config.hosts.may_join { self.host() } else { None };
         // Rule N6: a new broker may have no record of such an old lease, and must not lease a second slot.
         let is_old = |sent: Sent| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
         Open {
@@ -176,12 +177,11 @@ impl Session {
     }
 
     pub(super) fn withdrawal(&self) -> (Route, Message) {
-        let (hit, attempt) = (self.key, self.attempt);
         (
             Route::Broker,
             Message::Withdraw(Withdraw {
-                hit,
-                attempt,
+                hit: self.key,
+                attempt: self.attempt,
                 ..Withdraw::default()
             }),
         )
@@ -266,7 +266,9 @@ impl Session {
         };
         out.push(self.close(reason));
         if self.config.leave == Leave::Hold {
-            (self.phase, self.attach, self.silent_since) = (Phase::Holder, Attach(0), now);
+            self.phase = Phase::Holder;
+            self.attach = Attach(0);
+            self.silent_since = now;
             // Send a heartbeat immediately, so that the broker knows the holder.
             self.send_at = now;
             self.keep_alive(now, out);

@@ -225,7 +225,9 @@ impl<I: Io> CallerConnection<I> {
     /// Handles the exit of the process that opened the Hit. This ends the Hit, unless the process was a listener that already passed the
     /// connection.
     pub fn on_opener_ended(&self, slot: &mut Slot, out: &mut Vec<Action>) {
-        if let Some(hit) = slot.hit().filter(|_| self.is_none()) {
+        if self.is_none()
+            && let Some(hit) = slot.hit()
+        {
             hit.on_process_ended(out);
         }
     }

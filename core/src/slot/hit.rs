@@ -500,7 +500,8 @@ impl Hit {
                 self.replies.write(Channel::Body, Bytes::new(), Some(status));
             }
         }
-        (self.idle_since, self.answered) = (now, self.started);
+        self.idle_since = now;
+        self.answered = self.started;
         if is_off(Rule::O2) {
             // A test has switched the rule off, so the start is recorded too late.
             out.push(Action::Record(Step::Started(self.answered)));
@@ -514,7 +515,8 @@ impl Hit {
     /// Ends the Hit, and its handler with it. If the Hit is already over, the first reason is kept.
     pub(super) fn end(&mut self, reason: ClosedReason, note: String, out: &mut Vec<Action>) {
         let over = (reason, note);
-        (self.requests, self.replies) = Default::default();
+        self.requests = Receiver::default();
+        self.replies = Sender::default();
         self.phase = match self.phase.take() {
             Phase::Running(mut request) => {
                 request.stop(out);

@@ -58,7 +58,8 @@ impl Client {
     }
 
     const fn on_heard(&mut self, now: Moment) {
-        (self.last_message_at, self.ttl_from) = (now, now);
+        self.last_message_at = now;
+        self.ttl_from = now;
         self.heartbeat_due_at = None;
     }
 }
@@ -195,7 +196,8 @@ impl Hit {
             return Ok(open.attempt == self.opened.attempt);
         }
         let old_route_works = open.takes_late && self.client.route != route;
-        (self.client.route, self.opened.attempt) = (route, open.attempt);
+        self.client.route = route;
+        self.opened.attempt = open.attempt;
         self.replies.on_new_route(now, open.packet.ack, old_route_works)?;
         self.requests.on_packet(now, &open.packet)?;
         Ok(true)
@@ -240,8 +242,10 @@ impl Hit {
         {
             out.push(Action::Record(Step::Attached(reattach.attach)));
             self.detach(out);
-            (self.opened.attach, self.opened.client) = (reattach.attach, reattach.client);
-            (self.opened.attempt, self.lease.timeout_ms) = (reattach.attempt, reattach.timeout_ms);
+            self.opened.attach = reattach.attach;
+            self.opened.client = reattach.client;
+            self.opened.attempt = reattach.attempt;
+            self.lease.timeout_ms = reattach.timeout_ms;
             self.lease.trace = reattach.trace;
             if let Some(label) = &reattach.label {
                 self.lease.label.clone_from(label);
@@ -266,7 +270,8 @@ impl Hit {
         if self.client.has_left {
             return;
         }
-        (self.client.has_left, self.client.route) = (true, None);
+        self.client.has_left = true;
+        self.client.route = None;
         let (seq, offset) = self.requests.next();
         self.opened.left = Left {
             started: self.started,
@@ -326,9 +331,11 @@ impl Hit {
             since,
             asked_at,
         } = resume;
-        (self.asked_at, self.idle_since) = (asked_at, since);
+        self.asked_at = asked_at;
+        self.idle_since = since;
         self.begin_streams_of_caller(answered + 1);
-        (self.started, self.answered) = (answered, answered);
+        self.started = answered;
+        self.answered = answered;
         // This comes first. Otherwise a crash report that reads the record between two steps would name an answered request as running.
         out.push(Action::Record(Step::Answered(answered)));
         match running {
@@ -425,7 +432,10 @@ impl Hit {
     }
 
     pub(in crate::slot) fn next_deadline(&self, interval: Duration) -> Option<Moment> {
+        if self.is_over() {
+            return self.unknown_to_broker_until;
+        }
         let due = earliest(self.requests.next_deadline(), Some(self.checked_at + interval));
-        earliest(due.filter(|_| !self.is_over()), self.unknown_to_broker_until)
+        earliest(due, self.unknown_to_broker_until)
     }
 }

@@ -117,7 +117,8 @@ impl Hit {
     /// CLOSED on the client's direct connection, if it is due now. A client that may start over would ask the broker for another slot, so
     /// it gets this message only when the broker has confirmed the end (rule O3). Other clients get it before that confirmation.
     pub(in crate::slot) fn closed_directly(&self, is_confirmed: bool) -> Option<Action> {
-        let ((reason, note), peer) = (self.why_ended()?, self.client.route?);
+        let (reason, note) = self.why_ended()?;
+        let peer = self.client.route?;
         let is_slot_gone = matches!(reason, ClosedReason::HandlerEnded | ClosedReason::WorkerLeft);
         let may_start_over = is_slot_gone && self.started == 0 && peer != Peer::SAME_THREAD;
         (may_start_over == is_confirmed)
