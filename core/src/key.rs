@@ -26,7 +26,7 @@ pub struct PublicKey([u8; BYTES]);
 #[allow(missing_docs, reason = "the error messages describe the variants")]
 pub enum BadKey {
     #[error(
-        "this is a secret key, and now all readers of this text know it; make a new key with zhit keygen, and put its public key \
+        "this is a secret key, and anyone who reads this text now knows it; make a new key with zhit keygen, and put its public key \
          here"
     )]
     Secret,

@@ -22,7 +22,7 @@ pub enum AccessRole {
 /// Messages that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose.
 pub const TABLE: [(Command, AccessRole, &str); 17] = [
     (Command::Open, AccessRole::Client, "lease a slot"),
-    (Command::Withdraw, AccessRole::Client, "cancel this"),
+    (Command::Withdraw, AccessRole::Client, "withdraw that request"),
     (
         Command::Attach,
         AccessRole::Client,
@@ -43,7 +43,7 @@ pub const TABLE: [(Command, AccessRole, &str); 17] = [
     (
         Command::Backlog,
         AccessRole::Client,
-        "count the pages that wait in a listener, as WITHDRAW can",
+        "count the callers that wait in a listener, as WITHDRAW can",
     ),
     (Command::Ping, AccessRole::Client, "list hosts, pools and workers"),
     (
@@ -77,7 +77,7 @@ pub const TABLE: [(Command, AccessRole, &str); 17] = [
         "reload, drain or resume the host",
     ),
     (Command::Greet, AccessRole::Host, "introduce the broker of a host"),
-    (Command::Want, AccessRole::Host, "hear of idle slots at once"),
+    (Command::Want, AccessRole::Host, "be notified of idle slots"),
 ];
 
 impl AccessRole {

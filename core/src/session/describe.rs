@@ -194,7 +194,7 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
             let free = slots - busy;
             format!(
                 "no slot of pool {pool} could serve within --wait: {busy} of {slots} are leased, and {free} cannot serve yet, for \
-                 example because their server is starting; {zhit} ping or the worker's log has the reason"
+                 example because their server is starting; see {zhit} ping or the worker's log for the reason"
             )
         }
         NoSlot::Queued { ahead, slots, busy } => {
@@ -267,7 +267,7 @@ fn lost(why: &Lost, zhit: &str) -> String {
         ),
         Lost::Violation(what) => format!("the slot broke the protocol: {what}"),
         Lost::OldHost(host) => format!(
-            "the broker or worker on {host} has an older release of zhit, without --server-speaks-first; restart them with this release"
+            "the broker or worker on {host} runs an older release of zhit, without --server-speaks-first; restart them with this release"
         ),
         Lost::NoDirect(None) => {
             "this client cannot connect to its slot, and --route direct allows no other route".to_owned()
@@ -284,7 +284,7 @@ fn lost(why: &Lost, zhit: &str) -> String {
 const fn closed(reason: ClosedReason) -> &'static str {
     match reason {
         ClosedReason::Done => "another command closed it (zhit client --close), or your key may no longer use its pool",
-        ClosedReason::ClientSilent => "the slot got no message from this client for the ttl",
+        ClosedReason::ClientSilent => "the slot received no message from this client for the ttl",
         ClosedReason::WorkerLeft => "its worker was asked to end",
         ClosedReason::WorkerDied => "its worker died",
         ClosedReason::HandlerEnded => "the program or server of its slot has ended it",

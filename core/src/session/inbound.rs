@@ -237,7 +237,7 @@ impl Session {
         let is_remembered = closed.reason == ClosedReason::Done
             && closed.note.is_empty()
             && (closed.started == SEQ_UNKNOWN || is_reattaching);
-        let cut_off = "it ended while this client could not be reached; its worker's log may have the reason";
+        let cut_off = "it ended while this client could not be reached; its worker's log may show the reason";
         self.lose(Lost::Closed(
             closed.reason,
             if is_remembered { cut_off.to_owned() } else { closed.note },

@@ -425,7 +425,7 @@ impl Hit {
             };
             let note = match self.silence_max() {
                 ttl if ttl == self.ttl() => format!("its {who} was silent for its ttl of {ttl:?}"),
-                within => format!("its listener has not passed the page within {within:?}"),
+                within => format!("its listener did not pass the connection within {within:?}"),
             };
             self.end(reason, note, out);
         }
