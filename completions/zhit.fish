@@ -74,7 +74,7 @@ echo\t'replies with the request'
 whoami\t'replies with the names of its slot and thread'
 sleep\t'sleeps for the time in the request, such as 100ms'
 sink\t'replies with the length and the hash of the request'
-source\t'replies with the number of bytes in the request, such as 10MiB'"
+source\t'replies with as many bytes as requested, such as 10MiB'"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l framing -d 'Start CMD once for each Hit, with this framing' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
 u32\t'the length as 4 bytes (big endian), then the bytes'
@@ -95,15 +95,15 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'Wi
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after a deadline, losing its Hit [default: 500ms]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Log each request as a line of JSON; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-max -d 'Largest document that a record keeps whole [default: 64MiB]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-max -d 'Largest input that a recording keeps in full [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
@@ -136,21 +136,21 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -d 'Run the Hit 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l route -d 'Route of requests and replies [default: auto]' -r -f -a "auto\t'first through the broker, then directly to the slot'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l route -d 'How to route requests and replies [default: auto]' -r -f -a "auto\t'first through the broker, then directly to the slot'
 direct\t'only directly to the slot; fails if that takes longer than --wait'
 broker\t'always through the broker'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l format -d 'Print replies as they are, or a JSON object for each [default: text]' -r -f -a "text\t''
 json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l progress -d 'When to show a progress bar on stderr [default: auto]' -r -f -a "auto\t'on a terminal, after a second'
-always\t'on a terminal at once, elsewhere as a line each second'
+always\t'on a terminal at once, elsewhere as a line every second'
 never\t'no progress bar'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l builtin -d 'With --local: the builtin that serves the requests [default: hello]' -r -f -a "hello\t'replies World'
 echo\t'replies with the request'
 whoami\t'replies with the names of its slot and thread'
 sleep\t'sleeps for the time in the request, such as 100ms'
 sink\t'replies with the length and the hash of the request'
-source\t'replies with the number of bytes in the request, such as 10MiB'"
+source\t'replies with as many bytes as requested, such as 10MiB'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l handler -d 'With --local: the shell command that serves each request' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l framing -d 'Start the --handler once for the whole Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
@@ -162,7 +162,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden req
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
@@ -191,7 +191,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File 
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -d 'Ask only these workers, such as \'alpha/*\', \'alpha/w[1-8,12],beta\' or @TAG' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l except -d 'Leave out these workers; takes the same patterns and tags as --to' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l expect -d 'Ask nobody, and exit with 3, if fewer than N workers match' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l expect -d 'Run nothing and exit with code 3 if fewer than N workers match' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cancel -d 'Cancel the broadcast with this id, which zhit ping shows' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch -d 'Ask this many workers at a time, such as 4 or 25%' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stop-after -d 'Stop after N workers have failed or not answered, and skip the others' -r
@@ -200,7 +200,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l format -d 'How t
 json\t'one object at the end'
 jsonl\t'one object per worker, as soon as it answers'"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l progress -d 'When to show a progress bar on stderr [default: auto]' -r -f -a "auto\t'on a terminal, after a second'
-always\t'on a terminal at once, elsewhere as a line each second'
+always\t'on a terminal at once, elsewhere as a line every second'
 never\t'no progress bar'"
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l joblog -d 'Write a log with the same columns as GNU parallel\'s --joblog' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
@@ -261,7 +261,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'Secret key f
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for callers, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, and also watch this file or directory' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, plus this file or directory; repeatable' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use an already running server instead of CMD: its Unix socket, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'Protocol of the server and its callers, or of a program\'s pipes [default: zhit]' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
@@ -269,11 +269,11 @@ u32\t'the length as 4 bytes (big endian), then the bytes'
 zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a page waits while no server runs, and one wakes' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a caller waits for a server to wake when none is running' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
@@ -296,15 +296,15 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'Wit
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'With one slot in each of --processes: kill a process this long after a deadline, losing its Hit [default: 500ms]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l access-log -d 'Log each request as a line of JSON; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-max -d 'Largest document that a record keeps whole [default: 64MiB]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-max -d 'Largest input that a recording keeps in full [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-home -d 'Let the sandbox read this path below your home directory, at the same place below its own HOME' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
@@ -340,7 +340,7 @@ raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l label -d 'Name for the Hit, which zhit ping --hits and the listener\'s log show' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r

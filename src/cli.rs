@@ -117,9 +117,8 @@ const COMMON: &str = "Options for all commands";
 
 /// Run a library or program in separate processes, with crash isolation and a reserved thread for each unit of work
 ///
-/// A unit of work is called a Hit. A worker runs a set of threads called slots. A client reserves one slot for its Hit,
-/// sends all requests there, in order, and prints the replies. If all slots are busy, it waits. The broker of each host
-/// knows which slots are free; workers start it.
+/// A unit of work is called a Hit, and a worker's threads are called slots. A client reserves one slot for its Hit, waiting if all
+/// are busy, and sends its requests there in order. Each host has a broker that tracks free slots; workers start it automatically.
 #[derive(Debug, Parser)]
 #[command(
     name = "zhit",
@@ -191,16 +190,14 @@ enum CommandArgs {
     /// --broadcast-to-server, its server answers instead. A worker without these flags answers with statistics, and
     /// with a warning unless the request is stats. The end of each command's stderr appears on stderr.
     ///
-    /// zhit waits until each worker answers, exits, hangs or is unreachable. It prints the reason for each
-    /// worker that did not answer. The last line counts all workers. Notes before it name hosts and workers that were not asked.
+    /// zhit waits until each worker answers, exits, hangs or becomes unreachable, then explains any missing answers and prints the totals.
     Broadcast(broadcast::BroadcastArgs),
     /// Show the broker, workers and slots
     ///
     /// Without TARGET, zhit ping shows this host in detail, and the other hosts of the layout in a table.
     ///
-    /// The exit code is 0 if all is well. It is 3 if a slot hangs, a server does not work, a worker is silent, a broker
-    /// or host does not answer, or a broker reports a problem, such as a limit that leaves slots unused or clients that
-    /// wait for a pool without workers. With --hops, it is 3 if an answer is lost.
+    /// The exit code is 3 if a slot hangs, a server fails, a worker is silent, a broker or host does not answer, or a broker reports a
+    /// problem, such as clients waiting for a pool without workers. With --hops, it is 3 if an answer is lost.
     #[command(visible_alias = "status")]
     Ping(ping::PingArgs),
     /// Run your server and create a socket for its callers
@@ -211,8 +208,7 @@ enum CommandArgs {
     /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is instead an unchanged program that reads requests from
     /// stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that copy for later callers.
     ///
-    /// This command is a worker and its listener in one. It runs until you stop it. Outside a terminal, SIGHUP replaces the server without
-    /// downtime.
+    /// This command combines a worker and a listener. Outside a terminal, SIGHUP replaces the server without downtime.
     Serve(Box<serve::ServeArgs>),
     /// Create a socket that opens a Hit for each connection
     ///
@@ -224,8 +220,8 @@ enum CommandArgs {
     Listen(Box<listen::ListenArgs>),
     /// Show pools, hosts, long requests and waiting clients, live
     ///
-    /// The screen refreshes every second, or every --interval. The bottom line lists the keys. Without a terminal, zhit prints
-    /// the same as text, --count times or until you stop it.
+    /// The screen refreshes every second, or every --interval. The bottom line lists the keys. Without a terminal, zhit prints each
+    /// update as text, --count times or until you stop it.
     Top(top::TopArgs),
     /// Serve metrics and the health of this host over HTTP
     ///
@@ -237,9 +233,8 @@ enum CommandArgs {
     /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files. No zhit process
     /// exits, no running Hit is interrupted, and private pools stay as they are.
     ///
-    /// zhit prints one line per process: done, refused with the cause, needs a restart, or on trial. A new server is on trial until a
-    /// request has succeeded there. The exit code is 3 if a process refuses, does not finish within --wait, or runs an older release.
-    /// Except in the last case, the remaining hosts are not reloaded.
+    /// zhit prints each process's outcome; see docs/maintain.md#trials for how new servers take over. The exit code is 3 if a process
+    /// refuses or exceeds --wait, which stops the rollout, or if it runs an older release.
     Reload(orders::ReloadArgs),
     /// Stop sending new Hits to a host and wait for running ones
     ///
@@ -258,11 +253,10 @@ enum CommandArgs {
     Check(check::CheckArgs),
     /// Create a key for this host or user, and print its public half
     ///
-    /// Add the public key to the layout of each host that must accept it: under hosts for a host, under access for
-    /// a program or a person.
+    /// Add the public key to the layout of each host that must accept it: under `hosts` for a host, or `access` for a guest.
     ///
     /// The secret key stays in its file, which only you can read. To share it with a service that runs as another user, use that
-    /// user's group: chgrp GROUP FILE; chmod 640 FILE. zhit never overwrites a key.
+    /// user's group: `chgrp GROUP FILE; chmod 640 FILE`. zhit never overwrites a key.
     Keygen(keygen::KeygenArgs),
     /// Print the completion script for bash, zsh or fish
     ///

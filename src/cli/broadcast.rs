@@ -37,8 +37,8 @@ pub(super) struct BroadcastArgs {
     all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
-    /// @TAG means the hosts and pools that have this tag in the layout. You can use --to several times. Multiple names select their union,
-    /// as do multiple tags. If you give names and tags, a worker must match both a name and a tag.
+    /// @TAG means the hosts and pools that have this tag in the layout. The flag is repeatable. If you give both names and tags, a
+    /// worker must match one of each.
     ///
     /// A range ignores leading zeros, so 'node[01-03]' selects node1 as well as node01. zhit warns if that happens.
     #[arg(long, value_name = "WORKERS")]
@@ -50,11 +50,11 @@ pub(super) struct BroadcastArgs {
     except: Vec<String>,
     /// List the workers that would be asked, and run nothing
     ///
-    /// Add it to the command that you plan to run. zhit reads no request and writes no --joblog. The exit code is 3 if a host is
+    /// zhit reads no request and writes no --joblog. The exit code is 3 if a host is
     /// unreachable or too few workers match. With --fold, the list is a single pattern for --to. In JSON, each worker is "skipped".
     #[arg(long, conflicts_with = "cancel")]
     dry_run: bool,
-    /// Ask nobody, and exit with 3, if fewer than N workers match
+    /// Run nothing and exit with code 3 if fewer than N workers match
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with = "allow_none")]
     expect: Option<u32>,
     /// Print each line as it is written, with no limit on output; Ctrl-C then cancels the broadcast

@@ -51,8 +51,7 @@ pub(super) struct ClientArgs {
     lines: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
-    /// The exit code is 1 if a reply differs, or if the record is incomplete. The requests run again, so choose a --pool that no
-    /// users need.
+    /// The exit code is 1 if a reply differs, or if the record is incomplete. The requests run again, so use a --pool without real traffic.
     #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
@@ -62,13 +61,13 @@ pub(super) struct ClientArgs {
     pool: Option<String>,
     /// Run the Hit on this host [default: any host with a free slot]
     ///
-    /// The client waits for a slot there, even if other hosts are idle. A drained host serves it, too, but only for its own user, other
-    /// hosts, and guests with operator: true. In contrast, --host names the host on which this command runs.
+    /// The client waits for a slot there, even if other hosts are idle. A drained host still serves its own user, other hosts
+    /// and guests with `operator: true`.
     #[arg(hide_short_help = true, long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
     on: Option<String>,
     #[command(flatten)]
     hits: HitArgs,
-    /// Route of requests and replies [default: auto]
+    /// How to route requests and replies [default: auto]
     #[arg(hide_short_help = true, long, value_name = "ROUTE", default_value = "auto", hide_default_value = true, value_parser = choice::<Routing>())]
     route: Routing,
     /// Print replies as they are, or a JSON object for each [default: text]

@@ -49,9 +49,7 @@ pub(super) struct ServeArgs {
     /// This is for development. If the new code does not start, zhit shows the error and waits for the next change.
     #[arg(long)]
     reload: bool,
-    /// Like --reload, and also watch this file or directory
-    ///
-    /// You can use --watch several times.
+    /// Like --reload, plus this file or directory; repeatable
     #[arg(long, value_name = "PATH")]
     watch: Vec<PathBuf>,
     /// Use an already running server instead of CMD: its Unix socket, or HOST:PORT
@@ -62,8 +60,8 @@ pub(super) struct ServeArgs {
     connect: Option<ServerAddress>,
     /// Protocol of the server and its callers, or of a program's pipes [default: zhit]
     ///
-    /// With lines, netstring or u32, CMD is a program that reads requests from stdin and writes replies to stdout. Its callers still speak
-    /// zhit's frames.
+    /// With `lines`, `netstring` or `u32`, CMD is a program that reads requests from stdin and writes replies to stdout. Its callers still
+    /// speak zhit's frames.
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::choice::<AnyFraming>(), requires = "source")]
     framing: Option<AnyFraming>,
     /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
@@ -72,7 +70,7 @@ pub(super) struct ServeArgs {
     /// For the same keeper: the command that crash reports name before the path of a record
     #[arg(long, hide = true, requires = "kept", value_name = "COMMAND")]
     replay_with: Option<String>,
-    /// For the same keeper: how long a page waits while no server runs, and one wakes
+    /// For the same keeper: how long a caller waits for a server to wake when none is running
     #[arg(long, hide = true, requires = "kept", value_name = "TIME", value_parser = SpanOrZero::read)]
     start_wait: Option<Duration>,
     #[command(flatten)]

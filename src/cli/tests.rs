@@ -355,7 +355,7 @@ fn the_tip_for_missing_dashes_keeps_all_words() {
         ("zhit worker --pool shop --server", "python3 shop.py"),
         ("./zhit --cluster c worker --pool sort", "sort -n --slots 2"),
         ("zhit serve --listen s", "python3 shop.py"),
-        ("zhit listen s", "python3 page.py"),
+        ("zhit listen s", "python3 web.py"),
         ("zhit worker", &"x".repeat(100)),
     ] {
         let error = error_of(&format!("{before} {program}"));

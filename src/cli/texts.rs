@@ -1,4 +1,4 @@
-//! The groups of commands in the help, and the examples of the help and the man pages.
+//! Command groups and examples for the help and the man pages.
 
 use std::fmt::Write as _;
 
@@ -22,8 +22,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
 /// Number of examples in `-h`, which must fit on one screen.
 const SHORT_EXAMPLES: usize = 2;
 
-/// The examples of each command, below its name. Each explanation takes one line, and the next line is what it explains.
-/// Help shows them in 80 columns.
+/// Each command's name, followed by its examples: a line of explanation, then the command line. Both must fit in 80 columns.
 const EXAMPLES: &str = "\
 zhit
 Serve your library to a web application from four processes
@@ -53,7 +52,7 @@ listen
 Create a socket for the workers of this host and its cluster
 zhit listen app.sock --wait 10s --timeout 30s
 Keep the socket while a program runs
-zhit listen app.sock -- python3 page.py
+zhit listen app.sock -- python3 web.py
 Take the socket and all flags from the layout
 zhit listen --pool pdf
 
@@ -100,7 +99,7 @@ zhit broker --cluster test
 worker
 Serve four Hits at a time; each request starts sort
 zhit worker --slots 4 -- sort
-Use a pipe
+Serve requests with a shell pipeline
 zhit worker --pool count -- sh -c 'tr a-z A-Z | wc -c'
 Keep a sqlite3 session for each Hit
 zhit worker --request-end $';\\n.print {mark}' -- sqlite3 shop.db
@@ -169,7 +168,7 @@ zhit keygen -y
 Create a key for the services of this host
 zhit keygen --out /etc/zhit/key";
 
-/// Examples of this command, each after its explanation. The command `zhit` has an overview.
+/// A command's examples as (explanation, command line). Those of `zhit` itself give an overview.
 pub fn examples(command: &str) -> impl Iterator<Item = Entry> {
     let mut all = EXAMPLES.split("\n\n").filter_map(|one| one.split_once('\n'));
     let found = all.find(|(name, _)| *name == command);
@@ -212,7 +211,7 @@ fn listed(examples: impl Iterator<Item = Entry>) -> String {
     text
 }
 
-/// Lets the help list the commands in groups. Clap itself has only one heading for them.
+/// Groups the commands in the help, because clap supports only one heading for them.
 pub(super) fn with_groups(zhit: clap::Command) -> clap::Command {
     let (header, literal) = (zhit.get_styles().get_header(), zhit.get_styles().get_literal());
     let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");

@@ -57,7 +57,7 @@ impl Choice for Builtin {
         (
             Self::Source,
             "source",
-            "replies with the number of bytes in the request, such as 10MiB",
+            "replies with as many bytes as requested, such as 10MiB",
         ),
     ];
 }

@@ -54,7 +54,7 @@ impl Choice for Progress {
         (
             Self::Always,
             "always",
-            "on a terminal at once, elsewhere as a line each second",
+            "on a terminal at once, elsewhere as a line every second",
         ),
         (Self::Never, "never", "no progress bar"),
     ];

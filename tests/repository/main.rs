@@ -6,6 +6,8 @@ mod links;
 mod man_page;
 #[path = "../support/manual.rs"]
 mod manual;
+mod markup;
 mod modules;
 mod reference;
+mod shared_flags;
 mod texts;

@@ -7,7 +7,7 @@ pub(crate) struct Words {
     pub(crate) is_name: bool,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Block {
     Section(String),
     Subsection(String),

@@ -1,8 +1,11 @@
 //! Writes the man pages for readers without `man`: as Markdown in `docs/reference/`, and as the text of `zhit help layout`.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::man_page::{self, Block, Words, plain};
+use crate::markup::markup;
+use crate::shared_flags;
 use crate::texts::{Generated, WRITE};
 
 /// The program includes this file, and prints all but its first line.
@@ -14,9 +17,13 @@ const COLUMNS: usize = 80;
 /// The other forms of these man pages.
 pub(crate) fn files(man_pages: &[Generated]) -> Vec<Generated> {
     let mut files = Vec::new();
+    let mut pages = BTreeMap::new();
     for (path, page) in man_pages {
-        let name = path.trim_start_matches("man/").trim_end_matches(['.', '1', '5']);
-        let blocks = man_page::read(std::str::from_utf8(page).expect("text"));
+        pages.insert(name_of(path), man_page::read(std::str::from_utf8(page).expect("text")));
+    }
+    for (path, _) in man_pages {
+        let name = name_of(path);
+        let blocks = shared_flags::linked(name, &pages);
         let notice = format!("Generated from {path} by: {WRITE}=1 cargo test --test repository");
         let page = format!("<!-- {notice} -->\n\n{}", markdown(name, &blocks));
         files.push((format!("docs/reference/{name}.md"), page.into_bytes()));
@@ -25,6 +32,10 @@ pub(crate) fn files(man_pages: &[Generated]) -> Vec<Generated> {
         }
     }
     files
+}
+
+fn name_of(path: &str) -> &str {
+    path.trim_start_matches("man/").trim_end_matches(['.', '1', '5'])
 }
 
 fn markdown(name: &str, blocks: &[Block]) -> String {
@@ -40,19 +51,23 @@ fn markdown(name: &str, blocks: &[Block]) -> String {
         let part = match block {
             Block::Section(heading) => {
                 section = heading;
+                // This last section only lists the other commands, as the manual's index does.
+                if section == "SEE ALSO" {
+                    break;
+                }
                 if section == "NAME" {
                     continue;
                 }
                 format!("## {}", capitalized(heading))
             }
-            Block::Subsection(heading) => format!("### {}", escaped(heading)),
-            Block::Term(_, term) if section == "NOTES" => format!("### {}", escaped(&plain(term))),
+            Block::Subsection(heading) => format!("### {}", markup(heading)),
+            Block::Term(_, term) if section == "NOTES" => format!("### {}", markup(&plain(term))),
             Block::Term(level, term) if section == "COMMANDS" => format!("{}- {}", indent(*level), inline(term)),
             Block::Term(level, term) => format!("{}- {}", indent(*level), code(&plain(term))),
             Block::Paragraph(_, words) if section == "NAME" => {
                 let line = plain(words);
                 let (_, about) = line.split_once(" - ").expect("a name and a description");
-                escaped(&(about[..1].to_uppercase() + &about[1..] + "."))
+                markup(&(about[..1].to_uppercase() + &about[1..] + "."))
             }
             Block::Paragraph(_, words) if section == "SYNOPSIS" => format!("```\n{}\n```", plain(words)),
             Block::Paragraph(_, words) if section != "NOTES" && matches!(blocks[number - 1], Block::Term(..)) => {
@@ -81,11 +96,11 @@ fn inline(words: &[Words]) -> String {
     while let Some(Words { text, is_name }) = words.next() {
         let is_section = |next: &&Words| *is_name && (next.text.starts_with("(1)") || next.text.starts_with("(5)"));
         if let Some(next) = words.next_if(is_section) {
-            let _ = write!(line, "[{text}]({text}.md){}", escaped(&next.text["(1)".len()..]));
+            let _ = write!(line, "[{text}]({text}.md){}", markup(&next.text["(1)".len()..]));
         } else if *is_name {
             line.push_str(&code(text));
         } else {
-            line.push_str(&escaped(text));
+            line.push_str(&markup(text));
         }
     }
     line
@@ -93,27 +108,6 @@ fn inline(words: &[Words]) -> String {
 
 fn code(text: &str) -> String {
     format!("`{text}`")
-}
-
-/// Text in which Markdown finds no markup. Flags become code, because some renderers turn two hyphens into a dash.
-fn escaped(text: &str) -> String {
-    let mut line = String::new();
-    let mut rest = text;
-    while let Some(letter) = rest.chars().next() {
-        let mut length = letter.len_utf8();
-        if rest.starts_with("--") {
-            let end = rest.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
-            length = end.unwrap_or(rest.len());
-            line.push_str(&code(&rest[..length]));
-        } else {
-            if "\\`*_<[$&~".contains(letter) {
-                line.push('\\');
-            }
-            line.push(letter);
-        }
-        rest = &rest[length..];
-    }
-    line
 }
 
 fn text(blocks: &[Block]) -> String {

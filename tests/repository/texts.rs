@@ -146,12 +146,11 @@ fn overview(zhit: &Command) -> Vec<u8> {
         let reference = reference(&format!("zhit-{}", command.get_name()), "1");
         page.control("TP", []).text(reference).text([roman(about)]);
     }
-    page.control("SH", ["OPTIONS"])
-        .text([roman("These options work with all commands. In all pages, a ")])
-        .text([
-            italic("TIME"),
-            roman(" is a number with its unit, such as 250ms, 5s or 2m."),
-        ]);
+    page.control("SH", ["OPTIONS"]).text([
+        roman("These options work with all commands. Throughout this manual, a "),
+        italic("TIME"),
+        roman(" is a number with its unit, such as 250ms, 5s or 2m."),
+    ]);
     for option in options(zhit) {
         entry(&mut page, option);
     }
@@ -185,17 +184,8 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
         }
         entry(&mut page, option);
     }
-    let common = options(zhit).into_iter().filter(|option| !is_built_in(option));
-    let common: Vec<String> = common
-        .filter_map(|option| Some(format!("--{}", option.get_long()?)))
-        .collect();
-    page.control("SS", ["Common to all commands"])
-        .text(reference("zhit", "1"))
-        .text([
-            roman("describes "),
-            bold(common.join(", ")),
-            roman(", and the environment variables, files and exit codes."),
-        ]);
+    page.control("SS", ["Global options"])
+        .text([roman("See zhit(1), which also lists the exit codes.")]);
     if name == "worker" {
         let environment = include_str!("../../man/source/handler-environment.txt");
         section(&mut page, "ENVIRONMENT OF CMD", cli::pairs(environment));
@@ -216,7 +206,7 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
     };
     for (when, output) in parts(outputs) {
         let output = output.replace("zhit VERSION", concat!("zhit ", env!("CARGO_PKG_VERSION")));
-        page.control("PP", []).text([roman(when)]);
+        page.control("PP", []).text(styled(when));
         // These lines are as wide as a terminal, so the indentation must be small.
         page.control("in", ["2n"]).control("nf", []);
         for line in output.lines() {
@@ -226,12 +216,11 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
     }
     let mut objects = json_objects(name).peekable();
     if objects.peek().is_some() {
-        page.control("SH", ["JSON"]).text([roman(
-            "Each object takes one line. New versions may add keys. Keys that end in _ms are times in milliseconds.",
-        )]);
+        page.control("SH", ["JSON"])
+            .text([roman("Each line is one object. Later releases may add keys.")]);
     }
     for (when, keys) in objects {
-        page.control("PP", []).text([roman(when)]);
+        page.control("PP", []).text(styled(when));
         compact(&mut page, &cli::pairs(keys).collect::<Vec<_>>());
     }
     end(page, &format!("zhit-{name}"), zhit)
@@ -282,7 +271,7 @@ fn end(mut page: Roff, name: &str, zhit: &Command) -> Vec<u8> {
     }
     page.control("SH", ["SEE ALSO"]).text(line);
     page.control("PP", [])
-        .text([roman("The manual begins at docs/README.md in the source code.")]);
+        .text([roman("The full manual starts at docs/README.md in the source tree.")]);
     page.render().into_bytes()
 }
 
@@ -361,8 +350,17 @@ fn paragraphs(page: &mut Roff, between: &str, text: &str) {
         if number > 0 {
             page.control(between, []);
         }
-        page.text([roman(paragraph)]);
+        page.text(styled(paragraph));
     }
+}
+
+/// Sets the parts between backticks in bold, which the Markdown reference shows as code.
+fn styled(text: &str) -> Vec<Inline> {
+    let mut line = Vec::new();
+    for (number, part) in text.split('`').enumerate() {
+        line.push(if number % 2 == 1 { bold(part) } else { roman(part) });
+    }
+    line
 }
 
 fn section(page: &mut Roff, title: &str, all: impl IntoIterator<Item = cli::Entry>) {
@@ -372,7 +370,7 @@ fn section(page: &mut Roff, title: &str, all: impl IntoIterator<Item = cli::Entr
 
 fn entries(page: &mut Roff, all: impl IntoIterator<Item = cli::Entry>) {
     for (term, meaning) in all {
-        page.control("TP", []).text([bold(term)]).text([roman(meaning)]);
+        page.control("TP", []).text([bold(term)]).text(styled(meaning));
     }
 }
 
@@ -386,7 +384,7 @@ fn compact<T: AsRef<str>>(page: &mut Roff, all: &[(&str, T)]) {
     for (term, meaning) in all {
         page.control("TP", [&*width])
             .text([bold(*term)])
-            .text([roman(meaning.as_ref())])
+            .text(styled(meaning.as_ref()))
             .control("PD", ["0"]);
     }
     page.control("PD", []);

@@ -85,10 +85,10 @@ const WATCH_NEW_WORKER: &str = "until grep -m1 '1 slot:' shown >&3; do :; done
 const FOUR_SLOTS: &str = "until zhit ping 2>/dev/null | grep '4 slots'; do :; done; printf 'b\\na\\n' | zhit client";
 /// A server that adds numbers, under both names that the examples use, a caller for it, and a layout.
 const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp examples/clients/zhit.py client.py
-    echo 'import sys, client\nwith client.Hit(sys.argv[-1] if sys.argv[1:] else \"app.sock\") as hit: hit.ask(b\"20\"); print(hit.ask(b\"22\"))' > page.py
+    echo 'import sys, client\nwith client.Hit(sys.argv[-1] if sys.argv[1:] else \"app.sock\") as hit: hit.ask(b\"20\"); print(hit.ask(b\"22\"))' > web.py
     echo '{cluster: default, pools: {pdf: {handler: {server: [./pdf-server]}, listen: pdf.sock}}}' > new.yaml";
-const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 page.py";
-const CALL_PDF: &str = "until [ -S pdf.sock ]; do :; done; python3 page.py pdf.sock";
+const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 web.py";
+const CALL_PDF: &str = "until [ -S pdf.sock ]; do :; done; python3 web.py pdf.sock";
 
 /// Two hosts, of which only alpha runs.
 const GAMMA_IS_DOWN: &str =
@@ -145,7 +145,7 @@ const CASES: &[Case] = &[
         "42, says",
     ),
     serves("zhit listen app.sock --wait 10s --timeout 30s", ECHO, CALL_APP, "b'22'"),
-    ends("zhit listen app.sock -- python3 page.py", ECHO, "b'22'"),
+    ends("zhit listen app.sock -- python3 web.py", ECHO, "b'22'"),
     serves(
         "zhit listen --pool pdf",
         "export ZHIT_LAYOUT=new.yaml; zhit worker --pool pdf &",

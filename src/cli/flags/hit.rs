@@ -26,7 +26,7 @@ pub(in crate::cli) struct HitArgs {
     /// is free at once.
     #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = Period::read)]
     pub(in crate::cli) ttl: Option<Duration>,
-    /// Name for the Hit, which zhit ping --hits and the listener's log show
+    /// Name for the Hit, shown in zhit ping --hits and in logs
     #[arg(hide_short_help = true, long, value_name = "TEXT", value_parser = values::label)]
     label: Option<String>,
 }

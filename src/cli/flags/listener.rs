@@ -52,7 +52,7 @@ pub(in crate::cli) struct ListenerArgs {
     tls_key: Option<PathBuf>,
     /// The CA that signs client certificates
     ///
-    /// With a layout, the name in a certificate must be an entry under access.
+    /// With a layout, the name in a certificate must match an entry under `access`.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "tls_cert", help_heading = TCP)]
     tls_clients: Option<PathBuf>,
     /// Let other machines connect without TLS

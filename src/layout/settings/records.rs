@@ -67,7 +67,7 @@ pub(super) fn declarations() -> Vec<Setting> {
         GROUP
             .setting("record_max", Change::Restart, value::<RecordBytes>("SIZE", |all| &mut all.records.record_max))
             .shown_default(size(Recording::DOCUMENT_BYTES))
-            .help("Largest document that a record keeps whole [default: 64MiB]")
+            .help("Largest input that a recording keeps in full [default: 64MiB]")
             .details(
                 "A request may be 1 MiB larger to fit its other arguments, and a Hit may be twice this size plus 16 MiB. If four such Hits \
                  exceed 1 GiB, zhit keeps that much instead.",
@@ -76,8 +76,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("crashes", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.crashes))
             .help("Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]")
             .details(
-                "A report lists the stacks of all threads and the Hits that the server served. It can contain user data. zhit keeps 100 \
-                 reports for 90 days. Under systemd, the default is crashes in the unit's state directory, if it has one.",
+                "A report lists the stacks of all threads and the Hits that the server served. It can contain user data. Under \
+                 systemd, the default is `crashes` in the unit's state directory, if it has one.",
             ),
     ]
 }

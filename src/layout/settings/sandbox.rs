@@ -58,7 +58,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .help("Like --allow-read, and the sandbox may also create, change and remove files there"),
         GROUP
             .setting("allow_home", Change::Restart, list::<ExistingPath>("PATH", |all| &mut all.allowed.home))
-            .help("Let the sandbox read this path below your home directory, at the same place below its own HOME")
+            .help("Make this path in your home directory readable at the same place in the sandbox's HOME")
             .details(
                 "Programs look there for fonts, settings and models, as in ~/.fonts. A relative path is resolved against your home \
                  directory.",

@@ -90,12 +90,12 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::Short)
             .help("Replace a process after N Hits, to contain leaks")
             .details(
-                "Running Hits finish on the old process. It keeps accepting Hits until the new one works, except with one slot in each of \
-                 --processes. With --reuse, the program ends with its Nth Hit.",
+                "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless each of \
+                 --processes has one slot. With --reuse, the program ends with its Nth Hit.",
             ),
         GROUP
             .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.upkeep.kill_after))
-            .help("With one slot in each of --processes: kill a process this long after its deadline [default: 500ms]"),
+            .help("With one slot in each of --processes: kill a process this long after a deadline, losing its Hit [default: 500ms]"),
         GROUP
             .setting("preload", Change::Reload, switch(|all| &mut all.upkeep.preloads))
             .listing(Listing::Short)

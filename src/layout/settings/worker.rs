@@ -45,9 +45,9 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("grace", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.worker.grace))
             .help("Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]")
             .details(
-                "The grace period also applies in two other cases. A program that zhit stops, for example at a deadline, receives SIGKILL \
-                 this long after SIGTERM. A server counts as hung if it has not ended a Hit this long after a deadline passed or the \
-                 client disconnected.",
+                "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. A server counts as hung \
+                 if a Hit runs this long past a deadline or a disconnect. With one slot per process, --kill-after applies to \
+                 deadlines instead.",
             ),
         GROUP
             .setting("add_newline", Change::Reload, switch(|all| &mut all.worker.adds_newline))
