@@ -14,11 +14,16 @@ concurrency:
 
 jobs:
   ci:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lints, tests, wide, extras]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      # .ci/install uses Debian's package names.
-      image: rust:1-bookworm
+      # .ci/install uses Debian's package names. The release is pinned, because each new clippy adds lints, and warnings are errors here.
+      image: rust:1.95-bookworm
       # Tests that switch users or create namespaces are skipped without root and its capabilities. --init reaps orphaned processes.
       options: --privileged --init
     steps:
@@ -31,4 +36,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            ~/.cache/ccache
+            ~/.cache/zhit
+            target/debug
+            target/oldest
+          key: ${{ matrix.stage }}-${{ hashFiles('.github/workflows/ci.yml', '.ci/install', 'Cargo.lock', 'tests/requirements.txt') }}
+      - run: .ci/run ${{ matrix.stage }}
