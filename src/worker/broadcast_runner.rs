@@ -73,8 +73,10 @@ impl BroadcastRunner {
 
     /// Starts a broadcast; no other may be running. Returns the answer if it is available immediately.
     pub(super) fn run(&mut self, now: Moment, ask: Ask, room: Option<usize>) -> Option<Answer> {
-        let (worker, id) = (&self.worker, ask.id);
-        let (file, asleep) = (worker.presence.file(), worker.servers.asleep());
+        let worker = &self.worker;
+        let id = ask.id;
+        let file = worker.presence.file();
+        let asleep = worker.servers.asleep();
         if worker.options.on_broadcast == OnBroadcast::Stats {
             let is_wanted = matches!(ask.body.trim_ascii(), b"" | b"stats");
             return Some(Answer {
@@ -161,7 +163,8 @@ impl BroadcastRunner {
         let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
         let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_)) && failed_servers.is_empty();
-        let note = kill.unwrap_or_else(|| explain(self.worker.sandbox.as_ref().filter(|_| has_failed), note));
+        let sandbox = if has_failed { self.worker.sandbox.as_ref() } else { None };
+        let note = kill.unwrap_or_else(|| explain(sandbox, note));
         Some(Answer {
             id: running.id,
             status: Some(status),
@@ -235,7 +238,8 @@ impl Running {
         }
         // The handler already received all its input, so only the reader can hold it up.
         let is_blocked = read >= readable;
-        let (state, progress) = (self.handler.state(), self.handler.progress());
+        let state = self.handler.state();
+        let progress = self.handler.progress();
         self.state = self.stall.update(now, state, progress, is_blocked);
         None
     }

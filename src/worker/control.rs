@@ -296,7 +296,8 @@ impl Control {
             self.register_slots_again();
         }
         if self.heartbeats.logged_term.replace(term) != Some(term) {
-            let (host, worker) = (&registered.host, self.worker.presence.member().worker);
+            let host = &registered.host;
+            let worker = self.worker.presence.member().worker;
             let WorkerOptions { pool, slots, .. } = &*self.worker.options;
             let slots = count((*slots).into(), "slot");
             info!("{host}/{worker} serves pool {pool} with {slots} (broker term {term})");
@@ -359,7 +360,8 @@ impl Control {
             // Slots that declined a Hit must register again.
             self.slots.iter().for_each(|(waker, _)| waker.wake());
         }
-        (self.report, self.places) = (report, servers.places);
+        self.report = report;
+        self.places = servers.places;
     }
 
     fn heartbeat(&self) -> Register {

@@ -86,7 +86,9 @@ impl Reloads {
 
     /// Why the old handler must stay: the new one cannot start, and the old one can.
     fn obstacle(&self, options: &WorkerOptions) -> Option<String> {
-        cannot_start_handler(options).filter(|_| cannot_start_handler(&self.worker.latest_options()).is_none())
+        let cause = cannot_start_handler(options)?;
+        let can_start_old = cannot_start_handler(&self.worker.latest_options()).is_none();
+        can_start_old.then_some(cause)
     }
 
     /// Applies these options, or holds them until their program can start.
@@ -104,7 +106,8 @@ impl Reloads {
 
     fn apply(&mut self, options: WorkerOptions, is_layout_only: bool) {
         let worker = &self.worker;
-        let (before, pool) = (worker.latest_options(), &worker.options.pool);
+        let before = worker.latest_options();
+        let pool = &worker.options.pool;
         let is_changed = before.handler != options.handler || before.grace != options.grace;
         self.has_new_settings = is_changed || (self.has_new_settings && worker.servers.renewal().0 != Outcome::Done);
         // The program may have changed even if its name is the same.

@@ -68,7 +68,9 @@ pub fn serve(
     let mut options = Arc::new(options.clone());
     // The scope waits for the Hits of earlier entries, even if this function fails.
     thread::scope(|scope| {
-        let (tickets, mut brokers, mut earlier_entries) = (SlotTickets::default(), Vec::new(), Vec::new());
+        let tickets = SlotTickets::default();
+        let mut brokers = Vec::new();
+        let mut earlier_entries = Vec::new();
         let mut serve = || {
             loop {
                 let entered = open(&options.place).map_err(Failure::from);
@@ -253,7 +255,8 @@ impl Entry {
         let interval = worker.options.timing.interval;
         let place = &worker.options.place;
         place.record(self.dir.place());
-        let (mut check_files_at, mut may_change_host) = (clock::now() + interval, true);
+        let mut check_files_at = clock::now() + interval;
+        let mut may_change_host = true;
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
             self.start_slots(tickets)?;
             self.control.turn(interval)?;
@@ -275,7 +278,8 @@ impl Entry {
                 }
                 if may_change_host && place.is_outdated(self.dir.place()) {
                     // Try this once. If the reload changes nothing, only SIGHUP triggers another.
-                    (may_change_host, must_reload) = (false, true);
+                    may_change_host = false;
+                    must_reload = true;
                 }
             }
             if must_reload {
@@ -329,12 +333,20 @@ impl Entry {
     /// newer entry, they have unlimited time until `stop` is triggered.
     fn leave(&mut self, stop: &Stop, has_successor: bool) -> Result<(), Failure> {
         let control = &mut self.control;
-        let (worker, interval) = (Arc::clone(&control.worker), control.worker.options.timing.interval);
+        let worker = Arc::clone(&control.worker);
+        let interval = worker.options.timing.interval;
         control.drain()?;
         worker.servers.drain();
-        let (mut until, mut is_abandoned) = (None, false);
+        let mut until = None;
+        let mut is_abandoned = false;
         let is_kept = worker.foreground.as_ref().is_some_and(|one| one.is_kept());
-        let ends_at = || worker.foreground.as_ref().filter(|_| !is_kept)?.ends_at();
+        let ends_at = || {
+            if is_kept {
+                None
+            } else {
+                worker.foreground.as_ref()?.ends_at()
+            }
+        };
         let mut ended_before = 0;
         loop {
             // Do this even if nothing is running, because the service manager must be notified.
@@ -355,9 +367,11 @@ impl Entry {
             if is_idle || stop.stage() >= 2 {
                 break;
             }
-            let left = until
-                .filter(|_| !is_abandoned && !is_kept)
-                .map(|until| until.since(clock::now()));
+            let left = if is_abandoned || is_kept {
+                None
+            } else {
+                until.map(|until| until.since(clock::now()))
+            };
             control.turn(left.unwrap_or(interval))?;
             if !is_abandoned && !is_kept && until.is_some_and(|until| clock::now() >= until) {
                 warn!("the grace is over; ending the remaining Hits");

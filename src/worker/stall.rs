@@ -16,10 +16,9 @@ pub(super) struct Stall {
 impl Stall {
     /// Starts tracking a request that begins now.
     pub(super) const fn new(now: Moment, patience: Duration) -> Self {
-        let (last_progress, changed_at) = (None, now);
         Self {
-            last_progress,
-            changed_at,
+            last_progress: None,
+            changed_at: now,
             patience,
         }
     }
@@ -34,7 +33,8 @@ impl Stall {
         is_waiting: bool,
     ) -> WorkState {
         if is_waiting || progress != self.last_progress.as_ref() {
-            (self.last_progress, self.changed_at) = (progress.cloned(), now);
+            self.last_progress = progress.cloned();
+            self.changed_at = now;
         }
         let stalled = progress.is_some() && now.since(self.changed_at) >= self.patience;
         match state {

@@ -50,7 +50,8 @@ fn name_of_limit() -> &'static str {
 impl fmt::Display for Excess {
     /// The rest of a sentence that begins with the name of the process.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (size, limit) = (size(self.bytes), self.limit());
+        let size = size(self.bytes);
+        let limit = self.limit();
         write!(f, "was killed, because its memory ({size}) exceeded {limit}")
     }
 }
@@ -143,7 +144,10 @@ impl Guard {
             Usage::Exceeded(bytes, processes) => (bytes, processes),
         };
         // The pid may belong to another process by now.
-        let limit = (start_ticks(self.pid) == self.start_ticks).then_some(self.limit)?;
+        if start_ticks(self.pid) != self.start_ticks {
+            return None;
+        }
+        let limit = self.limit;
         if self.excess.set(Excess { bytes, limit }).is_ok() {
             let kills = &mut schedule().kills;
             *kills = (kills.0 + 1, Some(clock::now()));
@@ -182,7 +186,8 @@ fn pause(room: u64) -> Duration {
 /// The measuring thread's loop.
 fn watch() {
     loop {
-        let (mut waiting, now) = (schedule(), clock::now());
+        let mut waiting = schedule();
+        let now = clock::now();
         let due: Vec<_> = waiting.looks.extract_if(.., |(at, _)| *at <= now).collect();
         if due.is_empty() {
             let next = waiting.looks.iter().map(|(at, _)| at.since(now)).min();

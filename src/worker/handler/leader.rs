@@ -62,7 +62,9 @@ impl Exit {
 
     /// Why `guard` caused this exit; `None` if the process exited earlier or for another reason.
     pub fn excess(self, guard: Option<&Guard>) -> Option<Excess> {
-        guard?.excess().filter(|_| self.status == Self::KILLED.status)
+        let excess = guard?.excess()?;
+        let was_killed = self.status == Self::KILLED.status;
+        was_killed.then_some(excess)
     }
 }
 
@@ -104,7 +106,8 @@ impl Leader {
     pub fn adopt(pid: Pid, family: Family, group_record: Words, home: Option<Arc<Home>>) -> io::Result<Self> {
         // A sandbox cannot do this itself. The call fails unless the process is a child.
         rustix::process::setpgid(Some(pid), Some(pid))?;
-        let (end, number) = (watch_child(pid)?, pid.as_raw_pid().unsigned_abs());
+        let end = watch_child(pid)?;
+        let number = pid.as_raw_pid().unsigned_abs();
         group_record.store(1, start_ticks(number).unwrap_or(0));
         group_record.store(0, number.into());
         leaders().insert(number);
@@ -303,7 +306,9 @@ impl Drop for Leader {
                 self.give_up();
             }
         }
-        if let Some(remains) = self.remains().filter(|_| self.family.get_mut().is_stuck()) {
+        if let Some(remains) = self.remains()
+            && self.family.get_mut().is_stuck()
+        {
             warn!("cannot kill processes that a handler or server has started: {remains}; end them yourself");
         }
     }

@@ -82,10 +82,11 @@ impl Inlet {
     /// Whether this process is blocked in a read from the pipe.
     pub(super) fn blocks(&self, pid: u32) -> bool {
         let fact = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+        let Some(ours) = &self.fd else { return false };
         // The kernel function in which it sleeps is pipe_read or anon_pipe_read.
-        let Some(ours) = self.fd.as_ref().filter(|_| fact("wchan").contains("pipe_read")) else {
+        if !fact("wchan").contains("pipe_read") {
             return false;
-        };
+        }
         // The call's first argument is the descriptor. If the kernel hides it, assume stdin.
         let number = fact("syscall")
             .split(" 0x")
@@ -111,7 +112,10 @@ impl Inlet {
     /// dropped because the handler has closed its end.
     pub(super) fn write(&mut self, ready: bool) -> u64 {
         let before = self.piece.len();
-        while let Some(fd) = self.fd.as_ref().filter(|_| ready && !self.piece.is_empty()) {
+        while ready
+            && !self.piece.is_empty()
+            && let Some(fd) = &self.fd
+        {
             match rustix::io::write(fd, &self.piece) {
                 Ok(count) => self.piece.advance(count),
                 Err(Errno::INTR) => {}

@@ -233,7 +233,8 @@ impl HandlerProcess {
             return (status, format!("{note}: {cause}"));
         }
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_));
-        (status, explain(self.sandbox.as_ref().filter(|_| has_failed), note))
+        let sandbox = if has_failed { self.sandbox.as_ref() } else { None };
+        (status, explain(sandbox, note))
     }
 
     /// A note that `--kill-memory` caused this exit, if it did.
@@ -361,7 +362,8 @@ impl HandlerProcess {
 
     /// Whether the process has read all its input, and it or one of its children is blocked waiting for more.
     pub(super) fn waits_for_input(&self) -> bool {
-        let (leader, blocks) = (self.leader.pid(), |pid| self.stdin.blocks(pid));
+        let leader = self.leader.pid();
+        let blocks = |pid| self.stdin.blocks(pid);
         let sleeps = || blocks(leader) || family::started_by(leader).into_iter().any(blocks);
         self.is_running() && self.stdin.unread() == Some(0) && sleeps()
     }
@@ -423,7 +425,10 @@ impl RunningHandler for HandlerProcess {
             .as_ref()
             .and_then(|stopping| stopping.kill_at.or(stopping.give_up_at));
         match &self.phase {
-            Phase::Running => earliest(kill_at, self.timeout_at.filter(|_| !self.is_stopping())),
+            Phase::Running => {
+                let timeout_at = if self.is_stopping() { None } else { self.timeout_at };
+                earliest(kill_at, timeout_at)
+            }
             Phase::Draining(..) if self.is_killed() => Some(Moment::ZERO),
             Phase::Draining(_, drain) => earliest(kill_at, drain.over_at()),
             Phase::Ended(_) => None,

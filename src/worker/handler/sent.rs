@@ -132,7 +132,8 @@ impl SentRequest {
         if !process.waits_for_input() {
             return None;
         }
-        let (name, seq) = (&process.name, self.seq);
+        let name = &process.name;
+        let seq = self.seq;
         let what = match self.reader {
             Reader::Framed(_) if self.has_begun => return None,
             Reader::Framed(_) => format!(

@@ -66,11 +66,9 @@ impl CallerIo {
     /// Hit.
     fn hand_back_unread(&mut self, connection: BorrowedFd<'_>, hit: HitKey) -> bool {
         let is_back = self.listener.hand_back(connection, hit, &[]);
-        if let Some(journal) = self
-            .runner
-            .journal
-            .as_mut()
-            .filter(|journal| is_back && journal.hit() == hit.id())
+        if is_back
+            && let Some(journal) = &mut self.runner.journal
+            && journal.hit() == hit.id()
         {
             journal.on_moved();
         }

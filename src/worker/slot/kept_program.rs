@@ -105,7 +105,8 @@ impl KeptProgram {
     }
 
     fn log(&self, program: &Coprocess, reason: &Reason) {
-        let (slot, name) = (self.slot, program.name());
+        let slot = self.slot;
+        let name = program.name();
         if reason.is_surprising() {
             warn!(%slot, "cannot reuse {name}: {reason}");
         } else if *reason != Reason::NotReused {

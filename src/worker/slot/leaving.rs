@@ -90,7 +90,9 @@ impl Drop for LeavingClients {
 
 /// The time until which this client must not wake the slot; `None` if it may do so now.
 fn quiet_until(leaving: &Leaving, now: Moment) -> Option<Moment> {
-    Some(leaving.silent_since() + QUIET_FOR).filter(|until| now < *until && !leaving.is_unread())
+    let until = leaving.silent_since() + QUIET_FOR;
+    let is_quiet = now < until && !leaving.is_unread();
+    is_quiet.then_some(until)
 }
 
 #[cfg(test)]

@@ -69,7 +69,8 @@ impl ListenerLink {
 
     /// Offers the slot if an offer is due and it `has_room` for another caller, and reports the Hits that have ended.
     pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, has_room: bool) {
-        let (mut offering, pid) = (self.offering, self.process.as_ref().map(WatchedProcess::pid));
+        let mut offering = self.offering;
+        let pid = self.process.as_ref().map(WatchedProcess::pid);
         let send = |offer| pid.is_none_or(|pid| self.offer(pid, offer));
         let is_made = !has_room || offering.make(now, slot, || random_key().ok(), send);
         self.ends_wait_until
@@ -115,7 +116,9 @@ impl ListenerLink {
         let closed =
             closed.filter(|closed| !matches!(closed, Message::Closed(end) if end.reason == ClosedReason::Done));
         self.ends_wait_until = (closed.is_none() && self.untold.is_empty()).then(|| clock::now() + END_WAITS_FOR);
-        if let Some(process) = self.process.as_ref().filter(|_| self.untold.len() < UNTOLD_MAX) {
+        if let Some(process) = &self.process
+            && self.untold.len() < UNTOLD_MAX
+        {
             self.untold
                 .push((process.pid(), closed.unwrap_or(Message::Released(Released { hit }))));
         }

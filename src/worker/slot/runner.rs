@@ -104,7 +104,9 @@ impl Runner {
             Step::Attached(_) | Step::Lent | Step::NotLent => {}
             Step::Ended(_) => {
                 // A Hit without requests never used the connection that was reserved for it.
-                (self.scratch, self.handler, self.needs_program) = (None, HitHandler::None, true);
+                self.scratch = None;
+                self.handler = HitHandler::None;
+                self.needs_program = true;
                 let mut journal = self.journal.take()?;
                 journal.on_last_handler_end();
                 return Some(journal);
@@ -119,7 +121,10 @@ impl Runner {
         self.file.set_names(&hit.lease().label, hit.lease().trace);
         let has_server = matches!(self.options.handler, Handler::Server(_));
         if let Some(journal) = &mut self.journal {
-            journal.on_client(hit, client, || self.file.process_started_at().filter(|_| has_server));
+            journal.on_client(hit, client, || {
+                let started_at = self.file.process_started_at();
+                if has_server { started_at } else { None }
+            });
         }
     }
 
@@ -233,7 +238,10 @@ impl Runner {
     /// The connection to the server, if the pump may forward its bytes. It may not while recording, because a recorder must see every byte.
     pub(super) fn quiet_stream(&self) -> Option<&Stream> {
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
-        self.handler.server().filter(|_| !is_recording)?.quiet_stream()
+        if is_recording {
+            return None;
+        }
+        self.handler.server()?.quiet_stream()
     }
 
     /// The effective time limit of a request whose client allows `timeout`.
@@ -249,7 +257,10 @@ impl Runner {
 
     /// Gives a started request to the Hit's handler, unless it must wait for one.
     fn begin(&mut self, hit: &mut Hit, seq: u64, timeout: Option<Duration>) {
-        let (worker, options, slot, key) = (&self.worker, &self.options, self.slot, hit.key());
+        let worker = &self.worker;
+        let options = &self.options;
+        let slot = self.slot;
+        let key = hit.key();
         let new_scratch = || Arc::new(Scratch::new(worker.presence.scratch(), slot, "", &key));
         let context = RequestContext {
             hit: Some(key),
@@ -428,7 +439,9 @@ impl Runner {
     /// Feeds input to the handler and runs a turn, with room for this many bytes of output. Returns whether anything happened.
     fn feed(&mut self, hit: &mut Hit, room: usize) -> bool {
         let mut moved = false;
-        if let Some(handler) = self.handler.get_mut().filter(|_| self.result.end.is_none()) {
+        if let Some(handler) = self.handler.get_mut()
+            && self.result.end.is_none()
+        {
             while handler.wants_input()
                 && let Some(piece) = hit.next_input()
             {
@@ -458,7 +471,8 @@ impl Runner {
         let now = clock::now();
         self.hang_check.on_request_end(now);
         self.file.set_hung(false);
-        if let Some((status, _)) = end.reply.as_mut().filter(|_| hit.may_kill())
+        if let Some((status, _)) = &mut end.reply
+            && hit.may_kill()
             && status.code() == Status::Cancelled.code()
         {
             // The server merely reacted to the stop, so the log and the recordings must not show a failure.
@@ -515,7 +529,9 @@ impl Runner {
         }
         if let Some(loan) = loan {
             self.file.set_hung(self.hang_check.of_loan(now, loan));
-        } else if let Some(handler) = self.handler.get().filter(|_| hit.is_running()) {
+        } else if let Some(handler) = self.handler.get()
+            && hit.is_running()
+        {
             self.file.set_hung(self.hang_check.of_handler(now, handler, hit, out));
         }
     }

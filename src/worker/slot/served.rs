@@ -159,7 +159,8 @@ impl Served {
     /// The connection, if the pump should forward its bytes.
     pub(super) fn busy_stream(&self) -> Option<&Stream> {
         let is_busy = self.busy_waits >= PUMP_AFTER;
-        self.caller.quiet_stream(&self.session).filter(|_| is_busy)
+        let stream = self.caller.quiet_stream(&self.session)?;
+        is_busy.then_some(stream)
     }
 
     /// Records the end of a wait for events. `is_busy` means that it did not time out.

@@ -342,12 +342,14 @@ impl SlotThread {
 
     /// Moves bytes between the stream and the handler until neither can take more.
     fn turn_handler(&mut self) -> Result<(), NetError> {
-        let (mut unsent, mut total) = (0, 0);
+        let mut unsent = 0;
+        let mut total = 0;
         while total < TURN_BYTES_MAX
             && let Some(hit) = self.slot.hit()
             && let Some(output) = self.io.runner.turn(hit, &mut self.actions)
         {
-            (unsent, total) = (unsent + output, total + output);
+            unsent += output;
+            total += output;
             if unsent >= CHUNK_BYTES_MAX {
                 unsent = 0;
                 self.slot.flush(clock::now(), &mut self.actions);
@@ -425,7 +427,8 @@ impl SlotThread {
     fn turn_caller(&mut self) -> Result<(), NetError> {
         while let Some(served) = self.connection.served_mut() {
             let messages = served.turn(clock::now());
-            let (is_over, is_silent) = (served.caller.is_over(), messages.is_empty());
+            let is_over = served.caller.is_over();
+            let is_silent = messages.is_empty();
             for message in messages {
                 self.act(|slot, now, out| slot.on_direct(now, Peer::SAME_THREAD, &message, out))?;
             }
@@ -536,7 +539,8 @@ impl SlotThread {
         if !open.resume {
             self.withdraw_offer()?;
         }
-        let (key, is_new) = (open.hit, self.slot.would_accept(&open));
+        let key = open.hit;
+        let is_new = self.slot.would_accept(&open);
         let reserved = match is_new {
             false => Reserved::NotNeeded,
             true if self.io.leaving.is_full() => Reserved::No,
@@ -564,7 +568,9 @@ impl SlotThread {
             }
             Reserved::Server | Reserved::NotNeeded => {
                 self.act(|slot, now, out| slot.on_message(now, Message::Open(open), out))?;
-                if let Some(hit) = self.slot.hit().filter(|_| reserved == Reserved::Server) {
+                if let Some(hit) = self.slot.hit()
+                    && reserved == Reserved::Server
+                {
                     hit.on_handler_ready();
                 }
                 // The slot may have declined this lease because it is still serving another Hit.
@@ -745,7 +751,9 @@ impl SlotThread {
     fn start_pump(&mut self) -> Option<Pumping> {
         let caller = self.connection.served()?.busy_stream()?;
         let server = self.io.runner.quiet_stream()?;
-        self.slot.hit().filter(|hit| hit.is_quiet())?;
+        if !self.slot.hit()?.is_quiet() {
+            return None;
+        }
         pump::start([caller, server], &self.waker)
     }
 
@@ -762,7 +770,7 @@ impl SlotThread {
         if let (Some(at), [to_server, to_caller]) = (moved.at, moved.unsent) {
             served.caller.on_pumped(at, to_caller);
             if let Some(server) = self.io.runner.server() {
-                server.on_pumped(Some(at).filter(|_| moved.bytes[1] > 0), to_server);
+                server.on_pumped((moved.bytes[1] > 0).then_some(at), to_server);
             }
             self.slot.hit().into_iter().for_each(|hit| hit.on_pumped(moved.bytes));
         }

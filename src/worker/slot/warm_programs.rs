@@ -62,7 +62,8 @@ impl WarmPrograms {
 
     /// Starts a program that belongs to no Hit. It has its own scratch directory, and its own entry in the state file.
     pub(super) fn start(&mut self, now: Moment, options: &WorkerOptions) -> Result<Coprocess, String> {
-        let (worker, slot) = (&self.worker, self.slot);
+        let worker = &self.worker;
+        let slot = self.slot;
         let Some(group_record) = worker.presence.file().slot(slot.number).group_ahead() else {
             return Err("cannot start another program until earlier ones have exited; lower --warm".to_owned());
         };

@@ -27,7 +27,8 @@ impl Coprocess {
         if !request.is_complete {
             return;
         }
-        let (seq, timeout_at) = (request.seq, request.timeout_at);
+        let seq = request.seq;
+        let timeout_at = request.timeout_at;
         let Some(body) = request.body.take() else {
             let note = format!(
                 "the request is longer than {} bytes, the co-process limit; raise frame_max in the layout",
@@ -118,7 +119,9 @@ impl Coprocess {
         ) {
             return;
         }
-        let (name, output, advice) = (&self.process.name, excerpt(bytes), self.advice_on_stray_output());
+        let name = &self.process.name;
+        let output = excerpt(bytes);
+        let advice = self.advice_on_stray_output();
         if let Phase::ReadingRest(..) = self.phase {
             // The request keeps its result. If it is the Hit's last, the client would never learn why the process was killed.
             self.remarks.push(format!(
@@ -176,7 +179,8 @@ impl Coprocess {
         if has_taken_input {
             *until = now + self.process.grace;
         } else if *until <= now && !self.has_read_rest() {
-            let (name, grace) = (&self.process.name, format_duration(self.process.grace));
+            let name = &self.process.name;
+            let grace = format_duration(self.process.grace);
             self.kill(
                 now,
                 format!("{name} replied before it had read the whole request, and read no more of it for {grace}"),
