@@ -303,7 +303,7 @@ impl Control {
             info!("{host}/{worker} serves pool {pool} with {slots} (broker term {term})");
             if registered.wakes.is_none() && self.report.demand.is_some() {
                 warn!(
-                    "cannot let servers sleep: the broker of this host has an older release, so all of them run; restart the broker"
+                    "cannot let servers sleep: this host's broker is from an older release, so they all keep running; restart the broker"
                 );
             }
             if self.worker.foreground.is_none() {

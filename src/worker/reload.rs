@@ -54,7 +54,7 @@ impl Reloads {
             // Otherwise the new handler would run in the old sandbox, or in none.
             Ok(options) if options.sandbox != self.worker.options.sandbox => {
                 error!(
-                    "cannot reload the layout: the sandbox has changed; restart the worker, which takes only the new keys until then"
+                    "cannot reload the layout: the sandbox has changed; restart the worker; until then, only the new keys apply"
                 );
                 self.waiting = None;
                 self.layout

@@ -79,7 +79,7 @@ pub fn serve(
                 let mut entry = match entered {
                     // The cause may be temporary, such as a full disk or a directory that is still being removed.
                     Err(error) if !earlier_entries.is_empty() && stop.stage() == 0 => {
-                        error!("cannot create the worker's files anew: {error}; trying again each interval");
+                        error!("cannot recreate the worker's files: {error}; trying again every interval");
                         let mut poll = Poll::new();
                         poll.fd(&waker, Interest::READ);
                         poll.wait(Some(options.timing.interval))?;
@@ -271,7 +271,7 @@ impl Entry {
                 if !worker.presence.is_in_place() {
                     let id = worker.presence.member().worker;
                     error!(
-                        "the files of worker {id} in the runtime directory are missing; registering anew, and running \
+                        "the files of worker {id} in the runtime directory are missing; registering anew while running \
                          Hits finish"
                     );
                     return Ok(true);
@@ -287,7 +287,7 @@ impl Entry {
                 let there = &worker.latest_options().place;
                 if (&there.host, &there.dir) != (&place.host, &place.dir) {
                     info!(
-                        "this machine is host {} now; registering there, and running Hits finish",
+                        "this machine is host {} now; registering there while running Hits finish",
                         there.host
                     );
                     return Ok(true);
@@ -316,7 +316,7 @@ impl Entry {
             let worker = Arc::clone(&control.worker);
             let thread = WatchedThread::start(&format!("slot {number}"), self.control_waker.clone(), move || {
                 if let Err(error) = slot.run() {
-                    error!(slot = number, %error, "the thread of this slot has failed");
+                    error!(slot = number, %error, "this slot's thread failed");
                     worker.failed_slots.fetch_add(1, Ordering::Release);
                 }
             });
@@ -374,7 +374,7 @@ impl Entry {
             };
             control.turn(left.unwrap_or(interval))?;
             if !is_abandoned && !is_kept && until.is_some_and(|until| clock::now() >= until) {
-                warn!("the grace is over; ending the remaining Hits");
+                warn!("the grace period has expired; ending the remaining Hits");
                 is_abandoned = true;
                 control.order(ShutdownOrder::Abandon);
             }
@@ -410,7 +410,7 @@ impl Entry {
     fn failure(&self) -> Result<(), Failure> {
         match self.control.worker.failed_slots.load(Ordering::Acquire) {
             0 => Ok(()),
-            failed => Err(format!("{} failed; the log has the causes", count(failed.into(), "slot")).into()),
+            failed => Err(format!("{} failed; see the log for the causes", count(failed.into(), "slot")).into()),
         }
     }
 }

@@ -309,7 +309,7 @@ impl Drop for Leader {
         if let Some(remains) = self.remains()
             && self.family.get_mut().is_stuck()
         {
-            warn!("cannot kill processes that a handler or server has started: {remains}; end them yourself");
+            warn!("cannot kill processes that a handler or server has started: {remains}; stop them yourself");
         }
     }
 }

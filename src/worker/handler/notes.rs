@@ -114,7 +114,7 @@ pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
     let has_path = program.as_encoded_bytes().contains(&b'/');
     let why = match error.kind() {
         io::ErrorKind::NotFound if has_path && has_dos_lines(program) => {
-            "its lines end with CR and LF, as on Windows; save it with the line ends of Unix (sed -i 's/\\r$//' FILE)"
+            "its lines end with CR and LF, as on Windows; save it with Unix line endings (sed -i 's/\\r$//' FILE)"
                 .to_owned()
         }
         io::ErrorKind::NotFound if is_whole_command(program) => {
@@ -155,7 +155,7 @@ pub fn cause_of_sigsys(status: Status, is_sandboxed: bool) -> Option<String> {
     let cause = "the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; allow the call that the \
                  kernel's log names, or add SystemCallErrorNumber=EPERM";
     let other = if is_sandboxed {
-        "; a sandbox also ends each 32-bit program in this way"
+        "; a sandbox also kills every 32-bit program this way"
     } else {
         ""
     };

@@ -173,7 +173,7 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
         }
     }
     let (from, to) = (ports.start(), ports.end());
-    warn!(%slot, "no free port in {from}-{to}; clients of other hosts reach this slot only through its broker");
+    warn!(%slot, "no free port in {from}-{to}; clients on other hosts reach this slot only through its broker");
     None
 }
 

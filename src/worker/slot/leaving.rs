@@ -31,7 +31,7 @@ impl LeavingClients {
         if self.is_full() && !was_full && flood::may_log_line(clock::now()) {
             let readers = self.readers().count();
             warn!(
-                "a slot takes no new Hits for now, because {readers} clients have not read the ends of their replies"
+                "a slot takes no new Hits for now, because {readers} clients have not finished reading their replies"
             );
         }
         if self.0.len() - self.readers().count() > FINISHED_MAX
@@ -83,7 +83,7 @@ impl Drop for LeavingClients {
     fn drop(&mut self) {
         if let readers @ 1.. = self.readers().count() {
             let remedy = kept::wording("; a longer --grace gives them more time", "");
-            warn!("the worker exits, so {readers} clients of a slot lose the ends of their replies{remedy}");
+            warn!("the worker is exiting, so {readers} clients of a slot will lose the rest of their replies{remedy}");
         }
     }
 }

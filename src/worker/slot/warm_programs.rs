@@ -156,7 +156,7 @@ impl WarmPrograms {
             warn!(%slot, "{cause}");
             self.worker.program.on_own_failure(now, &cause);
         } else if has_lost_some {
-            warn!(%slot, "a warm handler has exited, or has written something, before its first request");
+            warn!(%slot, "a warm handler exited or wrote output before its first request");
         }
         has_lost_some
     }

@@ -121,7 +121,7 @@ fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
     let mut worker = host.take_worker();
     let signalled_at = clock::now();
     worker.signal(Signal::TERM);
-    worker.wait_for_stderr("the grace is over");
+    worker.wait_for_stderr("the grace period has expired");
     let grace_ended_at = clock::now();
     worker.wait().code(0);
     let (grace, rest) = (grace_ended_at.since(signalled_at), clock::now().since(grace_ended_at));

@@ -149,7 +149,7 @@ fn a_worker_that_cannot_register_anew_tries_again() {
         fs::remove_dir_all(&dir).expect("the directory");
         File::create(&dir).expect("a file in place of the directory");
     });
-    host.worker().wait_for_stderr("trying again each interval");
+    host.worker().wait_for_stderr("trying again every interval");
     fs::remove_file(&dir).expect("the file");
     host.wait_for_slots(1);
     host.client(&["x"]).run().code(0).quiet().wrote("x\n");

@@ -21,7 +21,7 @@ impl Coprocess {
         };
         if request.timeout_at.is_some_and(|at| at <= now) {
             let limit = format_duration(self.process.timeout.unwrap_or_default());
-            let note = format!("the deadline of {limit} passed before the request had arrived completely");
+            let note = format!("the deadline of {limit} passed before the whole request arrived");
             return self.reply(now, (Status::Deadline, note));
         }
         if !request.is_complete {
