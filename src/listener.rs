@@ -1,7 +1,7 @@
 //! `zhit listen`: each connection to a Unix socket or a TCP port is a Hit.
 //!
-//! This file has the life of the process: it serves, is replaced by the next process after SIGHUP, and exits. `event_loop` waits for
-//! events, `clients` gives each one to its client in the `table`, and `page` has the phases of a client.
+//! This file manages the process's lifecycle: it serves, hands over to a successor after SIGHUP, and exits. `event_loop` waits for events,
+//! `clients` dispatches each one to its client in the `table`, and `caller_phase` defines the phases of a client.
 
 mod backlogs;
 mod brokers;
@@ -55,19 +55,19 @@ const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(1);
 /// The phases of the process.
 enum Phase {
     Serving,
-    /// The next process starts. `again`: another SIGHUP has arrived, which is for that process.
+    /// The successor is starting. `again` is set if another SIGHUP arrived meanwhile, which must be forwarded to it.
     Starting {
         successor: Successor,
         again: bool,
     },
     /// The next process serves new clients, and this one finishes its Hits.
     Replaced(Successor),
-    /// The process serves the clients that it has, at most until this time.
+    /// The process serves its remaining clients, until this deadline at the latest.
     Exiting(Moment),
 }
 
-/// Serves the clients of a socket until `stop` asks for the end, its command has ended, or the next process
-/// has taken over. Returns the exit code of the command, if there is one. `read` is for `zhit reload`.
+/// Serves a socket's clients until `stop` requests a shutdown, the command exits, or a successor takes over. Returns the command's exit
+/// code, if there is a command. `read` is used by `zhit reload`.
 pub fn listen(
     options: &ListenOptions,
     read: ReadOptions,
@@ -89,14 +89,14 @@ pub fn listen(
     run(listener, options, stop, replace)
 }
 
-/// Creates the socket, or takes it from the service manager. From now on, clients can connect, and wait.
+/// Creates the socket or inherits it from the service manager. From then on, clients can connect and wait to be accepted.
 pub fn open(options: &ListenOptions) -> Result<Listening, Failure> {
     raise_descriptor_limit();
     open_socket(options, inherited_sockets())
 }
 
-/// Serves the clients of an [open] socket until `stop` asks for the end. The caller tells the service manager when it is ready.
-/// SIGHUP has the effect of `zhit reload`. Without `read`, the listener takes part in neither.
+/// Serves the clients of an [open] socket until `stop` requests a shutdown. Reporting readiness to the service manager is left to the
+/// calling code. SIGHUP acts like `zhit reload`; without `read`, the listener ignores both.
 pub fn listen_on(
     socket: Listening,
     options: &ListenOptions,
@@ -129,13 +129,13 @@ fn run(
     let mut phase = Phase::Serving;
     loop {
         let exit = command.as_mut().and_then(|command| command.turn(stop));
-        // If there is a command, signals are for the command, and its end ends the listener.
+        // With a command, signals go to the command, and the listener stops when the command exits.
         let is_over = exit.is_some() || (command.is_none() && stop.stage() > 0);
         if is_over && !matches!(phase, Phase::Exiting(_)) {
             if let Some(Exit::Signal(signal)) = exit
                 && stop.stage() == 0
             {
-                // Ctrl-C has ended the command. The next signal is the second one.
+                // Ctrl-C killed the command. Count it, so that the next signal is treated as the second.
                 stop.raise(signal.into());
             }
             phase = exit_soon(phase, &mut listener, options.grace);
@@ -156,7 +156,7 @@ fn run(
         }
         listener.turn()?;
         if phase.is_done(&listener) {
-            // No event would end the wait.
+            // Skip the wait, because no event would wake us.
             continue;
         }
         let command = command
@@ -168,7 +168,7 @@ fn run(
     }
 }
 
-/// Accepts no new clients, and gives the connected ones some time.
+/// Stops accepting clients, and gives the connected ones `grace` to finish.
 fn exit_soon(phase: Phase, listener: &mut Listener<'_>, grace: Duration) -> Phase {
     if let Phase::Starting { successor, .. } = phase {
         successor.stop();
@@ -186,7 +186,7 @@ fn exit_soon(phase: Phase, listener: &mut Listener<'_>, grace: Duration) -> Phas
     Phase::Exiting(now + grace)
 }
 
-/// Starts the next process after SIGHUP. If this fails, the current process goes on.
+/// Starts a successor after SIGHUP. If that fails, this process keeps serving.
 fn replace(phase: Phase, listener: &mut Listener<'_>) -> Phase {
     match phase {
         Phase::Serving => {
@@ -221,7 +221,7 @@ fn replace(phase: Phase, listener: &mut Listener<'_>) -> Phase {
 }
 
 impl Phase {
-    /// Continues the replacement.
+    /// Advances a replacement that is in progress.
     fn turn(self, listener: &mut Listener<'_>) -> Self {
         let now = clock::now();
         match self {
@@ -248,13 +248,13 @@ impl Phase {
     fn is_done(&self, listener: &Listener<'_>) -> bool {
         match self {
             Self::Serving | Self::Starting { .. } => false,
-            // It also counts and logs the Hits whose connections were passed to their slots.
+            // Also wait for Hits whose connections were passed to slots, because this process counts and logs them.
             Self::Replaced(_) => listener.is_done() && listener.hits() == 0,
             Self::Exiting(until) => listener.is_done() || clock::now() >= *until,
         }
     }
 
-    /// The descriptor that ends a wait in this phase.
+    /// The extra descriptor to poll in this phase.
     fn watched(&self) -> Option<&dyn AsFd> {
         match self {
             Self::Starting { successor, .. } => Some(successor),
@@ -271,7 +271,7 @@ impl Phase {
     }
 }
 
-/// The next process is ready. `again`: another SIGHUP was meant for it.
+/// Hands the socket to the successor, which is now ready. If `again` is set, also forwards a SIGHUP to it.
 fn take_over(pid: Pid, again: bool, listener: &mut Listener<'_>) {
     listener.acceptor.hand_over();
     notify::continued_by(pid.as_raw_pid().cast_unsigned());

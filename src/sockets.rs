@@ -1,9 +1,9 @@
-//! Plain sockets: programs in any language use them to be the client or the server of a Hit, without `ZeroMQ`.
+//! Plain sockets, which let a program in any language act as the client or server of a Hit without `ZeroMQ`.
 //!
-//! docs/sockets.md has the frames and their rules. [`frame`](zhit_core::frame) reads and writes frames, and is pure. [`Stream`] reads and
-//! writes a socket without waiting. [`Listening`] is the socket to which clients connect, and [`Acceptor`] accepts them. [`Caller`] connects a client to its
-//! Hit, and [`handover`] passes the client's connection to the slot. [`pump`] forwards the bytes of busy connections. [`recording`] reads and
-//! writes files with the frames of a Hit. [`stops`] lets a Python pool stop a job.
+//! docs/sockets.md specifies the frames. [`frame`](zhit_core::frame) encodes and decodes them without doing I/O. [`Stream`] does
+//! non-blocking reads and writes. [`Listening`] is the socket that clients connect to, and [`Acceptor`] accepts them. [`Caller`] connects a
+//! client to its Hit, and [`handover`] passes the client's connection to the slot. [`pump`] forwards the bytes of busy connections.
+//! [`recording`] reads and writes files that contain a Hit's frames. [`stops`] lets a Python pool stop a job.
 
 mod accepting;
 mod caller;

@@ -1,4 +1,4 @@
-//! The [backlog](Backlog) of each pool for which pages wait, and the report by which the broker counts these pages.
+//! The [backlog](Backlog) of each pool that has waiting callers, and the report that lets the broker count them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use super::table::Id;
 /// The shortest time between two reports.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
-/// When a page began to wait, and its number.
+/// The time at which a caller started waiting, and its id.
 pub(super) type Ticket = (Moment, Id);
 
 #[derive(Debug, Default)]
 pub(super) struct Backlogs {
     pools: BTreeMap<String, Backlog<Ticket>>,
-    /// How long backlogged pages have waited for their offers, since the last report.
+    /// How long backlogged callers waited for their offers since the last report.
     waits: BTreeMap<String, PoolTotals>,
     /// Whether the last report is out of date.
     pub(super) is_changed: bool,
@@ -40,7 +40,7 @@ impl Backlogs {
         self.is_changed |= backlog.callers().len() != before;
     }
 
-    /// The broker has answered a page of this pool, and lets the listener keep the next ones in its backlog.
+    /// Records that the broker, in answering a caller of this pool, allowed the listener to keep later callers in its backlog.
     pub(super) fn on_permit(&mut self, now: Moment, pool: &str) {
         self.pools
             .get_mut(pool)
@@ -48,14 +48,14 @@ impl Backlogs {
             .for_each(|backlog| backlog.on_permit(now));
     }
 
-    /// All pages of this pool must ask the broker; `None`: of all pools.
+    /// Makes all callers of this pool ask the broker. `None` applies to every pool.
     pub(super) fn on_recall(&mut self, pool: Option<&str>) {
         let pools = self.pools.iter_mut();
         let recalled = pools.filter(|(name, _)| pool.is_none_or(|pool| pool == *name));
         recalled.for_each(|(_, backlog)| backlog.on_recall());
     }
 
-    /// A backlogged page has taken an offer after this time.
+    /// Records how long a backlogged caller waited before it took an offer.
     pub(super) fn add_wait(&mut self, pool: &str, waited: Duration) {
         if let Some(totals) = self.waits.get_mut(pool) {
             totals.add_wait(waited);
@@ -66,14 +66,14 @@ impl Backlogs {
         }
     }
 
-    /// A backlogged page whose turn has come.
+    /// Finds a backlogged caller whose turn has come.
     pub(super) fn next(&self, now: Moment, has_offer: impl Fn(&str) -> bool) -> Option<(Id, Turn)> {
         let mut pools = self.pools.iter();
         let ((_, id), turn) = pools.find_map(|(pool, backlog)| backlog.next(now, has_offer(pool)))?;
         Some((id, turn))
     }
 
-    /// Does the work of each interval. `has_postponed`: pages wait because of a limit.
+    /// Runs once per interval. `has_postponed` says whether a limit is holding up any callers.
     pub(super) fn on_tick(&mut self, now: Moment, has_postponed: bool) {
         self.pools.retain(|_, backlog| !backlog.is_idle(now));
         // The broker forgets a report that is not repeated.
@@ -106,7 +106,7 @@ impl Backlogs {
     }
 }
 
-/// Describes the pages that wait, each with its pool, its label and the start of its wait.
+/// Builds the usage report from each waiting caller's pool, label and start time.
 pub(super) fn usage(now: Moment, mut callers: Vec<(&str, &str, Moment)>, busy: impl Iterator<Item = SlotId>) -> Usage {
     let mut lengths = BTreeMap::<&str, u32>::new();
     for (pool, ..) in &callers {

@@ -24,14 +24,14 @@ pub(super) struct SharedBrokers<'a> {
     /// Whether `others` is newer than the options.
     is_reloaded: bool,
     pub(super) clients: Vec<BrokerClient>,
-    /// Has hosts only while this machine has no broker. Otherwise that broker knows them.
+    /// Watches other hosts only while this machine has no broker, which would otherwise track them.
     pub(super) watch: HostWatch,
-    /// The other host that counts the pages that wait in this process.
+    /// The remote host whose broker counts the callers waiting in this process.
     counting_host: Option<String>,
     has_logged_others: bool,
-    /// The random number by which brokers and slots know this listener; 0: none was available, so it has no backlog.
+    /// A random number that identifies this listener to brokers and slots. It is 0 if none could be generated, which disables the backlog.
     pub(super) number: u64,
-    /// Whether the broker of this host has shown that it knows BACKLOG. One of release 0.4.0 would log each as an unknown message.
+    /// Set once the local broker has shown that it understands BACKLOG. A 0.4.0 broker would log each one as an unknown message.
     /// Needed by: listeners beside a broker of 0.4.0.
     pub(super) knows_backlog: bool,
 }
@@ -87,7 +87,7 @@ impl<'a> SharedBrokers<'a> {
         }
     }
 
-    /// Takes the hosts of a new layout. If a host has a new address or key, its Hits go on over a new connection.
+    /// Adopts the hosts of a new layout. If a host's address or key changed, its Hits continue over a new connection.
     pub(super) fn set_others(&mut self, others: Others) {
         self.clients.retain(|broker| {
             let both = broker
@@ -98,7 +98,7 @@ impl<'a> SharedBrokers<'a> {
         (self.others, self.is_reloaded) = (others, true);
     }
 
-    /// Chooses the hosts to watch. Call this each interval.
+    /// Chooses the hosts to watch. Call this once per interval.
     pub(super) fn choose_watched(&mut self) {
         self.others.update(self.dir.place());
         let is_at_home = |broker: &BrokerClient| broker.other_host().is_none() && broker.dealer().has_route();
@@ -108,7 +108,7 @@ impl<'a> SharedBrokers<'a> {
         self.watch.set_hosts(self.others.keys().filter(|_| watches).cloned());
     }
 
-    /// Asks the watched hosts whose turn has come, and finds those without a connection.
+    /// Queries the watched hosts that are due, and records which ones are not connected.
     pub(super) fn ask_watched(&mut self, now: Moment) {
         for (host, question) in self.watch.on_tick(now) {
             if let Ok(broker) = self.of(Some(&host))
@@ -138,13 +138,13 @@ impl<'a> SharedBrokers<'a> {
         self.others.contains_key(host)
     }
 
-    /// Path of the socket of this host's broker.
+    /// The path of the local broker's socket.
     pub(super) fn home_socket(&self) -> PathBuf {
         self.dir.broker_socket()
     }
 
-    /// A client has reached no broker. Logs how to use the brokers that run here with other settings. The search reads the list of all
-    /// sockets, so only the first call does this.
+    /// Called when a client could not reach a broker. Logs how to use any brokers that run here with other settings. Only the first call
+    /// does so, because the search reads the list of all sockets.
     pub(super) fn log_others(&mut self) {
         if !std::mem::replace(&mut self.has_logged_others, true)
             && let Some(advice) = other_brokers(self.dir.place())
@@ -165,7 +165,7 @@ impl<'a> SharedBrokers<'a> {
         Ok(self.clients.len() - 1)
     }
 
-    /// Receives from the slot, calls `work`, and sends what the session has to say.
+    /// Receives from the slot, calls `work`, and sends the session's pending messages.
     pub(super) fn turn(&mut self, driver: &mut Driver, work: impl FnOnce(&mut Session, &mut Outbox)) {
         let turn = || {
             driver.receive_from_slot()?;
@@ -179,7 +179,7 @@ impl<'a> SharedBrokers<'a> {
 
     /// Asks the broker of a host to report the end of a Hit. Returns whether the question was sent.
     pub(super) fn ask_about(&mut self, hit: HitKey, host: Option<&str>) -> bool {
-        // With attach number 0, this does not show that a client lives.
+        // Attach number 0 keeps this from counting as a sign of life from a client.
         let question = Message::KeepAlive(KeepAlive {
             hit,
             attach: Attach(0),
@@ -189,7 +189,7 @@ impl<'a> SharedBrokers<'a> {
         sent.is_ok_and(|sent| sent == Sent::Done)
     }
 
-    /// Lets one broker count a client that has got no slot because of a limit of this listener: that of this host, if it runs.
+    /// Reports that one of this listener's limits turned a client away. Only one broker is told, preferably the local one.
     pub(super) fn report_turned_away(&mut self, pool: &str) {
         let Ok(hit) = random_key() else { return };
         let message = Message::Withdraw(Withdraw {
@@ -204,7 +204,7 @@ impl<'a> SharedBrokers<'a> {
         }
     }
 
-    /// Lets one broker count the pages that wait in this process: that of this host, or else a watched one.
+    /// Reports the callers waiting in this process to one broker: the local one, or else a watched one.
     pub(super) fn report_backlog(&mut self, report: BacklogReport) {
         let host = report
             .usage
@@ -235,7 +235,7 @@ impl<'a> SharedBrokers<'a> {
         );
     }
 
-    /// Sends a message to the broker of this host, which goes on without it if it is lost.
+    /// Sends a message to the local broker, which can cope with its loss.
     pub(super) fn tell(&mut self, message: &Message) {
         self.tell_host(None, message);
     }
@@ -244,13 +244,13 @@ impl<'a> SharedBrokers<'a> {
         let _ = self.of(host).and_then(|broker| broker.say(message));
     }
 
-    /// Ends a Hit because of an error of this process.
+    /// Abandons a Hit because of an error in this process.
     pub(super) fn give_up(&mut self, driver: &mut Driver, why: &dyn Display) {
         warn!("cannot relay a Hit: {why}");
         self.abandon(driver);
     }
 
-    /// Ends a Hit. If this cannot be sent, the Hit ends after its ttl.
+    /// Ends a Hit. If the message cannot be sent, the Hit expires after its ttl.
     pub(super) fn abandon(&mut self, driver: &mut Driver) {
         let _ = driver.abandon(self);
     }

@@ -1,8 +1,8 @@
-//! One client of a listener, from its first byte to its last reply: who has its connection in each phase, and how the phases follow
-//! each other.
+//! The phases of one client, from its first byte to its last reply: who holds the connection in each phase, and how one phase leads to the
+//! next.
 //!
-//! If the slot is on this host, it gets the connection itself, and the Hit no longer needs the listener. The listener
-//! proxies the requests and replies of all other Hits.
+//! A slot on this host receives the connection itself, after which the Hit no longer needs the listener. For all other Hits, the listener
+//! proxies the requests and replies.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -32,46 +32,45 @@ use crate::driver::{Driver, WAIT_MIN};
 use crate::os::random_key;
 use crate::sockets::{Leaving, ending, handover};
 
-/// The phases of a client.
 pub(super) enum CallerPhase {
-    /// It has no Hit yet.
+    /// The client has no Hit yet.
     New(Newcomer),
-    /// Its Hit waits for a slot. Nothing is read meanwhile, because the slot may get the connection itself.
+    /// The Hit is waiting for a slot. Nothing is read meanwhile, because the connection may be passed to the slot.
     Waiting(Box<Waiting>),
-    /// Its slot has the connection.
+    /// The connection was passed to the slot.
     Passed(Box<Passed>),
     /// The listener proxies its requests and replies.
     Proxied(Box<Proxied>),
-    /// Its Hit is over. It may still read its last reply.
+    /// The Hit is over, but the client may still be reading its last reply.
     Leaving(Leaving),
-    /// The listener is done with it. The connection stays open until it is out of epoll.
+    /// The listener is done with the client. The connection stays open until it has been removed from epoll.
     Closed(Option<Box<dyn AsFd>>),
 }
 
 pub(super) struct Waiting {
     connection: OwnedFd,
-    /// Bytes that an earlier slot has read, before its server ended.
+    /// Bytes that a previous slot read before its server exited.
     read: Bytes,
     driver: Driver,
     guest: Counted,
     since: Moment,
-    /// No broker knows of the page until its turn in the [backlog](zhit_core::backlog) comes, or until this time.
+    /// No broker hears of the caller until its turn in the [backlog](zhit_core::backlog) comes, or until this time.
     in_backlog_until: Option<Moment>,
 }
 
 /// How a client begins to wait for a slot.
 #[derive(Clone, Copy)]
 enum Start {
-    /// It asks the broker for a new Hit, or for the Hit with this key.
+    /// Ask the broker for a new Hit, or for the Hit with this key.
     Asks(Option<HitKey>),
-    /// It waits in the backlog.
+    /// Wait in the backlog.
     InBacklog,
-    /// It has waited so long for a slot that could not serve it, and asks for another one.
+    /// Ask for another slot, having already waited this long for one that could not serve the client.
     Moves(Duration),
 }
 
 impl CallerPhase {
-    /// Does what is possible now. Returns the next phase.
+    /// Makes as much progress as possible without blocking, and returns the next phase.
     pub(super) fn turn(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         match self {
             Self::New(mut caller) => match caller.turn(now, shared) {
@@ -109,12 +108,12 @@ impl CallerPhase {
         }
     }
 
-    /// Tells a client why it gets no slot.
+    /// Tells a client why it cannot have a slot.
     fn refuse(now: Moment, connection: OwnedFd, over: Option<&Over>, shared: &Shared<'_>) -> Self {
         Self::finish(now, Leaving::refused(now, connection, shared.options.framing, over))
     }
 
-    /// Passes a new client to a slot that waits for it, or lets it wait. `wanted`: the Hit that the client continues.
+    /// Passes a new client to a slot that has offered itself, or makes the client wait. `wanted` is the Hit it wants to continue.
     fn begin(
         now: Moment,
         caller: Newcomer,
@@ -161,7 +160,7 @@ impl CallerPhase {
         shared: &mut Shared<'_>,
     ) -> Self {
         let mut session = match (random_key(), start) {
-            // Any number but zero, which is for the client that has opened the Hit.
+            // Any number but zero, which is reserved for the client that opened the Hit.
             (Ok(random), Start::Asks(Some(key))) => Session::attach(now, key, random.number().max(1), config),
             (Ok(key), _) => Session::open(now, key, config),
             (Err(error), _) => {
@@ -177,7 +176,7 @@ impl CallerPhase {
             Start::Asks(_) => {}
             Start::InBacklog => {
                 session.on_backlog();
-                // In the end it asks the broker, to learn why it gets no slot.
+                // Shortly before its wait expires, the caller asks the broker, to learn why no slot is available.
                 let wait = session.config.wait;
                 in_backlog_until = Some(now + wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN)));
             }
@@ -198,7 +197,7 @@ impl CallerPhase {
         .turn(now, shared)
     }
 
-    /// The turn of a backlogged page has come.
+    /// Takes a caller out of the backlog when its turn comes.
     pub(super) fn leave_backlog(self, now: Moment, turn: Turn, shared: &mut Shared<'_>) -> Self {
         let Self::Waiting(mut caller) = self else { return self };
         let (config, waited) = (&caller.driver.session.config, now.since(caller.since));
@@ -223,7 +222,7 @@ impl CallerPhase {
         caller.turn(now, shared)
     }
 
-    /// If it waits for a slot: its options, since when it waits, and where it stands. A page that continues a kept Hit needs no slot.
+    /// Returns the options, start time and standing of a caller that is waiting for a slot. Continuing a kept Hit requires no slot.
     pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
         let Self::Waiting(caller) = self else { return None };
         let session = &caller.driver.session;
@@ -234,7 +233,7 @@ impl CallerPhase {
         session.is_opener().then_some((&session.config, caller.since, standing))
     }
 
-    /// If it waits for a new Hit: its pool, its label, and since when it waits.
+    /// Returns the pool, label and start time of a caller that is waiting for a new Hit.
     pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
         match self {
             Self::New(caller) => caller.waits_for(options),
@@ -244,7 +243,7 @@ impl CallerPhase {
         }
     }
 
-    /// Handles an event of a client whose connection was passed. `handed_back`: the connection from the slot, and what was read from it.
+    /// Handles an event for a passed connection. `handed_back` holds the connection that the slot returned and the bytes it had read.
     pub(super) fn on_passed_event(
         self,
         now: Moment,
@@ -271,7 +270,7 @@ impl CallerPhase {
                 };
                 handover::set_begun(&returned.0, false);
                 if !returned.1.is_empty() {
-                    // The listener will proxy it, so its slot makes no offer afterwards.
+                    // The listener will proxy this connection, so the slot should make no offer afterwards.
                     passed.config.listener = 0;
                 }
                 Self::wait_for_slot(
@@ -289,8 +288,9 @@ impl CallerPhase {
         }
     }
 
-    /// The client has closed its connection. With `raw`, it stays while it has bytes for the server. The page of a kept Hit stays until it
-    /// has the Hit, because only then can it end or renew it. `has_unread`: it has not read all that it was sent.
+    /// Handles a client that closed its connection. With `raw`, the client is kept while it has bytes for the server. A caller that
+    /// continues a kept Hit stays until it has attached, because only then can it end or renew the Hit. `has_unread` is set if the client
+    /// did not read everything it was sent.
     pub(super) fn on_hangup(mut self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
         let is_raw = shared.options.framing == SocketFraming::Raw;
         let has_bytes = |connection| matches!(Greeting::wait_for_byte(connection), Greeted::Begins(_));
@@ -326,7 +326,7 @@ impl CallerPhase {
         }
     }
 
-    /// Ends the Hit, and tells the client, because the listener exits now. A slot that has the connection goes on.
+    /// Ends the Hit and tells the client that the listener is exiting. Connections that were passed to a slot are unaffected.
     pub(super) fn cut(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         let exiting = Over::new(Exit::NoSlot, EXITING);
         match self {
@@ -356,7 +356,7 @@ impl CallerPhase {
         Self::close(leaving)
     }
 
-    /// Its Hit, unless that has not begun or is over.
+    /// The client's Hit, or `None` if it has not begun or is over.
     pub(super) fn hit(&self) -> Option<Hit> {
         match self {
             Self::Waiting(waiting) => Some((waiting.driver.session.key(), None)),
@@ -414,7 +414,7 @@ impl Watched for CallerPhase {
 }
 
 impl Waiting {
-    /// Stays in the backlog, or asks for a slot. When a slot serves the Hit, passes the connection to it, or begins to proxy.
+    /// Stays in the backlog or asks for a slot. Once a slot serves the Hit, passes the connection to it or starts proxying.
     fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         self.in_backlog_until.take_if(|until| *until <= now);
         if self.in_backlog_until.is_some() {
@@ -435,7 +435,7 @@ impl Waiting {
             return CallerPhase::close(self.give_up(shared));
         }
         report_wait(&self.connection, &session.config, now.since(self.since));
-        // The slot reads only from the connection, and must be able to hand it back.
+        // Passing requires that no bytes were read yet, and that the slot can hand the connection back.
         if let Some(inbox) = session.handover()
             && self.read.is_empty()
             && shared.hears_slots
@@ -468,7 +468,7 @@ impl Waiting {
         CallerPhase::Proxied(proxied).turn(now, shared)
     }
 
-    /// Sends the session's next question to a broker, unless the Hit is open.
+    /// Sends the session's next request to a broker, unless the Hit is already open.
     fn ask(&mut self, now: Moment, shared: &mut Shared<'_>) {
         if !self.driver.session.is_open() {
             shared.brokers.turn(&mut self.driver, |_, _| {});
@@ -478,7 +478,7 @@ impl Waiting {
         }
     }
 
-    /// The Hit has ended without a slot. Tells the page and the log why.
+    /// Tells the caller why its Hit ended without a slot, and logs the reason.
     fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         let session = &self.driver.session;
         let over = ending(session, &shared.brokers.home_socket());
@@ -491,13 +491,13 @@ impl Waiting {
         CallerPhase::refuse(now, self.connection, over.as_ref(), shared)
     }
 
-    /// Passes the connection to the slot that has sent `opened`. Returns whether the slot has it.
+    /// Passes the connection to the slot that sent `opened`. Returns whether that succeeded.
     fn pass(&self, inbox: &Path, opened: &Opened, options: &ListenOptions) -> bool {
         let handover = passed::handover(opened, &self.driver.session.config, Duration::ZERO, options);
         let Err(error) = handover::pass(inbox, self.connection.as_fd(), &handover) else {
             return true;
         };
-        // If the slot has ended the Hit, or has exited, the session will hear of it, and ask for another slot.
+        // If the slot ended the Hit or exited, the session will find out and ask for another slot.
         if !handover::is_closed(&error) {
             warn!(
                 "cannot pass a connection to slot {}: {error}; relaying it",
@@ -507,7 +507,7 @@ impl Waiting {
         false
     }
 
-    /// Tells the page of a kept Hit the key for the next page, and counts the Hit for its guest. Returns false if the page has left.
+    /// Sends the key with which a later caller can continue a kept Hit, and counts the Hit for its guest. Returns false if the caller left.
     fn send_key(&mut self, now: Moment, shared: &mut Shared<'_>) -> bool {
         let session = &self.driver.session;
         // The listener has written at most a few bytes, so the socket has room.
@@ -526,7 +526,7 @@ impl Waiting {
     /// Leaves the Hit, and returns the connection.
     fn give_up(mut self, shared: &mut Shared<'_>) -> OwnedFd {
         if self.in_backlog_until.is_some() {
-            // The broker counts the page, and has it logged.
+            // Have the broker count and log this caller.
             shared.brokers.turn(&mut self.driver, |_, _| {});
             shared.brokers.report_turned_away(&self.driver.session.config.pool);
         }
@@ -536,16 +536,16 @@ impl Waiting {
     }
 }
 
-/// The whole wait of a client that needs another slot after it has `waited` so long. The time at a slot does not count.
+/// The total wait allowed for a client that needs another slot after it has already `waited`. Time spent at a slot does not count.
 fn wait_after_move(wait: Option<Duration>, waited: Duration) -> Option<Duration> {
     wait.map(|wait| wait.max(waited + WAIT_MIN))
 }
 
-/// Tells a page with a trace how long it has waited, unless that was less than a millisecond. Call this before the slot gets the connection.
+/// Tells a traced caller how long it waited, unless that was under a millisecond. Call this before the slot receives the connection.
 fn report_wait(connection: &OwnedFd, config: &Config, waited: Duration) {
     let milliseconds = waited.as_millis() as u64;
     if !config.trace.is_none() && milliseconds > 0 {
-        // The socket has room. If the page has disconnected, its slot notices that.
+        // The socket has room. If the caller has disconnected, its slot will notice.
         let _ = send(
             connection,
             &frame::waited(milliseconds),

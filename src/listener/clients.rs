@@ -1,4 +1,4 @@
-//! All clients of a listener: gives each event to the client that it concerns, and keeps the counts that follow from their phases.
+//! Dispatches each event to the client that it concerns, and maintains the counts that depend on the clients' phases.
 
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
@@ -26,7 +26,7 @@ use crate::term::exit::Failure;
 pub(super) struct Clients<'a> {
     pub(super) table: Table<CallerPhase>,
     pub(super) shared: Shared<'a>,
-    /// The clients that wait because of a limit, in the order in which they have connected.
+    /// Clients that are held up by a limit, in order of arrival.
     postponed: BTreeSet<Id>,
     /// How many turns clients have had.
     #[cfg(test)]
@@ -63,14 +63,14 @@ impl<'a> Clients<'a> {
         matches!(client, Some(CallerPhase::Passed(_)))
     }
 
-    /// Begins to serve a client. Its first byte has often arrived already, and then a slot gets it before it ever enters epoll.
+    /// Starts serving a client. Its first byte has often arrived already, in which case a slot can take it before it is added to epoll.
     pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
         let caller = CallerPhase::New(Newcomer::new(now, connection, guest, self.shared.options));
         let (id, next) = (self.table.new_id(), caller.turn(now, &mut self.shared));
         self.store(id, (None, None), next);
     }
 
-    /// Lets a client go to its next phase.
+    /// Applies `step` to a client and stores the resulting phase.
     fn change(&mut self, id: Id, step: impl FnOnce(CallerPhase, Moment, &mut Shared<'a>) -> CallerPhase) {
         if let Some(caller) = self.table.take(id) {
             let ticket = caller.standing().map(|(config, since, _)| (config.pool.clone(), since));
@@ -80,8 +80,8 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Stores a client after each change, so that no count can miss one. Before the change, it had this Hit, and had waited for this pool
-    /// since this time.
+    /// Stores a client. Every change goes through here, so that no count can miss one. `before` is the client's previous Hit, and `waited`
+    /// says which pool it was waiting for, and since when.
     fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: CallerPhase) {
         let backlogs = &mut self.shared.backlogs;
         if let Some((config, since, standing)) = next.standing() {
@@ -102,7 +102,7 @@ impl<'a> Clients<'a> {
             _ => self.postponed.remove(&id),
         };
         self.table.put(id, next);
-        // Only now is the connection out of epoll.
+        // The connection can be closed only now that it has been removed from epoll.
         if let Some(CallerPhase::Passed(passed)) = self.table.get_mut(id)
             && !passed.machine.keeps_copy()
         {
@@ -125,7 +125,7 @@ impl<'a> Clients<'a> {
         self.table.iter().map(|(id, _)| id).collect()
     }
 
-    /// Gives their turn to the postponed clients, if there may be room now. Some may have to wait on.
+    /// Retries the postponed clients if there may be room now. Some may have to keep waiting.
     pub(super) fn admit_postponed(&mut self) {
         if !(std::mem::take(&mut self.shared.hits.has_ended) | self.shared.readers.take_freed()) {
             return;
@@ -137,7 +137,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Gives their turn to the backlogged pages for which it has come.
+    /// Serves the backlogged callers whose turn has come.
     pub(super) fn serve_backlogs(&mut self) {
         let now = clock::now();
         while let Some((id, turn)) = self.shared.backlogs.next(now, |pool| self.shared.offers.has(now, pool)) {
@@ -145,7 +145,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Tells the sessions if a host has begun or ceased to serve.
+    /// Tells the sessions when a host starts or stops serving.
     pub(super) fn watch_hosts(&mut self, now: Moment) {
         self.shared.brokers.ask_watched(now);
         if !self.shared.brokers.watch.take_change() {
@@ -162,7 +162,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Tells the broker which pages wait here, if that is due.
+    /// Reports the waiting callers to the broker, if a report is due.
     pub(super) fn report_backlogs(&mut self, now: Moment) {
         if let Some(mut report) = self.shared.backlogs.take_report(now) {
             let ids = self.shared.backlogs.callers().chain(self.postponed.iter().copied());
@@ -187,7 +187,7 @@ impl<'a> Clients<'a> {
         Ok(())
     }
 
-    /// Handles a message from the broker of a host; `None`: from this host. Returns the client that needs a turn.
+    /// Handles a message from the broker of `host` (`None` is this host). Returns the client that needs a turn.
     pub(super) fn on_message(&mut self, host: Option<&str>, message: Message) -> Option<Id> {
         if let Some(host) = host {
             self.shared.brokers.watch.on_message(host, &message);
@@ -210,14 +210,14 @@ impl<'a> Clients<'a> {
             return id;
         }
         match message {
-            // Only slots of this host get connections.
+            // Connections are only passed to local slots.
             _ if host.is_some() => {}
             Message::Opened(opened) => {
                 if let Some(ended) = opened.offer.as_ref()?.ended {
                     self.on_passed_event(self.shared.hits.client_of(ended), Event::SlotEnded);
                 }
                 if let Some(pool) = self.shared.offers.add(clock::now(), opened) {
-                    // Only the broker still knows the slot of the forgotten offer.
+                    // An offer was dropped, so its slot can now be found only through the broker.
                     self.shared.backlogs.on_recall(Some(&pool));
                 }
             }
@@ -241,7 +241,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// A slot has handed back the connection of this Hit, with the bytes that it has read.
+    /// Handles a connection that a slot handed back, together with the bytes that the slot had read.
     pub(super) fn on_handed_back(&mut self, key: HitKey, connection: OwnedFd, read: Bytes) {
         if let Some(id) = self.shared.hits.client_of(key) {
             self.change(id, |client, now, shared| {
@@ -250,7 +250,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Looks for workers that have ended. Only this process still has the connections of their clients.
+    /// Checks for workers that have exited. This process holds the only remaining copies of their clients' connections.
     pub(super) fn check_workers(&mut self) {
         for (worker, with_servers) in self.shared.workers.take_ended() {
             let its = self.passed().filter(|(_, one)| one.machine.watched() == Some(worker));
@@ -260,12 +260,12 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// The broker of this host has connected, so the sessions that need it can send now.
+    /// Lets the sessions that need the broker of `host` send, now that it has connected.
     pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
         if let Some(host) = host {
             self.shared.brokers.watch.on_connected(now, host);
         } else {
-            // A new broker does not know what the last one has permitted.
+            // A new broker knows nothing of its predecessor's permits.
             self.shared.backlogs.on_recall(None);
             self.shared.brokers.knows_backlog = false;
         }
@@ -279,7 +279,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Does the work of each interval. `was_stopped`: this process has not run for some time.
+    /// Runs once per interval. `was_stopped` is set if this process was suspended for a while.
     pub(super) fn on_tick(&mut self, now: Moment, was_stopped: bool) {
         let ids = self.ids();
         let Shared {

@@ -1,5 +1,5 @@
-//! What a listener counts for its limits: the Hits that have not ended, and the bytes that pages of ended Hits have not read. Also logs
-//! failed Hits.
+//! The counts behind a listener's limits: active Hits, and reply bytes that callers of finished Hits have not read yet. This module also
+//! logs failed Hits.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -20,12 +20,12 @@ pub(super) struct Hits {
     loads: HashMap<WorkerId, usize>,
     /// How many Hits the previous process of this listener still has.
     pub(super) earlier: usize,
-    /// Whether one has ended, so that postponed clients may begin one.
+    /// Set when a Hit ends, so that postponed clients are retried.
     pub(super) has_ended: bool,
 }
 
 impl Hits {
-    /// How many count for `--limit`.
+    /// The number of Hits that count towards `--limit`.
     pub(super) fn total(&self) -> usize {
         self.clients.len().saturating_add(self.earlier)
     }
@@ -44,7 +44,7 @@ impl Hits {
         self.loads.values().sum()
     }
 
-    /// A turn has changed the Hit of a client.
+    /// Updates the counts after a turn changed a client's Hit.
     pub(super) fn change(&mut self, id: Id, before: Option<Hit>, after: Option<Hit>) {
         if let Some((key, worker)) = before {
             self.clients.remove(&key);
@@ -62,7 +62,7 @@ impl Hits {
     }
 }
 
-/// Logs why a client got no slot, or has lost it. The lines per second have a limit, and the log counts the others.
+/// Logs why a client was refused a slot or lost it. These lines are rate-limited, and the log reports how many were omitted.
 pub(super) fn log_failure(now: Moment, hit: Option<HitKey>, label: &str, why: &str) {
     if !flood::may_log_client(now) {
         return;
@@ -79,7 +79,7 @@ pub(super) fn log_failure(now: Moment, hit: Option<HitKey>, label: &str, why: &s
     }
 }
 
-/// If the listener holds so many bytes, new Hits wait. A client can leave up to 4 MiB unread.
+/// New Hits wait while the listener holds this many unread bytes. Each client can leave up to 4 MiB unread.
 const UNREAD_BYTES_MAX: usize = 256 << 20;
 
 /// The clients that have not read all of their last replies.
@@ -91,7 +91,7 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// The listener holds this many bytes for a client.
+    /// Records how many bytes the listener holds for a client.
     pub(super) fn set(&mut self, id: Id, bytes: usize) {
         let was_full = self.is_full();
         self.total = self.total + bytes - self.unread.remove(&id).unwrap_or(0);
@@ -106,7 +106,7 @@ impl Readers {
         self.total >= UNREAD_BYTES_MAX
     }
 
-    /// Whether there is room again since the last call.
+    /// Whether room has become available since the last call.
     pub(super) const fn take_freed(&mut self) -> bool {
         std::mem::replace(&mut self.has_freed, false)
     }

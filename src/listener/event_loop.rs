@@ -27,14 +27,14 @@ use crate::sockets::handover::ListenerInbox;
 use crate::sockets::{Acceptor, Listening};
 use crate::term::exit::Failure;
 
-/// Most clients that one turn accepts.
+/// The maximum number of clients to accept in one turn.
 const ACCEPTS_PER_TURN_MAX: usize = 64;
 
-/// For so long after a client went to its slot, the answers of slots do not wake the listener, if no client needs them. The next client
-/// usually does that before.
+/// For this long after a client is passed to its slot, answers from slots do not wake the listener unless a client needs them. The next
+/// client usually wakes it sooner anyway.
 const ANSWERS_WAIT: Duration = Duration::from_millis(5);
 
-/// Messages of slots wait only while there are at most so many Hits. By default, ten fit into the socket (`net.unix.max_dgram_qlen`).
+/// Slots' messages are deferred only with at most this many Hits. By default, the socket holds ten (`net.unix.max_dgram_qlen`).
 const ANSWERS_WAITING_MAX: usize = 4;
 
 /// The events of the last wait.
@@ -43,7 +43,7 @@ const ANSWERS_WAITING_MAX: usize = 4;
 struct Found {
     /// Events of connections.
     events: bool,
-    /// The end of a worker or its server.
+    /// A worker or one of its servers exited.
     death: bool,
     /// Connections that slots have handed back.
     handed_back: bool,
@@ -61,16 +61,16 @@ pub(super) struct Listener<'a> {
     /// The clients of a TCP port.
     tcp: Option<TcpClients>,
     pub(super) clients: Clients<'a>,
-    /// By which slots of this host answer without the broker.
+    /// The sockets through which local slots answer directly, bypassing the broker.
     answers: Option<ListenerInbox>,
-    /// Whether the log has said that these sockets cannot be created again.
+    /// Set once the failure to recreate these sockets has been logged.
     has_logged_deletion: bool,
     found: Found,
-    /// When the work of each interval is due.
+    /// When the next tick is due.
     tick_at: Moment,
     /// The previous process of this listener, while it still has Hits.
     predecessor: Option<Predecessor>,
-    /// `None`: the listener belongs to a private pool.
+    /// `None` if the listener belongs to a private pool.
     pub(super) reloads: Option<Reloads>,
 }
 
@@ -102,7 +102,7 @@ impl<'a> Listener<'a> {
         })
     }
 
-    /// Reports to the service manager that the listener serves. After a replacement, the previous process does this.
+    /// Tells the service manager that the listener is ready. After a replacement, the previous process does this instead.
     pub(super) fn report_ready(&mut self) {
         match &mut self.predecessor {
             Some(predecessor) => {
@@ -113,7 +113,7 @@ impl<'a> Listener<'a> {
         }
     }
 
-    /// How many Hits of this process and the previous one have not ended.
+    /// The number of active Hits in this process and the previous one.
     pub(super) fn hits(&self) -> usize {
         self.clients.shared.hits.total()
     }
@@ -131,7 +131,7 @@ impl<'a> Listener<'a> {
 
     pub(super) fn turn(&mut self) -> Result<(), Failure> {
         let found = std::mem::take(&mut self.found);
-        // First the clients that leave: one of the new clients may continue their Hit.
+        // Handle departing clients first, because a new client may want to continue one of their Hits.
         if found.events {
             self.clients.on_events()?;
         }
@@ -178,7 +178,7 @@ impl<'a> Listener<'a> {
         }
     }
 
-    /// Takes the hosts and the guests of the current layout.
+    /// Adopts the hosts and guests of the current layout.
     pub(super) fn reload(&mut self) {
         let Some(options) = self.reloads.as_mut().and_then(|reloads| reloads.read(self.options)) else {
             return;
@@ -189,7 +189,7 @@ impl<'a> Listener<'a> {
         self.clients.shared.brokers.set_others(options.others);
     }
 
-    /// Does the work of each interval.
+    /// Runs once per interval.
     fn tick(&mut self, now: Moment) {
         let interval = self.options.timing.interval;
         // Rule A3: if this process was stopped, its workers may have been, too.
@@ -201,7 +201,7 @@ impl<'a> Listener<'a> {
         self.clients.on_tick(now, was_stopped);
     }
 
-    /// Creates the sockets for slots again, because a cleaner has deleted their files (rule L22).
+    /// Recreates the sockets for slots after a cleanup job deleted their files (rule L22).
     fn restore_answers(&mut self) {
         self.move_clients();
         self.receive_answers();
@@ -272,8 +272,7 @@ impl<'a> Listener<'a> {
         Ok(())
     }
 
-    /// Reads how many Hits the previous process still has. With its first message, that process leaves the socket to this
-    /// one.
+    /// Reads how many Hits the previous process still has. Its first message also transfers ownership of the socket to this process.
     fn hear_predecessor(&mut self) {
         let Some(predecessor) = &mut self.predecessor else {
             return;
@@ -290,7 +289,7 @@ impl<'a> Listener<'a> {
         hits.has_ended |= hits.earlier < before;
     }
 
-    /// Accepts only the clients that wait already. Disconnects clients that have sent nothing until this time.
+    /// Stops accepting clients, except those already queued. Clients that are still silent at `first_byte_until` are disconnected.
     pub(super) fn close(&mut self, first_byte_until: Moment) {
         self.hear_predecessor();
         let goes_on = |predecessor: &mut Predecessor| predecessor.hits().is_none();
@@ -308,7 +307,7 @@ impl<'a> Listener<'a> {
         self.clients.cut();
     }
 
-    /// Creates the socket again if its file was deleted.
+    /// Recreates the socket if its file was deleted.
     pub(super) fn restore_socket(&mut self) -> Result<(), Failure> {
         if self.acceptor.socket().is_none_or(Listening::is_in_place) {
             return Ok(());
@@ -320,7 +319,7 @@ impl<'a> Listener<'a> {
         Ok(())
     }
 
-    /// Accepts clients that wait. Returns whether there may be more.
+    /// Accepts a batch of queued clients. Returns whether there may be more.
     fn accept_all(&mut self) -> bool {
         for _ in 0..ACCEPTS_PER_TURN_MAX {
             if !self.accept() {
@@ -332,7 +331,7 @@ impl<'a> Listener<'a> {
         true
     }
 
-    /// Whether the files of this process allow another client.
+    /// Whether this process has enough file descriptors for another client.
     fn has_room(&self) -> bool {
         let has_room = self.clients.table.len() < self.options.clients_max;
         self.tcp.as_ref().map_or(has_room, TcpClients::has_room)

@@ -17,7 +17,7 @@ use zhit_core::text::quoted;
 use crate::layout::{Kind as _, Name, Span, SpanOrZero};
 use crate::sockets::stops;
 
-/// The first bytes of a header of the PROXY protocol, in its two versions. No valid frame begins like this.
+/// How a PROXY protocol header begins, in each of its two versions. No valid frame begins like this.
 const PROXY_HEADERS: [&[u8; HEAD_BYTES]; 2] = [b"PROXY", b"\r\n\r\n\0"];
 
 /// The error for a connection with such a header.
@@ -28,7 +28,7 @@ pub(super) fn is_proxy_header(first: &[u8]) -> bool {
     PROXY_HEADERS.iter().any(|header| first.starts_with(*header))
 }
 
-/// Listeners up to 0.4.0 refuse the option `trace`. So clients send it as a label with this start, and replace that label in the next line.
+/// Listeners up to 0.4.0 reject the `trace` option, so clients send it as a label with this prefix and override the label on the next line.
 /// Needed by: today's clients for Python and .NET, and each copy of them that users have made. They send every trace in this way.
 const TRACE_AS_LABEL: &str = "label=\ttrace=";
 
@@ -43,7 +43,7 @@ pub(super) struct Options {
     pub(super) timeout: Option<Duration>,
     pub(super) label: String,
     pub(super) trace: TraceId,
-    /// Keep the Hit for this long after the connection, for another one.
+    /// Keep the Hit for this long after the connection closes, so that another connection can continue it.
     pub(super) ttl: Option<Duration>,
     /// Continue this Hit.
     pub(super) hit: Option<Box<HitName>>,
@@ -149,7 +149,7 @@ impl Greeting {
     }
 }
 
-/// Receives at least one byte without waiting. The error says what to do otherwise.
+/// Receives at least one byte without blocking. Otherwise, the error is the result to report.
 fn receive(connection: impl AsFd, bytes: &mut [u8], flags: RecvFlags) -> Result<usize, Greeted> {
     match retry_on_intr(|| recv(&connection, &mut *bytes, flags | RecvFlags::DONTWAIT)) {
         Ok((count @ 1.., _)) => Ok(count),
@@ -158,7 +158,7 @@ fn receive(connection: impl AsFd, bytes: &mut [u8], flags: RecvFlags) -> Result<
     }
 }
 
-/// Whether the client has left, and no server needs its connection. With `raw`, a client may send its bytes and close at once.
+/// Whether the client has left and no server needs its connection. With `raw`, a client may send its bytes and close immediately.
 pub(super) fn has_left(connection: &OwnedFd, framing: SocketFraming) -> bool {
     let is_unread = || framing == SocketFraming::Raw && Greeting::wait_for_byte(connection) != Greeted::Gone;
     has_hung_up(connection) && !is_unread()

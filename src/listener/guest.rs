@@ -1,4 +1,4 @@
-//! The identity of a TCP client, by its certificate, and its permissions.
+//! A TCP client's identity, as given by its certificate, and its permissions.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,19 +7,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use zhit_core::permissions::Principal;
 use zhit_core::protocol::limits::ORIGIN_BYTES_MAX;
 
-/// An entry of the layout under `access`, and how many Hits its clients have here.
+/// An entry under `access` in the layout, and the number of Hits that its clients have here.
 #[derive(Debug)]
 pub(super) struct Known {
     principal: Principal,
     hits: AtomicU32,
 }
 
-/// A client.
+/// The identity and permissions of a client.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guest {
     /// Its name and address, such as `web1 at 10.0.0.5`. Empty for clients of a Unix socket.
     pub(super) origin: String,
-    /// `None`: it may use whatever the listener may use.
+    /// `None` if the client may use everything that the listener may.
     known: Option<Arc<Known>>,
 }
 
@@ -46,7 +46,7 @@ impl Known {
 }
 
 impl Guest {
-    /// A TCP client. `name` is from its certificate, and may be empty. It is shortened, so that the origin fits into messages.
+    /// A TCP client. `name` comes from its certificate and may be empty. It is truncated so that the origin fits into messages.
     pub(super) fn new(name: &str, address: IpAddr, known: Option<Arc<Known>>) -> Self {
         let at = format!(" at {address}");
         let room = ORIGIN_BYTES_MAX - at.len();
@@ -58,12 +58,12 @@ impl Guest {
         Self { origin, known }
     }
 
-    /// Whether it has connected over TCP.
+    /// Whether the client connected over TCP.
     pub(super) const fn is_remote(&self) -> bool {
         !self.origin.is_empty()
     }
 
-    /// Whether it has as many Hits as the layout allows. Then it waits.
+    /// Whether the guest has as many Hits as the layout allows, so that its new clients must wait.
     pub(super) fn is_full(&self) -> bool {
         self.known.as_ref().is_some_and(|known| {
             let most = known.principal.hits_max;
@@ -71,10 +71,10 @@ impl Guest {
         })
     }
 
-    /// Checks whether it may use a pool.
+    /// Checks that the guest may use a pool.
     ///
     /// # Errors
-    /// Why not.
+    /// A message that names the pools it may use.
     pub(super) fn may_use(&self, pool: &str) -> Result<(), String> {
         let Some(known) = self.known.as_ref().filter(|known| !known.principal.may_use(pool)) else {
             return Ok(());
@@ -86,7 +86,7 @@ impl Guest {
         ))
     }
 
-    /// Its next Hit is counted already.
+    /// Skips counting for a client whose next Hit has already been counted.
     pub(super) fn stop_counting(&mut self) {
         self.known = None;
     }
@@ -101,13 +101,13 @@ impl Guest {
 }
 
 impl Counted {
-    /// Whether this counts for the entry of that client.
+    /// Whether this Hit counts against the same layout entry as `guest`.
     pub(super) fn is_of(&self, guest: &Guest) -> bool {
         let mut both = self.0.known.iter().zip(&guest.known);
         both.any(|(one, other)| Arc::ptr_eq(one, other))
     }
 
-    /// Moves the count to the result; `None`: the guest has no limit.
+    /// Transfers the count to the returned value. Returns `None` if the guest has no limit.
     pub(super) fn take(&mut self) -> Option<Self> {
         let known = self.0.known.take_if(|known| known.principal.hits_max.is_some())?;
         let (origin, known) = (self.0.origin.clone(), Some(known));

@@ -1,5 +1,5 @@
 //! Counts the kept Hits ("sessions" in the manual) of guests that have a limit (`hits`).
-//! A kept Hit has its slot also while no client is connected.
+//! A kept Hit occupies its slot even while no client is connected.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::guest::{Counted, Guest};
 #[derive(Debug)]
 struct Kept {
     guest: Counted,
-    /// The host of its slot; `None`: this one.
+    /// The host of its slot, or `None` for this host.
     host: Option<String>,
     ttl: Duration,
-    /// When the broker of that host could last be asked.
+    /// When a query was last sent successfully to that host's broker.
     asked_at: Moment,
 }
 
@@ -25,7 +25,7 @@ struct Kept {
 pub(super) struct KeptHits(HashMap<HitKey, Kept>);
 
 impl KeptHits {
-    /// Counts a session that has got its slot.
+    /// Counts a session that has received its slot.
     pub(super) fn add(&mut self, now: Moment, session: &Session, guest: Counted) {
         let kept = Kept {
             guest,
@@ -36,13 +36,13 @@ impl KeptHits {
         self.0.insert(session.key(), kept);
     }
 
-    /// Whether this session counts for this guest already.
+    /// Whether this session already counts against this guest.
     pub(super) fn is_of(&self, hit: HitKey, guest: &Guest) -> bool {
         self.0.get(&hit).is_some_and(|kept| kept.guest.is_of(guest))
     }
 
-    /// The broker of a host reports that a Hit has ended. Returns whether it was counted. A client can name the key of a session together
-    /// with another host, which does not know it.
+    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only the session's own host is believed,
+    /// because a client can combine the key with another host, which does not know the session.
     pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
         let is_its_host = self.0.get(&hit).is_some_and(|kept| kept.host.as_deref() == host);
         is_its_host && self.0.remove(&hit).is_some()

@@ -27,10 +27,10 @@ const SILENCE_EXPLAINED_AFTER: Duration = Duration::from_secs(5);
 /// How long a TCP client may be connected before its first request.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// How long to look for the Hit that a client wants to continue, if it does not say so itself.
+/// How long to look for the Hit that a client wants to continue, unless the client sets its own `wait`.
 const FOUND_WITHIN: Duration = Duration::from_secs(1);
 
-/// The reason for clients that have no slot when the listener exits.
+/// The reason given to clients that are still without a slot when the listener exits.
 pub(super) const EXITING: &str = "the listener is exiting; nothing ran";
 
 pub(super) struct Newcomer {
@@ -40,15 +40,15 @@ pub(super) struct Newcomer {
 }
 
 enum Phase {
-    /// It has not sent its options or its first byte yet.
+    /// The client has not sent its options or its first byte yet.
     Silent {
         greeting: Greeting,
-        /// When it is disconnected.
+        /// When to disconnect the client.
         until: Option<Moment>,
-        /// When the log explains why nothing happens.
+        /// When to log why nothing is happening.
         explain_at: Option<Moment>,
     },
-    /// It waits because of a limit, or because another client uses the Hit that it wants.
+    /// The client is held up by a limit, or by another client that is using the Hit it wants.
     Postponed {
         requested: Options,
         since: Moment,
@@ -61,7 +61,7 @@ pub(super) enum Admission {
     Stays,
     Gone,
     Refused(Over),
-    /// It gets a Hit with these options, or continues the Hit with this key.
+    /// The client starts a Hit with these options, or continues the Hit with this key.
     Begins(Box<Config>, Option<HitKey>),
 }
 
@@ -142,7 +142,7 @@ impl Newcomer {
         }
     }
 
-    /// Whether its options name a Hit. Reads them if they have arrived.
+    /// Whether the client's options name a Hit. Reads the options if they have arrived.
     pub(super) fn continues_kept_hit(&mut self) -> bool {
         match &mut self.phase {
             Phase::Silent { greeting, .. } => {
@@ -155,7 +155,7 @@ impl Newcomer {
         }
     }
 
-    /// If it waits for a new Hit because of a limit: its pool, its label, and since when it waits.
+    /// Returns the pool, label and start time of a client that is waiting for a new Hit because of a limit.
     pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
         let Phase::Postponed { requested, since, .. } = &self.phase else {
             return None;
@@ -165,7 +165,7 @@ impl Newcomer {
         (requested.hit.is_none() && self.guest.may_use(pool).is_ok()).then_some((pool, &requested.label, *since))
     }
 
-    /// The client leaves without a Hit. It counts as turned away if it has waited for a new one.
+    /// Handles a client that leaves without a Hit. If it was waiting for a new one, it counts as turned away.
     pub(super) fn give_up(&self, shared: &mut Shared<'_>) {
         if let Some((pool, ..)) = self.waits_for(shared.options) {
             shared.brokers.report_turned_away(pool);
@@ -177,8 +177,8 @@ impl Newcomer {
         Admission::Refused(over)
     }
 
-    /// Begins a Hit as soon as the limits allow it. If the client continues one, the last client must have left it. `until`: how
-    /// long to wait for that, and for a slot.
+    /// Begins a Hit as soon as the limits allow. A Hit can be continued only after its previous client has left. `until` is the deadline
+    /// for both, and for finding a slot.
     fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Admission {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
         let is_counted = wanted.is_some_and(|key| shared.kept_hits.is_of(key, &self.guest));
@@ -224,7 +224,7 @@ impl Newcomer {
         Admission::Stays
     }
 
-    /// The options of the client's Hit, or why it gets none.
+    /// Builds the options of the client's Hit, or returns the reason for refusing it.
     fn config(&self, now: Moment, requested: Options, shared: &mut Shared<'_>) -> Result<Box<Config>, (Exit, String)> {
         if let (Some(ours), Some(theirs)) = (&shared.options.pool, &requested.pool)
             && ours != theirs

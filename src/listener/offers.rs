@@ -1,4 +1,4 @@
-//! The slots that wait for this listener's next clients, because they have served earlier ones (rule O7).
+//! Slots that served this listener's earlier clients and now wait for its next ones (rule O7).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,27 +14,27 @@ use zhit_core::session::Config;
 use super::workers::WatchedWorkers;
 use crate::sockets::handover::{Handover, SlotSender};
 
-/// More slots seldom wait at the same time. A slot that is forgotten here soon stops waiting.
+/// It is rare for more slots to wait at once. A slot whose offer is dropped soon stops waiting.
 const OFFERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Offers {
-    /// The answers of these slots, the newest last, with the time when they arrived.
+    /// The offers with their arrival times, newest last.
     waiting: Vec<(Moment, Opened)>,
     /// The workers that have offered slots, with their pools.
     workers: BTreeMap<WorkerId, String>,
-    /// The slots that have got clients since the last [`forget_routes`](Self::forget_routes).
+    /// The slots that have received clients since the last [`forget_routes`](Self::forget_routes).
     routes: BTreeMap<SlotId, Route>,
     /// When a client last went to one of these slots.
     pub(super) passed_at: Moment,
 }
 
-/// The way to a slot.
+/// How to reach a slot.
 #[derive(Debug)]
 struct Route {
     path: PathBuf,
     sender: SlotSender,
-    /// The slot's worker, if this process notices its death.
+    /// The slot's worker, if this process can detect its death.
     worker: Option<Member>,
 }
 
@@ -58,7 +58,7 @@ impl Offers {
         self.waiting.retain(|(_, opened)| opened.slot != slot);
     }
 
-    /// Whether a slot of this pool waits.
+    /// Whether a slot of this pool has a current offer.
     pub(super) fn has(&self, now: Moment, pool: &str) -> bool {
         let fresh = self.waiting.iter().filter(|(at, _)| now.since(*at) < OFFER_MAX);
         fresh
@@ -74,7 +74,7 @@ impl Offers {
     /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. If that worker is busy and
     /// another one may be idle, the broker must choose, so this returns `None`.
     pub(super) fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
-        // Slots with older offers have stopped waiting, or do not run.
+        // Slots with older offers have stopped waiting or are not running.
         self.waiting.retain(|(at, _)| now.since(*at) < OFFER_MAX);
         let timeout_ms = config.timeout_ms();
         let fits = |(_, (_, opened)): &(usize, &(Moment, Opened))| {
@@ -88,17 +88,17 @@ impl Offers {
         if least > 0
             && let Some((&idle, _)) = self.workers.iter().find(is_idle)
         {
-            // The idle worker may have ended, so forget it. If it gets the client, it offers a slot again.
+            // Forget the idle worker, since it may have exited. If it does receive the client, it will offer a slot again.
             self.workers.remove(&idle);
             return None;
         }
         Some(self.waiting.remove(at).1)
     }
 
-    /// Passes a connection to the slot that has made this offer. Returns its worker, if this process notices its death.
+    /// Passes a connection to the slot that made this offer. Returns the slot's worker, if this process can detect its death.
     ///
     /// # Errors
-    /// The slot has got another Hit or has ended, or no descriptor is free.
+    /// Fails if the slot has taken another Hit or exited, or if no descriptor is free.
     pub(super) fn pass(
         &mut self,
         now: Moment,
@@ -109,7 +109,7 @@ impl Offers {
     ) -> io::Result<Option<Member>> {
         let path = opened.endpoints.iter().find_map(|one| handover_path(one));
         let path = path.ok_or(io::ErrorKind::NotFound)?;
-        // An outlet reaches only the process with which it was connected.
+        // A sender can only reach the process that it originally connected to.
         let is_right = |route: &Route| {
             route.path.as_os_str() == path.as_os_str() && route.worker.is_some_and(|worker| workers.has(worker))
         };

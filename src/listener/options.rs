@@ -14,7 +14,7 @@ use crate::net::Others;
 /// The files that a listener needs for TLS, in PEM form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Its own certificate, and those between this one and its CA.
+    /// The listener's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// The key of that certificate.
     pub key: PathBuf,
@@ -33,13 +33,13 @@ pub struct ListenOptions {
     pub hit: Config,
     /// Path of the socket, or the address of a TCP port.
     pub address: ServerAddress,
-    /// The certificates for TCP clients; `None`: they connect without encryption.
+    /// The certificates for TCP clients, or `None` if they connect without encryption.
     pub tls: Option<TlsFiles>,
     /// Whether other machines may connect without encryption.
     pub insecure: bool,
-    /// The TCP clients with their permissions; `None`: everybody whose certificate is valid.
+    /// The TCP clients and their permissions. `None` admits anyone with a valid certificate.
     pub guests: Option<Vec<Principal>>,
-    /// Command that runs while the socket exists; empty: none.
+    /// The command to run while the socket exists, or empty for none.
     pub command: Vec<OsString>,
     /// Permissions of the socket's file, as for chmod(1).
     pub mode: u32,
@@ -47,15 +47,15 @@ pub struct ListenOptions {
     pub group: Option<String>,
     /// Framing of the connections.
     pub framing: SocketFraming,
-    /// The only pool that clients can use; `None`: they can choose one.
+    /// The only pool that clients can use, or `None` to let them choose.
     pub pool: Option<String>,
     /// End a Hit after this long without a request.
     pub idle: Option<Duration>,
-    /// How long clients that have connected may go on after SIGTERM.
+    /// How long connected clients have to finish after SIGTERM.
     pub grace: Duration,
-    /// Most Hits at the same time.
+    /// The maximum number of concurrent Hits.
     pub limit: Option<u32>,
-    /// Most clients that it accepts, because its process has a worker that needs files, too. Further ones wait in the socket.
+    /// The maximum number of clients to accept, which leaves file descriptors for a worker in this process. Others queue in the socket.
     pub clients_max: usize,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,

@@ -21,11 +21,11 @@ use crate::sockets::{Leaving, discard_input};
 
 pub(super) struct Passed {
     pub(super) machine: PassedConnection,
-    /// The listener's copy of the connection, while the page [keeps it](PassedConnection::keeps_copy).
+    /// The listener's copy of the connection, for as long as it [must be kept](PassedConnection::keeps_copy).
     pub(super) connection: Option<OwnedFd>,
     /// The options for the next Hit, if the client needs another slot.
     pub(super) config: Config,
-    /// How long it has waited for this slot.
+    /// How long the client waited for this slot.
     pub(super) waited: Duration,
     pub(super) guest: Counted,
     framing: SocketFraming,
@@ -48,8 +48,8 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
 }
 
 impl Passed {
-    /// The slot that has sent `opened` has got the connection, which has waited `since` then. `worker`: its worker, if this process notices
-    /// its death.
+    /// Tracks a connection that waited from `since` until `now` and was passed to the slot that sent `opened`. `worker` is the slot's
+    /// worker, if this process can detect its death.
     pub(super) fn new(
         (since, now): (Moment, Moment),
         (opened, worker): (&Opened, Option<Member>),
@@ -78,13 +78,13 @@ impl Passed {
         self.machine.can_move(|| look(self.connection.as_ref(), self.framing))
     }
 
-    /// Ends the Hit of a worker that does not run. Returns the connection, if the client can read the reason.
+    /// Ends a Hit whose worker is not running. Returns the connection if the client can still be told why.
     pub(super) fn time_out(self, now: Moment, has_started: bool, host: &str) -> Option<Leaving> {
         let worker = self.machine.slot().worker;
         let why = format!("worker {host}/{worker} does not run, so its requests cannot end: kill -CONT or restart it");
         log_failure(now, Some(self.machine.key()), &self.config.label, &why);
         let connection = self.connection?;
-        // The worker may go on at any moment, and has the connection, too. So look at the mark only afterwards.
+        // The worker also holds the connection and may resume at any moment, so discard the input before checking the mark.
         discard_input(&connection);
         if has_started || handover::has_begun(&connection) {
             // The worker may have written a part of a frame.

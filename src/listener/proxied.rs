@@ -18,12 +18,12 @@ pub(super) struct Proxied {
     pub(super) caller: Caller,
     pub(super) driver: Driver,
     _guest: Counted,
-    /// Whether the direct connection has something for the next turn.
+    /// Whether the direct connection has input waiting for the next turn.
     has_input: bool,
 }
 
 impl Proxied {
-    /// Begins to proxy for a client. `read`: what was read from its connection after the options.
+    /// Starts proxying for a client. `read` holds any bytes that were read from the connection after the options.
     pub(super) fn new(
         now: Moment,
         (connection, read): (OwnedFd, Bytes),
@@ -57,7 +57,7 @@ impl Proxied {
             Err(error) => brokers.give_up(driver, &error),
         }
         if !has_seen_outcome && driver.session.outcome().is_some() {
-            // The Hit has ended after the caller's turn, and perhaps nothing else causes another one.
+            // The Hit ended after the caller's turn, and there may be no further event to trigger another.
             caller.turn(now, &mut driver.session, &mut driver.outbox);
         }
     }

@@ -1,4 +1,4 @@
-//! `zhit reload` in a listener. The process goes on, so it takes only the hosts and the guests from the new layout.
+//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts and guests of the new layout.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::layout::Tracker;
 /// Returns the options from the current layout.
 pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
 
-/// Pause between two questions to a broker of an older release, which a newer one can replace unnoticed. Each question counts as a use,
-/// so the pause must let an unused broker exit.
+/// How often to probe a broker of an older release, since a newer one can replace it unnoticed. Each probe counts as a use, so the pause
+/// must be long enough for an unused broker to exit.
 const ASK_OLD_BROKER_AFTER: Duration = UNUSED_BROKER_LIFETIME.saturating_mul(2);
 
 /// The reloads of a listener.
@@ -28,10 +28,10 @@ pub(super) struct Reloads {
 
 /// What the listener knows about the broker of its host.
 enum Broker {
-    /// It may not know LISTENS. A broker up to release 0.7.0 would log each as an unknown message, so the listener sends PING first.
+    /// The broker may not understand LISTENS. Up to 0.7.0, it would log each one as an unknown message, so the listener sends PING first.
     /// Needed by: listeners beside a broker of 0.7.0 or older.
     Unknown,
-    /// It knows LISTENS, and has got this state last.
+    /// The broker understands LISTENS, and was last sent this state.
     Informed(Option<LayoutState>),
 }
 
@@ -83,7 +83,7 @@ impl Reloads {
         Some(message)
     }
 
-    /// Reads the layout again. Returns the new options, if it is valid. `now`: the options of the process.
+    /// Rereads the layout, and returns the new options if it is valid. `now` holds the options currently in use.
     pub(super) fn read(&mut self, now: &ListenOptions) -> Option<ListenOptions> {
         let wanted = self.layout.read(|| check_same_cluster(now, (self.read)()?));
         let wanted = wanted

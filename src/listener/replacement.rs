@@ -1,12 +1,10 @@
 //! Replaces the process of a listener without a gap, for example by a new version of zhit.
 //!
-//! The next process inherits the listening socket. When it is ready, the previous one accepts no more clients, and exits
-//! after its last Hit. Until then, both are connected by the stdin of the next one. The next process sends its number, and
-//! then a byte when it is ready. The previous one sends how many Hits it still has, so that both together keep to `--limit`.
-//! All numbers have four bytes in native order.
+//! The successor inherits the listening socket. Once it is ready, the predecessor stops accepting clients, and exits after its last Hit.
+//! Until then, the two talk over the successor's stdin. The successor sends its pid, followed by one byte when it is ready. The predecessor
+//! sends its number of remaining Hits, so that together they respect `--limit`. All numbers are four bytes in native byte order.
 //!
-//! The socket belongs to the previous process until it has sent its first message. If the next process exits before, it
-//! must not touch the socket.
+//! The predecessor owns the socket until it has sent its first message. A successor that exits before then must not touch the socket.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -22,12 +20,12 @@ use zhit_core::protocol::Moment;
 use crate::os::{signals, spawn};
 use crate::sockets::Listening;
 
-/// How long the next process may take until it is ready.
+/// How long the successor may take to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
 const NUMBER_BYTES: usize = size_of::<u32>();
 
-/// Why a process that has exited will never be ready.
+/// The reason reported when the successor exits early.
 const EXITED: &str = "it exited before it was ready, for the reason in the lines above";
 
 /// The next process, as the previous one sees it.
@@ -40,8 +38,7 @@ pub(super) struct Successor {
 }
 
 impl Successor {
-    /// Starts this program again, with the same arguments. The path by which it was started leads to a new version if one
-    /// was installed.
+    /// Starts this program again with the same path and arguments, which runs a new version if one was installed there.
     pub(super) fn start(now: Moment, socket: &Listening) -> io::Result<Self> {
         if process::id() == 1 {
             let why = "this is process 1 of a container, which ends with it; restart the container";
@@ -61,7 +58,7 @@ impl Successor {
             .stdin(OwnedFd::from(theirs));
         spawn::succeed_this_process(&mut command, socket.as_fd().try_clone_to_owned()?)?;
         let mut launcher = signals::unblocked(|| command.spawn())?;
-        // It has already exited. If SIGCHLD is ignored, there is no exit status.
+        // The launcher has already exited. If SIGCHLD is ignored, there is no exit status.
         let _ = launcher.wait();
         Ok(Self {
             channel,
@@ -71,11 +68,11 @@ impl Successor {
         })
     }
 
-    /// Leaves the socket to the process when it is ready, and returns the process; `None`: it is not ready yet. `hits`: how
-    /// many Hits the previous ones still have.
+    /// Once the successor is ready, leaves the socket to it and returns its pid. Returns `None` until then. `hits` is the number of Hits
+    /// remaining in the earlier processes.
     ///
     /// # Errors
-    /// Why it will never be ready.
+    /// The reason why the successor will never be ready.
     pub(super) fn ready(&mut self, now: Moment, hits: usize) -> Result<Option<Pid>, String> {
         let mut bytes = [0; NUMBER_BYTES + 1];
         match self.channel.read(&mut bytes) {
@@ -137,19 +134,19 @@ impl AsFd for Successor {
 /// The previous process, as the next one sees it.
 pub(super) struct Predecessor {
     channel: UnixStream,
-    /// How many Hits it still has; `None`: it has not told yet.
+    /// Its number of remaining Hits, or `None` until it has reported one.
     hits: Option<usize>,
     has_exited: bool,
 }
 
 impl Predecessor {
-    /// The process that has passed on the socket; `None`: there is none, or it has exited.
+    /// The process that passed on the socket, or `None` if there is none or it has exited.
     pub(super) fn of(socket: &Listening) -> Option<Self> {
         if !socket.is_passed_on() {
             return None;
         }
         let channel = UnixStream::from(stdin().try_clone_to_owned().ok()?);
-        // Only this copy may stay open, so that its end shows the end of this process.
+        // Keep only this copy open, so that the predecessor sees EOF when this process exits.
         dup2_stdin(File::open("/dev/null").ok()?).ok()?;
         channel.set_nonblocking(true).ok()?;
         Some(Self {
@@ -178,7 +175,7 @@ impl Predecessor {
         }
     }
 
-    /// How many Hits it still has; `None`: it has not told yet.
+    /// Its number of remaining Hits, or `None` until it has reported one.
     pub(super) const fn hits(&self) -> Option<usize> {
         self.hits
     }

@@ -33,7 +33,7 @@ pub(super) struct Shared<'a> {
     pub(super) readers: Readers,
     pub(super) kept_hits: KeptHits,
     pub(super) workers: WatchedWorkers<'a>,
-    /// When clients that have sent nothing are disconnected, because the listener exits.
+    /// Set during shutdown: when to disconnect clients that have sent nothing.
     pub(super) first_byte_until: Option<Moment>,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Shared<'a> {
         })
     }
 
-    /// Passes a connection to a slot that has offered itself. Returns its offer, and its worker if this process notices its death.
+    /// Passes a connection to a slot that has offered itself. Returns the offer, and the worker if this process can detect its death.
     pub(super) fn pass_by_offer(
         &mut self,
         now: Moment,

@@ -58,7 +58,7 @@ pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocke
         return Err(format!("cannot listen on {address}: over TCP, {danger}; {advice}").into());
     }
     let socket = Listening::on_port(address, inherited)?;
-    // An inherited socket can have another address than the command line.
+    // An inherited socket's address can differ from the one on the command line.
     let real = socket.port().unwrap_or(address);
     if !real.ip().to_canonical().is_loopback() {
         return Err(format!(

@@ -1,7 +1,7 @@
 //! The clients of one thread, with their deadlines and their entries in epoll. No operation on a client looks at the others.
 //!
-//! The kernel keeps an entry in epoll until *all* processes have closed the connection. So only this table changes entries, and it
-//! removes them while the client still has the descriptor.
+//! The kernel keeps an epoll entry until *all* processes have closed the connection. For that reason, only this table changes entries, and
+//! it removes them while the client still holds the descriptor.
 
 use std::collections::{BTreeSet, HashMap};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd, RawFd};
@@ -15,17 +15,17 @@ use zhit_core::protocol::time::{Moment, earliest};
 
 use crate::os::{clock, flood};
 
-/// Most events that one wait returns.
+/// The maximum number of events that one wait returns.
 const EVENTS_MAX: usize = 256;
 
 /// If the kernel cannot watch a client, the client gets a turn this often.
 const UNWATCHED_TURN_EVERY: Duration = Duration::from_millis(100);
 
-/// The number of a client. No other client ever gets the same one.
+/// Identifies a client. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Id(pub(super) u64);
 
-/// The number of events that only end a wait.
+/// The id of events that merely interrupt a wait.
 const WAKER: Id = Id(0);
 
 /// A descriptor, and the events that need a turn. epoll adds hang-ups and errors, unless the events are `None`.
@@ -33,19 +33,19 @@ pub(super) type Descriptor<'a> = Option<(BorrowedFd<'a>, Option<EventFlags>)>;
 
 /// What the table must know about a client.
 pub(super) trait Watched {
-    /// Its connection, and one more descriptor. A client may close one by itself only if no other process has a copy.
+    /// The client's connection and one other descriptor. A client may close either itself only if no other process has a copy.
     fn descriptors(&self) -> [Descriptor<'_>; 2];
     /// When its next turn is due without an event.
     fn next_deadline(&self) -> Option<Moment>;
-    /// Whether the table must drop it.
+    /// Whether the table must drop the client.
     fn is_closed(&self) -> bool;
 }
 
 struct Entry<T> {
-    /// `None` during its turn.
+    /// `None` while the client is taken out for its turn.
     client: Option<T>,
     in_epoll: [Option<(RawFd, EventFlags)>; 2],
-    /// Whether its connection stays out of epoll, because it would report its hang-up again and again.
+    /// Keeps the connection out of epoll, which would otherwise report the hang-up repeatedly.
     has_hung_up: bool,
     due: Option<Moment>,
 }
@@ -90,7 +90,7 @@ impl<T: Watched> Table<T> {
         self.entries.get(&id)?.client.as_ref()
     }
 
-    /// For changes that affect neither its events nor its deadline, or that a turn follows.
+    /// Use this only for changes that affect neither the client's events nor its deadline, or that are followed by a turn.
     pub(super) fn get_mut(&mut self, id: Id) -> Option<&mut T> {
         self.entries.get_mut(&id)?.client.as_mut()
     }
@@ -110,7 +110,7 @@ impl<T: Watched> Table<T> {
         });
         let (mut descriptors, mut due) = (client.descriptors(), client.next_deadline());
         if let Some((_, events)) = &mut descriptors[0] {
-            // If the client comes back to epoll later, it must hear of the hang-up again.
+            // If the connection is added to epoll again later, the hang-up must be reported again.
             entry.has_hung_up &= events.is_some();
             events.take_if(|_| entry.has_hung_up);
         }
@@ -132,7 +132,7 @@ impl<T: Watched> Table<T> {
         }
     }
 
-    /// The client has hung up. If it stays for its last bytes, its connection causes no more events.
+    /// Records that the client hung up. If it is kept for its last bytes, its connection causes no further events.
     pub(super) fn note_hangup(&mut self, id: Id) {
         self.entries.entry(id).and_modify(|entry| entry.has_hung_up = true);
     }
@@ -185,7 +185,7 @@ impl<T> AsFd for Table<T> {
     }
 }
 
-/// Changes the entry of one descriptor in epoll, if that is necessary.
+/// Updates a descriptor's epoll entry if necessary.
 fn update(
     epoll: &OwnedFd,
     id: Id,
@@ -206,7 +206,7 @@ fn update(
     Ok(())
 }
 
-/// The events of a connection that waits for bytes to read, and for room to write.
+/// Converts interest in reading and writing to epoll flags.
 pub(super) fn events((reads, writes): (bool, bool)) -> EventFlags {
     let mut events = EventFlags::empty();
     events.set(EventFlags::IN, reads);
@@ -224,7 +224,7 @@ mod tests {
 
     use super::*;
 
-    /// A connection, and its deadline in seconds; 0: it is closed.
+    /// A connection and its deadline in seconds, where 0 means closed.
     struct Client(UnixStream, u64);
 
     fn at(second: u64) -> Moment {

@@ -1,8 +1,8 @@
 //! The TCP clients of a listener.
 //!
-//! A separate thread is their *bridge*: it moves their bytes between TCP, with or without TLS, and a pair of Unix sockets. The listener gets the
-//! other end of the pair and treats it as a client of this host. So a slot of this host can get that connection, too, and
-//! lend it to its server.
+//! A separate thread acts as a *bridge*: it moves bytes between each TCP connection, with or without TLS, and one end of a Unix socket
+//! pair. The listener receives the other end and treats it as a local client, so it too can be passed to a local slot and lent to the
+//! slot's server.
 
 mod client;
 mod tls;
@@ -30,7 +30,7 @@ use super::table::{Id, Table, Watched as _};
 use crate::os::{Waker, clock, descriptors_max};
 use crate::term::exit::Failure;
 
-/// Most TCP clients at a time. Further ones wait to be accepted.
+/// The maximum number of concurrent TCP clients. Any others wait to be accepted.
 const CLIENTS_MAX: usize = 10_000;
 
 /// A client needs its connection and both ends of its pair.
@@ -39,8 +39,8 @@ const DESCRIPTORS_PER_CLIENT: usize = 3;
 /// Descriptors that clients must leave for brokers, slots and files.
 const DESCRIPTORS_RESERVED: usize = 64;
 
-/// If a client says nothing for this long, the kernel asks it whether it lives. After this many questions without an answer, it
-/// counts as dead.
+/// TCP keepalive: the kernel probes a client that has been silent for `ASK_AFTER`, and considers it dead after `QUESTIONS_MAX` unanswered
+/// probes.
 const ASK_AFTER: Duration = Duration::from_secs(15);
 const QUESTIONS_MAX: u32 = 3;
 
@@ -50,16 +50,16 @@ const UNANSWERED_MAX: Duration = Duration::from_secs(60);
 /// When the listener exits, its last replies have this long to reach the clients.
 const LAST_BYTES_WITHIN: Duration = Duration::from_secs(1);
 
-/// The thread with the TCP clients, as the listener sees it.
+/// The listener's handle to the TCP thread.
 pub(super) struct TcpClients {
-    /// `None`: the thread must exit.
+    /// Set to `None` to make the thread exit.
     accepted: Option<Sender<(OwnedFd, SocketAddr)>>,
     admitted: Receiver<Admitted>,
-    /// How many clients it has, and how many were admitted and not yet taken.
+    /// The number of clients on the thread, including those that were admitted but not yet taken.
     count: Arc<AtomicUsize>,
     /// How many clients the limit of open files allows.
     count_max: usize,
-    /// Wakes it.
+    /// Wakes the TCP thread.
     waker: Waker,
     /// Wakes the listener when a client was admitted or has left.
     news: Waker,
@@ -109,22 +109,22 @@ impl TcpClients {
         })
     }
 
-    /// Sets the guests for new connections. Connected pages finish.
+    /// Sets the guests for new connections. Existing connections are unaffected.
     pub(super) fn set_guests(&self, guests: Option<&[Principal]>) {
         self.guests.set(guests);
     }
 
-    /// Whether it can take another client.
+    /// Whether the thread can take another client.
     pub(super) fn has_room(&self) -> bool {
         self.len() < self.count_max
     }
 
-    /// How many clients it has.
+    /// The number of TCP clients.
     pub(super) fn len(&self) -> usize {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Takes a client that has connected.
+    /// Hands a newly accepted connection to the thread.
     pub(super) fn accept(&self, now: Moment, fd: OwnedFd) {
         // This fails if the client has disconnected already.
         let from = getpeername(&fd).ok().flatten().and_then(|from| from.try_into().ok());
@@ -155,16 +155,16 @@ impl AsFd for TcpClients {
 }
 
 impl Drop for TcpClients {
-    /// Waits until the clients have their last bytes, for a limited time.
+    /// Waits a limited time for the clients to receive their last bytes.
     fn drop(&mut self) {
         self.accepted = None;
         self.waker.wake();
-        // This fails only after a panic, which is reported already.
+        // This fails only after a panic, which has already been reported.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-/// The thread.
+/// The state of the TCP thread.
 struct Bridges {
     accepted: Receiver<(OwnedFd, SocketAddr)>,
     admitted: Sender<Admitted>,
@@ -257,7 +257,7 @@ impl Bridges {
     }
 }
 
-/// Lets the kernel notice dead clients, and send small frames at once.
+/// Makes the kernel detect dead clients and send small frames without delay.
 fn set_limits(fd: &OwnedFd) {
     let unanswered = u32::try_from(UNANSWERED_MAX.as_millis()).unwrap_or(u32::MAX);
     let results = [

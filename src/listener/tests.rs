@@ -1,4 +1,4 @@
-//! A listener, with a thread in the roles of the broker and its slots.
+//! Tests a listener against a thread that plays the broker and its slots.
 
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
@@ -70,7 +70,7 @@ fn options(path: PathBuf) -> ListenOptions {
     }
 }
 
-/// Gives each Hit a slot that accepts no connections, and reports each request. Ends when `woken` is woken.
+/// Gives each Hit a slot that accepts no connections, and reports each request. Returns when `woken` fires.
 fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
     loop {
         while let Some((Some(peer), Received::Encoded(frames))) = router.recv().unwrap() {
@@ -105,8 +105,8 @@ fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
     }
 }
 
-/// How many turns connections have for each request of one client, while `others` have idle Hits. This is the median, because repeated
-/// answers to OPEN can arrive late, and give their connections one more turn.
+/// Counts the turns that one client's request causes while `others` clients have idle Hits. Returns the median, because repeated answers to
+/// OPEN can arrive late and cause an extra turn.
 fn turns_beside(others: usize) -> usize {
     const REQUESTS: usize = 20;
     let base = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Watches the workers whose slots have connections of this listener's clients.
+//! Watches the workers that hold connections passed by this listener.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +14,7 @@ use crate::os::{Life, WatchedProcess};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{HostLock, Role, RuntimeDir, Workers, life_of_worker};
 
-/// A process that can read from the connections that a worker has got: the worker, and after its end one of its servers.
+/// A process that can read the connections passed to a worker: the worker itself or, after it exits, one of its servers.
 struct Watched {
     worker: Member,
     /// The worker's state file, which stays readable after its removal.
@@ -24,11 +24,11 @@ struct Watched {
 
 pub(super) struct WatchedWorkers<'a> {
     dir: &'a RuntimeDir,
-    /// Readable if one of the processes has ended.
+    /// Readable when one of the processes exits.
     epoll: OwnedFd,
-    /// One process of each worker.
+    /// One process per worker.
     watched: Vec<Watched>,
-    /// Workers of other containers and older releases, with their processes. They cannot be watched.
+    /// Ids and pids of workers that cannot be watched, because they run in another container or belong to an older release.
     /// Needed by: today's workers in other containers.
     unwatched: BTreeSet<(WorkerId, u32)>,
 }
@@ -43,15 +43,15 @@ impl<'a> WatchedWorkers<'a> {
         })
     }
 
-    /// Whether this process will notice the end of this worker.
+    /// Whether this process will notice when the worker exits.
     pub(super) fn has(&self, worker: Member) -> bool {
         self.watched.iter().any(|one| one.worker == worker)
     }
 
-    /// The worker that has this number now, if this process can notice its death. That is impossible for workers in other
-    /// containers.
+    /// Starts watching the worker that currently has this id, and returns it. Returns `None` if its death cannot be detected, as with
+    /// workers in other containers.
     pub(super) fn watch(&mut self, id: WorkerId) -> Option<Member> {
-        // A dead worker loses its number before this process notices its death. Otherwise, clients of the next one would be moved, too.
+        // A dead worker's id can be reused before we notice its death. Compare processes, or the new worker's clients would be moved too.
         let lock = HostLock::find(self.dir).ok()??;
         let pid = lock.process_with(Role::worker(id)).ok()??;
         let is_it = |one: &&Watched| one.worker.worker == id && one.process.pid() == pid && one.file.is_current();
@@ -81,8 +81,8 @@ impl<'a> WatchedWorkers<'a> {
         Ok(process)
     }
 
-    /// The workers that have ended since the last call, and whether their servers are known to be dead, too. A worker counts only
-    /// when this process sees none of its servers any more.
+    /// Returns the workers that have exited since the last call, and whether their servers are known to be dead too. A worker is reported
+    /// only once none of its servers can be found.
     pub(super) fn take_ended(&mut self) -> Vec<(Member, bool)> {
         let dead: Vec<_> = self.watched.extract_if(.., |one| one.process.has_ended()).collect();
         let mut ended = Vec::new();
@@ -95,10 +95,10 @@ impl<'a> WatchedWorkers<'a> {
         ended
     }
 
-    /// A server of this dead worker that still runs. The kernel ends it soon.
+    /// Finds a server of this dead worker that is still running. The kernel will kill it soon.
     ///
     /// # Errors
-    /// If it is unknown whether there is one.
+    /// Fails if it cannot tell whether there is one.
     fn server_of(&self, worker: Member, file: &WorkerFile) -> io::Result<Option<WatchedProcess>> {
         let state = file.state(worker).ok_or(io::ErrorKind::InvalidData)?;
         let serving = state.slots.iter().filter_map(|slot| slot.group);

@@ -8,16 +8,16 @@ use zhit_core::protocol::Moment;
 
 use super::Listening;
 
-/// Pause after an error of accept(2). Usually there is no free file descriptor.
+/// The pause after accept(2) fails, usually for lack of file descriptors.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// A listening socket, and whether to accept clients there.
 pub struct Acceptor {
-    /// `None`: this process accepts no more clients.
+    /// `None` once this process has stopped accepting clients.
     socket: Option<Listening>,
     /// When to accept again after an error.
     accept_at: Moment,
-    /// Whether to accept only the clients that wait already.
+    /// Set to accept only the clients that are already queued.
     is_closing: bool,
 }
 
@@ -36,7 +36,7 @@ impl Acceptor {
         self.socket.as_ref()
     }
 
-    /// The next client; `None`: there is none now.
+    /// Accepts the next client, or returns `None` if there is none right now.
     pub fn accept(&mut self, now: Moment) -> Option<OwnedFd> {
         let socket = self.socket.as_ref().filter(|_| self.accept_at <= now)?;
         match socket.accept() {
@@ -53,12 +53,12 @@ impl Acceptor {
         }
     }
 
-    /// Continues with another socket. Clients that wait at the old one are disconnected, so accept them before.
+    /// Switches to another socket. Clients queued at the old one are disconnected, so accept them first.
     pub fn change_socket(&mut self, socket: Listening) {
         self.socket = Some(socket);
     }
 
-    /// Refuses new clients. Clients that wait already are still accepted.
+    /// Refuses new clients. Those already queued are still accepted.
     pub fn close(&mut self) {
         self.is_closing = true;
         if let Some(socket) = &mut self.socket {
@@ -66,26 +66,26 @@ impl Acceptor {
         }
     }
 
-    /// The previous process has left the socket to this one.
+    /// Takes ownership of the socket from the previous process.
     pub const fn take_over(&mut self) {
         if let Some(socket) = &mut self.socket {
             socket.take_over();
         }
     }
 
-    /// Leaves the socket, and the clients that wait there, to the next process, or to the previous one.
+    /// Leaves the socket and its queued clients to the next process, or to the previous one.
     pub fn hand_over(&mut self) {
         if let Some(socket) = self.socket.take() {
             socket.leave_to_other();
         }
     }
 
-    /// Whether only the clients that wait already will be accepted.
+    /// Whether only the clients that are already queued will be accepted.
     pub const fn is_closing(&self) -> bool {
         self.is_closing
     }
 
-    /// Whether no client will be accepted any more.
+    /// Whether this process has stopped accepting clients for good.
     pub const fn is_closed(&self) -> bool {
         self.socket.is_none()
     }

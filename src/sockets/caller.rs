@@ -1,4 +1,4 @@
-//! The connection of a program that is the client of a Hit. Passes its requests to the session, and the replies back.
+//! The connection to a Hit's client. Passes its requests to the session and returns the replies.
 //!
 //! With `--framing raw`, a connection is one request and one reply. Each ends when its side closes the connection.
 
@@ -27,10 +27,10 @@ const STDERR_TAIL_BYTES: usize = 2048;
 const LATE_UPLOAD: &str = "the Hit is over: the deadline passed while the client still sent a request that has failed; \
                            raise the timeout, or store the upload in a file first";
 
-/// The reply to a call begins like this if its method has raised an error (docs/calls.md).
+/// The prefix of a call's reply when the method raised an error (docs/calls.md).
 const RAISED: &[u8] = b"{\"error\":";
 
-/// The connection.
+/// The connection to a Hit's client.
 #[derive(Debug)]
 pub struct Caller {
     stream: Stream,
@@ -51,18 +51,18 @@ pub struct Caller {
     active_at: Moment,
     /// End the Hit after this long without a request.
     idle_max: Option<Duration>,
-    /// The same until the first request is answered.
+    /// Replaces `idle_max` until the first request is answered.
     first_idle_max: Option<Duration>,
     /// With `raw`: when the client closed the connection. Its last bytes still go to the handler.
     left_at: Option<Moment>,
-    /// The reason that the client got for the end of the Hit; empty: it needs none. `None`: the Hit is not over.
+    /// `None` until the Hit is over, then the reason that the client was given. Empty if no reason was needed.
     reason: Option<String>,
-    /// Most bytes of requests on their way to the handler.
+    /// The maximum number of request bytes in flight to the handler.
     under_way_max: usize,
-    /// The time for each request.
+    /// The time limit for each request.
     timeout: Option<Duration>,
     upload: Option<Upload>,
-    /// Whether the current reply is the error of a method. `None`: its body has not begun.
+    /// Whether the current reply is an error raised by a method. `None` until its body begins.
     has_raised: Option<bool>,
 }
 
@@ -77,7 +77,7 @@ struct Stops {
     has_ended_hit: bool,
 }
 
-/// A request that has not ended yet. The slot enforces its deadline until the reply, and the caller after a failure.
+/// A request that is still being uploaded. The slot enforces its deadline until the reply; after a failure, [`Caller`] does.
 /// Needed by: the clients for Java and .NET, which send the rest after a successful reply, however long that takes.
 #[derive(Clone, Copy, Debug)]
 struct Upload {
@@ -86,7 +86,7 @@ struct Upload {
     has_failed: bool,
 }
 
-/// Describes the end of a session to its client; `None`: it has finished. `broker` is the path of this host's broker.
+/// Explains to the client why its session ended, or returns `None` if it finished normally. `broker` is the local broker's path.
 pub fn ending(session: &Session, broker: &Path) -> Option<Over> {
     let (exit, text) = describe::ending(session, broker, START_WORKER, "zhit")?;
     Some(Over {
@@ -129,12 +129,12 @@ impl Caller {
         }
     }
 
-    /// The client has this long for each request, also if it fails early.
+    /// Limits how long the client may take to send each request, even one that fails early.
     pub fn limit_uploads(&mut self, timeout: Option<Duration>) {
         self.timeout = timeout.filter(|_| self.framing == SocketFraming::Zhit);
     }
 
-    /// The current request has begun at this time.
+    /// Records when the current request began.
     pub const fn begin_upload(&mut self, session: &Session, began_at: Moment) {
         self.upload = Some(Upload {
             seq: session.seq(),
@@ -143,7 +143,7 @@ impl Caller {
         });
     }
 
-    /// The wait for a slot does not count, and neither does the time in a debugger.
+    /// Tracks when the current upload began, excluding the wait for a slot and any time in a debugger.
     fn follow_upload(&mut self, now: Moment, session: &Session) {
         let restarts = |upload: Upload| upload.seq != session.seq() || session.is_held_by_debugger();
         if !session.is_mid_request() || !session.is_open() {
@@ -153,7 +153,7 @@ impl Caller {
         }
     }
 
-    /// Notices if the current request fails before its end.
+    /// Detects a request that fails before it has been sent completely.
     fn follow_reply(&mut self, piece: &Piece, session: &Session) {
         if piece.channel == Channel::Body && !piece.bytes.is_empty() {
             self.has_raised.get_or_insert_with(|| piece.bytes.starts_with(RAISED));
@@ -167,13 +167,13 @@ impl Caller {
         }
     }
 
-    /// When the Hit ends because the client still sends a request that has failed.
+    /// When to end the Hit if the client is still sending a request that has failed.
     fn late_at(&self) -> Option<Moment> {
         Some(self.upload.filter(|upload| upload.has_failed)?.began_at + self.timeout?)
     }
 
-    /// For a connection from which this process or a server has read before. `unread`: bytes that were read and not used. `reads`: whether
-    /// this caller may read on.
+    /// Resumes a connection that this process or a server has already read from. `unread` holds bytes that were read but not used, and
+    /// `reads` says whether this caller may read more.
     #[must_use]
     pub fn after_loan(self, unread: Bytes, reads: bool) -> Self {
         Self {
@@ -190,27 +190,26 @@ impl Caller {
         }
     }
 
-    /// Bytes have last moved at this time, before this process got the connection.
+    /// Sets the time of the last activity, from before this process received the connection.
     pub const fn set_active_at(&mut self, at: Moment) {
         self.active_at = at;
     }
 
-    /// The unread bytes were [copies](super::copy_first_bytes). Removes them from the connection, and reads on. Returns false if another
-    /// process has read them.
+    /// For unread bytes that were only [copied](super::copy_first_bytes): removes them from the connection and resumes reading. Returns
+    /// false if another process has read them.
     pub fn remove_copied(&mut self, count: usize) -> bool {
         self.under_way_max = CALLER_BYTES_MAX;
         self.stream.remove(count)
     }
 
-    /// For a Hit that another process serves, perhaps on another host: more bytes may be on their way.
+    /// Allows more bytes in flight, for a Hit that is served by another process, perhaps on another host.
     #[must_use]
     pub fn with_far_handler(self) -> Self {
         let under_way_max = WINDOW_BYTES as usize;
         Self { under_way_max, ..self }
     }
 
-    /// Moves bytes between the connection and the session, passes the time to both, and tells the client when the Hit is
-    /// over.
+    /// Moves bytes between the connection and the session, checks the deadlines of both, and tells the client when the Hit is over.
     pub fn turn(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if self.stops.watch.is_stopped(&self.stream) {
             self.stop(session, out);
@@ -251,8 +250,8 @@ impl Caller {
         }
     }
 
-    /// The client has closed the connection, as a poll has shown. This ends the Hit. With `raw`, the handler first gets the
-    /// client's last bytes and the end of the request, and has [`GRACE`] to close its side.
+    /// Ends the Hit because a poll showed that the client closed the connection. With `raw`, the handler first receives the client's last
+    /// bytes and the end of the request, and has [`GRACE`] to close its side.
     pub fn on_hangup(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if self.framing == SocketFraming::Raw {
             self.left_at.get_or_insert(now);
@@ -267,17 +266,17 @@ impl Caller {
         self.stream.on_polled(has_input);
     }
 
-    /// Whether the client has closed the connection. Then a poll has nothing more to report.
+    /// Whether the client has closed the connection, in which case a poll has nothing more to report.
     pub const fn has_left(&self) -> bool {
         self.left_at.is_some()
     }
 
-    /// When the Hit ends although the handler has not closed its side.
+    /// When to end the Hit even if the handler has not closed its side.
     fn last_bytes_until(&self) -> Option<Moment> {
         self.left_at.map(|at| at + GRACE)
     }
 
-    /// The connection, if it carries plain bytes in the middle of a request, and none of them wait here.
+    /// The connection, if it is in the middle of a `raw` request and no bytes are buffered here.
     pub fn quiet_stream(&self, session: &Session) -> Option<&Stream> {
         let (pieces, _, under_way) = session.buffered();
         let is_raw = self.framing == SocketFraming::Raw && session.is_mid_request();
@@ -286,13 +285,13 @@ impl Caller {
         (is_raw && is_quiet && !has_end).then_some(&self.stream)
     }
 
-    /// The pump has forwarded bytes until now. It could not send these to the client.
+    /// Resumes after the pump, which last forwarded bytes at `at` and could not deliver `unsent` to the client.
     pub fn on_pumped(&mut self, at: Moment, unsent: Bytes) {
         self.active_at = at;
         self.stream.write(unsent);
     }
 
-    /// Whether it has read bytes that the session has not taken.
+    /// Whether bytes have been read that the session has not taken yet.
     pub fn has_unsent(&self) -> bool {
         !self.input.is_empty() || self.piece.is_some() || !self.decoder.is_between_frames()
     }
@@ -302,7 +301,7 @@ impl Caller {
         self.framing == SocketFraming::Raw && session.answered() > 0
     }
 
-    /// Why the client has lost its Hit; `None`: the Hit has ended in order, or the client has ended it.
+    /// Why the client lost its Hit, or `None` if the Hit finished normally or the client ended it.
     pub fn loss(&self, session: &Session) -> Option<String> {
         match session.outcome()? {
             Outcome::Done | Outcome::Abandoned => None,
@@ -311,7 +310,7 @@ impl Caller {
         }
     }
 
-    /// The client has [stopped](super::stops) its job. If the job has only waited so far, it never begins.
+    /// Handles a client that [stopped](super::stops) its job. A job that is still waiting never starts.
     fn stop(&mut self, session: &mut Session, out: &mut Outbox) {
         if session.seq() > 1 || session.is_mid_request() {
             self.stops.asked = session.answered() + 1;
@@ -378,7 +377,7 @@ impl Caller {
         if !self.stream.has_ended() || session.is_complete() || session.outcome().is_some() {
             return;
         }
-        // The client has closed with unread bytes, and a poll no longer shows that. Before its first request, it is sent only the key.
+        // The client closed with unread bytes, which a poll no longer shows. Before its first request, it is sent only the key.
         if self.stream.error() == Some(Errno::CONNRESET) && session.ledger().maybe == 0 {
             session.on_key_missed();
         }
@@ -395,7 +394,7 @@ impl Caller {
         }
     }
 
-    /// Writes replies to the connection. Returns whether there were any, or the client has read on.
+    /// Writes replies to the connection. Returns whether there were any, or whether the client read more.
     fn give_replies(&mut self, session: &mut Session) -> bool {
         let (mut moved, before) = (false, self.stream.unwritten());
         loop {
@@ -431,7 +430,7 @@ impl Caller {
         let Some(status) = piece.end else { return };
         let [stderr, note] = std::mem::take(&mut self.remarks);
         if !is_done_well {
-            // With `raw`, only the log of the worker tells why.
+            // With `raw`, the reason appears only in the worker's log.
             if self.framing == SocketFraming::Zhit {
                 let text = failure(status, &note, &stderr);
                 let (code, text) = status.to_failure(&text);
@@ -454,7 +453,7 @@ impl Caller {
         }
     }
 
-    /// Ends the Hit, and tells the client for which reason. Returns what the client gets.
+    /// Ends the Hit and tells the client why. Returns the text that was sent.
     pub fn cut(&mut self, session: &mut Session, out: &mut Outbox, why: &str) -> String {
         session.abandon(out);
         let text = format!("the Hit was lost: {why}; {}", describe::ledger(session));
@@ -462,7 +461,7 @@ impl Caller {
         text
     }
 
-    /// Returns a frame `S` to the client once the slot has accepted it. A listener or slot of an older release ignores this frame.
+    /// Echoes an `S` frame to the client once the slot has accepted the stop. Listeners and slots of older releases ignore this frame.
     fn confirm_stop(&mut self, session: &Session) {
         if let Some(work) = session.work().filter(|work| work.state == WorkState::Killing)
             && self.framing == SocketFraming::Zhit
@@ -506,7 +505,7 @@ impl Caller {
         }
     }
 
-    /// When the Hit ends because the client neither sends nor reads; `None` while it waits for the handler.
+    /// When the Hit expires if the client neither sends nor reads. `None` while the client is waiting for the handler.
     fn idle_at(&self, session: &Session) -> Option<Moment> {
         let works = session.is_outstanding() && !session.is_mid_request();
         let waits = works && self.stream.unwritten() == 0;
@@ -551,12 +550,12 @@ impl Caller {
         self.stream.flush();
     }
 
-    /// The reason that the client got for the end of the Hit; empty: none, because the Hit has ended in order.
+    /// The reason that the client was given for the end of the Hit. Empty if the Hit ended normally.
     pub fn reason(&self) -> &str {
         self.reason.as_deref().unwrap_or_default()
     }
 
-    /// Whether the Hit is over for this client. Then call [`leave`](Self::leave).
+    /// Whether the Hit is over for this client. If so, call [`leave`](Self::leave).
     pub const fn is_over(&self) -> bool {
         self.reason.is_some()
     }
@@ -586,7 +585,7 @@ pub(super) fn tell(stream: &mut Stream, framing: SocketFraming, over: &Over) {
     }
 }
 
-/// Why a request has failed: the worker's note, and the end of the handler's standard error.
+/// Describes a failed request, using the worker's note and the tail of the handler's standard error.
 pub fn failure(status: Status, note: &[u8], stderr: &[u8]) -> String {
     let [note, said] = [note, stderr].map(String::from_utf8_lossy);
     match (&*note, said.trim_end()) {

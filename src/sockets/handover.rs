@@ -25,30 +25,30 @@ use crate::runtime::PlacedFile;
 /// Longest answer: an OPENED with all its endpoints, or a CLOSED with the longest note.
 const ANSWER_BYTES_MAX: usize = 4096 + NOTE_BYTES_MAX;
 
-/// Key, flags and idle time, with which a [`Handover`] begins. The label fills the rest of the message.
+/// The size of the key, flags and idle time that begin a [`Handover`]. The label fills the rest of the message.
 const FIXED_BYTES: usize = 16 + 1 + 4;
 
 /// Longest [`Handover`].
 const HANDOVER_BYTES_MAX: usize =
     FIXED_BYTES + size_of::<u32>() + size_of::<TraceId>() + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
 
-/// How long a slot waits for room in the socket of a listener. Its loop must turn several times in the silence limit (rule A1).
+/// How long a slot waits for room in a listener's socket. The slot's loop must run several times within the silence limit (rule A1).
 const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Flag: the framing is `raw`.
 const RAW: u8 = 1;
 
-/// Flag: the length of the origin and the origin stand before the label. Slots of older releases take each flag for [`RAW`].
+/// Flag: the origin, prefixed with its length, precedes the label. Slots of older releases mistake any flag for [`RAW`].
 /// Needed by: listeners beside a worker that has not been upgraded. They set a flag only if its OPENED allows it.
 const HAS_ORIGIN: u8 = 2;
 
-/// Flag: the time of waiting stands before the origin.
+/// Flag: the waiting time precedes the origin.
 const HAS_WAITED: u8 = 4;
 
-/// Flag: the trace stands between the time of waiting and the origin.
+/// Flag: the trace comes between the waiting time and the origin.
 const HAS_TRACE: u8 = 8;
 
-/// The description of a connection, for the slot that gets it.
+/// Describes a connection to the slot that receives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handover {
     /// The client's Hit.
@@ -59,7 +59,7 @@ pub struct Handover {
     pub idle_max: Option<Duration>,
     /// The client's name for the Hit, which `zhit ping` shows.
     pub label: String,
-    /// The trace of the page. Leave it empty unless the slot's offer has `takes_trace`.
+    /// The caller's trace. Leave it empty unless the slot's offer has `takes_trace`.
     pub trace: TraceId,
     /// Who the client is, if it has connected over TCP, such as `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
     /// `takes_origin`.
@@ -69,7 +69,7 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// How long the page may be silent until its first request is complete. Only TCP clients have such a limit.
+    /// How long the caller may be silent until its first request is complete. Only TCP clients have such a limit.
     pub fn first_request_within(&self) -> Option<Duration> {
         (!self.origin.is_empty()).then_some(FIRST_REQUEST_SILENCE_MAX)
     }
@@ -135,15 +135,15 @@ impl Handover {
     }
 }
 
-/// Passes a connection to the slot whose [`Inbox`] is at `path`. Then close the copy of this process.
+/// Passes a connection to the slot whose [`Inbox`] is at `path`. Close this process's copy afterwards.
 ///
 /// # Errors
-/// An error of the system. The slot has not got the connection.
+/// A system error, in which case the slot did not receive the connection.
 pub fn pass(path: &Path, connection: BorrowedFd<'_>, handover: &Handover) -> io::Result<()> {
     send(path, connection, &handover.to_bytes())
 }
 
-/// A connection to one [`Inbox`], for many clients. The kernel need not look for the path each time.
+/// A reusable connection to one [`Inbox`], which saves the kernel a path lookup per client.
 #[derive(Debug)]
 pub struct SlotSender(UnixDatagram);
 
@@ -161,15 +161,14 @@ impl SlotSender {
     }
 }
 
-/// Whether [`pass`] has failed because the slot takes no more connections at this path.
+/// Whether [`pass`] failed because the slot no longer accepts connections at this path.
 pub fn is_closed(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionRefused, NotFound};
     matches!(error.kind(), NotFound | ConnectionRefused | BrokenPipe)
 }
 
-/// Marks a connection, because its first request begins. `zhit.h` does the same. The mark belongs to the connection itself, so the
-/// listener sees it through its own copy, even if all processes that have served the client are dead. Until then, leave all bytes in the
-/// connection.
+/// Marks a connection when its first request begins, as `zhit.h` also does. The mark belongs to the connection itself, so the listener can
+/// see it through its own copy even if every process that served the client has died. Do not consume any bytes before setting the mark.
 ///
 /// The mark is `SO_KEEPALIVE`, which has no other effect on Unix sockets.
 pub fn set_begun(connection: impl AsFd, has_begun: bool) {
@@ -182,12 +181,12 @@ pub fn has_begun(connection: impl AsFd) -> bool {
     sockopt::socket_keepalive(connection).unwrap_or(true)
 }
 
-/// Hands a connection back to the listener with this process id, because no server has got anything of its Hit. `read`: the
-/// bytes that were read from the connection.
+/// Hands a connection back to the listener with this pid, because no server has received any part of its Hit. `read` holds the bytes that
+/// were already read from the connection.
 ///
 /// # Errors
-/// An error of the system, for example if the listener has exited, or more than [`HANDED_BACK_BYTES_MAX`]. The listener has not got the
-/// connection.
+/// Fails on a system error, for example if the listener has exited, or if `read` exceeds [`HANDED_BACK_BYTES_MAX`]. The listener then did
+/// not receive the connection.
 pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> io::Result<()> {
     if read.len() > HANDED_BACK_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
@@ -216,7 +215,7 @@ fn send(path: &Path, connection: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()>
     let send = |socket: &UnixDatagram| send_to(socket, Some(&address), connection, bytes);
     match SENDER.get().map(send) {
         Some(Ok(())) => return Ok(()),
-        // What stopped processes have not read can fill the buffer of a socket.
+        // Messages that suspended processes have not read can fill the socket's buffer.
         Some(Err(Errno::AGAIN)) | None => {}
         Some(Err(error)) => return Err(error.into()),
     }
@@ -246,7 +245,7 @@ fn send_to(
     sent.map(drop)
 }
 
-/// Most invalid messages that one call drops, so that the slot's loop turns soon (rule A1).
+/// The maximum number of invalid messages to drop per call, so that the slot's loop is not held up (rule A1).
 const DROPPED_PER_CALL_MAX: usize = 16;
 
 /// The socket at which a slot receives connections. Dropping it removes its file.
@@ -256,7 +255,7 @@ pub struct Inbox {
     file: PlacedFile,
     /// If the process has no other free descriptor, this one is closed to make room for a connection.
     spare: Option<OwnedFd>,
-    /// A connection waits until there is a descriptor for it.
+    /// Set while a connection is waiting for a free descriptor.
     is_stuck: bool,
 }
 
@@ -277,7 +276,7 @@ impl Inbox {
         })
     }
 
-    /// Its path.
+    /// The path of the socket's file.
     pub fn path(&self) -> &Path {
         self.file.path()
     }
@@ -287,19 +286,19 @@ impl Inbox {
         self.path().try_exists().is_ok_and(|exists| !exists)
     }
 
-    /// Whether a connection waits for a free descriptor. Then do not poll, because the poll would return at once. Try again
-    /// soon instead.
+    /// Whether a connection is waiting for a free descriptor. If so, retry soon instead of polling, because a poll would return
+    /// immediately.
     pub const fn is_stuck(&self) -> bool {
         self.is_stuck
     }
 
-    /// Takes no more connections. Those that have arrived can still be taken.
+    /// Refuses further connections. Those that have already arrived can still be taken.
     pub fn close(&self) {
         // This fails only for a socket that is not bound.
         let _ = rustix::net::shutdown(&self.socket, Shutdown::Read);
     }
 
-    /// The next connection; `None`: there is none now, or [it waits](Self::is_stuck). Drops invalid messages.
+    /// Takes the next connection, dropping invalid messages. Returns `None` if there is none, or if it is [stuck](Self::is_stuck).
     pub fn take(&mut self) -> Option<(OwnedFd, Handover)> {
         self.receive(&mut [0; HANDOVER_BYTES_MAX], Handover::from_bytes)
     }
@@ -346,8 +345,8 @@ impl Drop for Inbox {
     }
 }
 
-/// The socket at which a listener receives answers directly from slots, without the broker. So a page gets its slot in two
-/// thirds of the time. The broker delivers the same answers later.
+/// The socket at which a listener receives answers directly from slots, which cuts a caller's time to obtain a slot by a third. The broker
+/// delivers the same answers later.
 #[derive(Debug)]
 pub struct ListenerInbox {
     inbox: Inbox,
@@ -355,20 +354,20 @@ pub struct ListenerInbox {
     handed_back: Inbox,
 }
 
-/// Start of the file's name, `members/c.PID`. The process id of the listener follows.
+/// The prefix of the file name `members/c.PID`, where PID is the listener's process id.
 const ANSWERS: &str = "c.";
 
-/// End of the name of the file for connections that slots hand back.
+/// The suffix of the socket to which slots hand connections back.
 const HANDED_BACK: &str = ".back";
 
-/// Most bytes of a request that come with a connection that is handed back. The kernel's own limit for a message is higher.
+/// The maximum number of request bytes that can be handed back with a connection. The kernel's own limit for a message is higher.
 pub const HANDED_BACK_BYTES_MAX: usize = 192 * 1024;
 
 impl ListenerInbox {
     /// Creates the socket of this process in the `members` directory of its host, and removes the sockets of dead processes.
     ///
     /// # Errors
-    /// An error of the system, or a listener in another container has the same process id.
+    /// Fails on a system error, or if a listener in another container has the same process id.
     pub fn new(members: &Path) -> io::Result<Self> {
         for entry in fs::read_dir(members)?.flatten() {
             let name = entry.file_name();
@@ -405,10 +404,10 @@ impl ListenerInbox {
         Ok(())
     }
 
-    /// The header frame of the next answer; `None`: there is none now.
+    /// The header frame of the next answer, or `None` if there is none right now.
     pub fn take(&self) -> Option<Bytes> {
         let mut space = [MaybeUninit::uninit(); ANSWER_BYTES_MAX];
-        // A call that does not wait is never interrupted.
+        // A non-blocking call is never interrupted.
         let ((bytes, _), _) = rustix::net::recv(&self.inbox.socket, &mut space, RecvFlags::DONTWAIT).ok()?;
         Some(Bytes::copy_from_slice(bytes))
     }
@@ -444,8 +443,8 @@ pub struct ListenerSender {
 }
 
 impl ListenerSender {
-    /// Sends a message to the process with this number, if it listens and has room.
-    /// Returns false if it has no room, so that another attempt is useful.
+    /// Sends a message to the listener with this pid, if it is listening and has room. Returns false if its socket is full, in which case a
+    /// retry may succeed.
     pub fn tell(&mut self, members: &Path, pid: u32, header: &[u8]) -> bool {
         if self.socket.is_none() {
             self.socket = UnixDatagram::unbound().ok();
@@ -453,7 +452,7 @@ impl ListenerSender {
         let Some(socket) = &self.socket else { return true };
         let send = || rustix::net::send(socket, header, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
         let mut result = (self.pid == Some(pid)).then(send);
-        // After an error, another process may have this number.
+        // After an error, reconnect, because the pid may now belong to another process.
         if !matches!(result, Some(Ok(_) | Err(Errno::AGAIN))) {
             let connected = socket.connect(members.join(format!("{ANSWERS}{pid}")));
             self.pid = connected.ok().map(|()| pid);
@@ -463,7 +462,7 @@ impl ListenerSender {
         result != Some(Err(Errno::AGAIN))
     }
 
-    /// Writable when the process of the last message has room.
+    /// Writable when the recipient of the last message has room.
     pub const fn socket(&self) -> Option<&UnixDatagram> {
         self.socket.as_ref()
     }
@@ -558,7 +557,7 @@ mod tests {
         assert_eq!(std::iter::from_fn(|| answers.take_handed_back()).count(), count);
     }
 
-    /// A slot that takes its offer back must know whether its client has come.
+    /// A slot that withdraws its offer must know whether a client has already arrived.
     #[test]
     fn a_closed_inbox_keeps_what_has_arrived_and_refuses_the_rest() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The end of a connection whose Hit is over.
+//! Closes a connection gracefully after its Hit is over.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
@@ -18,7 +18,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// If too many clients still read their last replies, a client that has read nothing for this long is disconnected.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
-/// Most reads in one turn.
+/// The maximum number of reads per turn.
 const READS_MAX: usize = 4;
 
 /// A connection whose client may still read its last reply. Bytes that the client still sends are read and dropped: if the
@@ -31,7 +31,7 @@ pub struct Leaving {
 }
 
 impl Leaving {
-    /// The connection of a client that has no slot. `over` is the reason; `None`: the Hit has finished.
+    /// Closes the connection of a client that has no slot. `over` is the reason to send, or `None` if the Hit finished normally.
     pub fn refused(now: Moment, connection: OwnedFd, framing: SocketFraming, over: Option<&Over>) -> Self {
         let mut stream = Stream::new(connection);
         if let Some(over) = over {
@@ -41,13 +41,13 @@ impl Leaving {
         Self::new(now, stream)
     }
 
-    /// The rest of a connection, whose last bytes the stream has already.
+    /// Takes over a stream whose last bytes have already been queued.
     pub fn new(now: Moment, mut stream: Stream) -> Self {
         stream.on_polled(None);
         Self { stream, moved_at: now }
     }
 
-    /// Writes and reads what is possible. Returns whether the connection can be closed.
+    /// Writes and reads as much as possible without blocking. Returns whether the connection can be closed.
     pub fn turn(&mut self, now: Moment) -> bool {
         let before = self.stream.unwritten();
         self.stream.flush();
@@ -109,7 +109,7 @@ impl Leaving {
 }
 
 impl Drop for Leaving {
-    /// Also ends the connection if another process has a copy of it, such as a server that has served it.
+    /// Shuts the connection down even if another process, such as the server that served it, still has a copy.
     fn drop(&mut self) {
         // This fails if the client has disconnected.
         let _ = rustix::net::shutdown(&self.stream, Shutdown::Both);

@@ -1,5 +1,4 @@
-//! A listening socket: a Unix socket, to which from its first moment only those users can connect whom its mode and group
-//! allow, or a TCP port.
+//! A listening TCP port or Unix socket. A Unix socket is never reachable, even briefly, by users whom its mode and group exclude.
 
 use std::ffi::OsString;
 use std::fs::{File, TryLockError};
@@ -25,13 +24,13 @@ use crate::os::spawn::InheritedSocket;
 use crate::runtime::{PlacedFile, RuntimeError};
 use crate::term::shell;
 
-/// Most connections that wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 4096;
 
-/// How long to look for the addresses of a name.
+/// The time limit for resolving a name.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// Start of the name under which a process passes on a socket that it has created. The id of the socket's file follows.
+/// The prefix of the name under which a process passes on a socket that it created. The id of the socket's file follows.
 const CREATED: &str = "zhit-created-";
 
 /// The name under which a process passes on a socket of the service manager.
@@ -63,10 +62,10 @@ pub enum ListenError {
     Io(#[from] RuntimeError),
 }
 
-/// The first of the addresses that this machine has. Of a name with several, IPv4 comes first: most clients try all.
+/// Resolves `address` to the first address that belongs to this machine. IPv4 is preferred, since most clients try every address.
 ///
 /// # Errors
-/// For people: the name is unknown, or belongs to another machine.
+/// A message for the user if the name is unknown or belongs to another machine.
 pub fn own_address(address: &Address) -> Result<SocketAddr, String> {
     let mut all = address
         .addresses_within(LOOKUP_MAX)
@@ -83,9 +82,9 @@ pub fn own_address(address: &Address) -> Result<SocketAddr, String> {
 #[derive(Debug)]
 pub struct Listening {
     socket: OwnedFd,
-    /// `None`: the socket has no file, or it belongs to the service manager, or another process continues to use it.
+    /// `None` if the socket has no file, belongs to the service manager, or is still used by another process.
     file: Option<PlacedFile>,
-    /// Whether the socket still belongs to the earlier process of this program that has passed it on.
+    /// Whether the socket still belongs to the predecessor that passed it on.
     is_passed_on: bool,
 }
 
@@ -134,8 +133,8 @@ impl Listening {
         }
     }
 
-    /// Whether an earlier process of this program has passed on a socket that is neither at this path nor, without one, at this port.
-    /// Port 0 is any port.
+    /// Whether a predecessor passed on a socket with a different address: not `path` or, if there is no path, not `port`. Port 0 matches
+    /// any port.
     pub fn has_moved(inherited: &[InheritedSocket], path: Option<&Path>, port: u16) -> bool {
         inherited.iter().any(|InheritedSocket { name, socket }| {
             let address = getsockname(socket);
@@ -152,7 +151,7 @@ impl Listening {
         })
     }
 
-    /// The address of a TCP port; `None`: this is a Unix socket.
+    /// The TCP address, or `None` for a Unix socket.
     pub fn port(&self) -> Option<SocketAddr> {
         getsockname(&self.socket).ok()?.try_into().ok()
     }
@@ -177,13 +176,13 @@ impl Listening {
         let group = group
             .map(|name| Ok::<_, ListenError>((name, group_id(name)?)))
             .transpose()?;
-        // The file gets its path when its mode and group are set. Until then it has another name, which may be longer. The
-        // address of a socket has a limit, so it contains the directory's descriptor instead of the path.
+        // Create the socket under a temporary name, and rename it once its mode and group are set. That name may be longer, and socket
+        // addresses are limited in length, so refer to the directory by its descriptor instead of its path.
         SocketAddrUnix::new(path).map_err(RuntimeError::io("listen on", path))?;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = File::open(directory.unwrap_or(Path::new(".")));
         let directory = directory.map_err(RuntimeError::io("create the socket", path))?;
-        // Processes in two containers can have the same number, so the name is random.
+        // Processes in two containers can have the same pid, so the name is random.
         let random = getrandom::u64().map_err(RuntimeError::io("get random bytes for", path))?;
         let name = format!(".zhit-{random:x}.new");
         let new = PathBuf::from(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()));
@@ -198,10 +197,10 @@ impl Listening {
         })
     }
 
-    /// Accepts the next connection; `None`: there is none now.
+    /// Accepts the next connection, or returns `None` if there is none right now.
     ///
     /// # Errors
-    /// An error of the system. Connections may still be waiting.
+    /// A system error. Connections may still be waiting.
     pub fn accept(&self) -> io::Result<Option<OwnedFd>> {
         loop {
             match accept_with(&self.socket, SocketFlags::CLOEXEC) {
@@ -222,8 +221,8 @@ impl Listening {
         ) != Ok(0)
     }
 
-    /// Refuses new connections. Connections that wait already can still be accepted. A socket of the service manager stays
-    /// open, because the next process of the service will use it.
+    /// Refuses new connections. Those already queued can still be accepted. A socket from the service manager stays open, because the
+    /// service's next process will use it.
     pub fn refuse_new(&mut self) {
         if let Some(file) = self.file.take_if(|_| !self.is_passed_on) {
             file.remove();
@@ -232,7 +231,7 @@ impl Listening {
         }
     }
 
-    /// Whether the socket still belongs to the earlier process of this program that has passed it on to this one.
+    /// Whether the socket still belongs to the predecessor that passed it on.
     pub const fn is_passed_on(&self) -> bool {
         self.is_passed_on
     }
@@ -242,7 +241,7 @@ impl Listening {
         self.file.as_ref().is_none_or(PlacedFile::is_in_place)
     }
 
-    /// The earlier process has left the socket to this one.
+    /// Takes ownership of the socket from the predecessor.
     pub const fn take_over(&mut self) {
         self.is_passed_on = false;
     }
@@ -255,7 +254,7 @@ impl Listening {
         }
     }
 
-    /// Another process has inherited the socket, and will remove its file.
+    /// Closes this copy without removing the file, which is left to the other process that shares the socket.
     pub fn leave_to_other(mut self) {
         self.file = None;
     }
@@ -296,7 +295,7 @@ fn claim(path: &Path, new: &Path) -> Result<PlacedFile, ListenError> {
         .metadata()
         .map_err(RuntimeError::io("read the metadata of", &lock_path))?;
     let lock_file = PlacedFile::new(lock_path, &found);
-    // If the file is gone, another process has just finished its claim. On a file system without locks, the check must do.
+    // If the file is gone, another process has just finished its claim. On a file system without locks, the check alone must suffice.
     if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || !lock_file.is_in_place() {
         return Err(ListenError::Taken(path.to_owned()));
     }
@@ -323,8 +322,8 @@ fn check_free(path: &Path) -> Result<(), ListenError> {
     }
 }
 
-/// Creates a listening socket under the name `new`. It will be renamed to `path`, which errors name. `group`: name and
-/// number of its group.
+/// Creates a listening socket under the temporary name `new`. Errors mention `path`, its final name. `group` is the name and id of its
+/// group.
 fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Result<OwnedFd, ListenError> {
     let cannot_make = |error: io::Error| ListenError::from(RuntimeError::io("create the socket", path)(error));
     let bind = || {
@@ -370,7 +369,7 @@ fn listen_on(address: SocketAddr) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// The number of a group with this name or number.
+/// Resolves a group name or number to a group id.
 fn group_id(name: &str) -> Result<u32, ListenError> {
     let known = Group::from_name(name).ok().flatten().map(|group| group.gid.as_raw());
     let number = || name.parse().ok();

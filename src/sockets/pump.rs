@@ -18,10 +18,10 @@ use zhit_core::protocol::Moment;
 use super::stream::Stream;
 use crate::os::{Waker, clock, signals};
 
-/// Most bytes of one read. Large bodies soon fill a socket. Then their owner forwards them, and reads larger pieces.
+/// The maximum size of one read. Large bodies soon fill a socket, after which the owner forwards them in larger pieces.
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// Most events of one wait.
+/// The maximum number of events per wait.
 const EVENTS_MAX: usize = 64;
 
 /// Two connected sockets, and what has moved between them.
@@ -33,15 +33,14 @@ struct Pair {
     owner: Waker,
 }
 
-/// The bytes that were forwarded. Both fields are in the order of the streams for [`start`]: first those that came from the
-/// first stream.
+/// What the pump forwarded. Both arrays are indexed by source, in the order in which the streams were given to [`start`].
 #[derive(Debug, Default)]
 pub struct Moved {
-    /// Their number.
+    /// The number of bytes read from each stream.
     pub bytes: [u64; 2],
     /// Bytes that were read, and that the other stream has not taken.
     pub unsent: [Bytes; 2],
-    /// When the last ones moved; `None`: there were none.
+    /// When bytes last moved, or `None` if none did.
     pub at: Option<Moment>,
 }
 
@@ -58,7 +57,7 @@ struct Pairs {
     last_id: u64,
 }
 
-/// `None`: the system has no descriptor or thread for it.
+/// `None` if the pump's descriptor or thread could not be created.
 static PUMP: LazyLock<Option<Pump>> = LazyLock::new(|| {
     let epoll = epoll::create(CreateFlags::CLOEXEC).ok()?;
     signals::spawn("relay", run).ok()?;
@@ -98,7 +97,7 @@ pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
 }
 
 impl Pumping {
-    /// Stops the pump. The streams belong to the caller alone again.
+    /// Stops forwarding, and returns both streams to their owner.
     pub fn end(self) -> Moved {
         self.take().unwrap_or_default()
     }
@@ -121,15 +120,15 @@ impl Pump {
         self.pairs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports no more events of these streams.
+    /// Removes the pair's streams from epoll.
     fn leave(&self, pair: &Pair) {
         for end in &pair.ends {
-            // This fails if it was done before.
+            // This fails if the stream was already removed.
             let _ = epoll::delete(&self.epoll, end);
         }
     }
 
-    /// Waits for events for ever.
+    /// Runs the pump's event loop forever.
     fn serve(&self) {
         let mut piece = vec![0; PIECE_BYTES];
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
@@ -162,7 +161,7 @@ fn run() {
 }
 
 impl Pair {
-    /// Forwards the next bytes from this end to the other. Returns whether to go on.
+    /// Forwards the next bytes from one end to the other. Returns whether the pump should keep this pair.
     fn forward(&mut self, from: usize, piece: &mut [u8], now: Moment) -> bool {
         let count = match rustix::net::recv(&self.ends[from], &mut *piece, RecvFlags::DONTWAIT) {
             Ok((_, count)) if count > 0 => count,
@@ -170,7 +169,7 @@ impl Pair {
             _ => return false,
         };
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        // The owner tries again, and learns the reason of a failure.
+        // On failure, the owner retries and sees the error itself.
         let sent = rustix::net::send(&self.ends[1 - from], &piece[..count], flags).unwrap_or(0);
         self.moved.bytes[from] += count as u64;
         self.moved.at = Some(now);

@@ -1,4 +1,4 @@
-//! The files of `zhit worker --record`: the frames of a Hit, in order. Pure. src/worker/README.md describes them.
+//! Encodes and parses the files of `zhit worker --record`, which contain a Hit's frames in order. See src/worker/README.md. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use zhit_core::frame::{BODY, CUT, FAILED, Frame, HEAD_BYTES, LAST, OPTIONS, OVER
 
 use super::caller::keep_tail;
 
-/// Most bytes of a reply in a record. A slot keeps them in memory until the reply is complete.
+/// The maximum number of bytes to record from a reply. A slot keeps them in memory until the reply is complete.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// So many of the last bytes of a longer reply are kept, too. After its pieces, they have the handles of a call.
+/// How much of the end of a longer reply is also kept, because a call's handles come after its pieces.
 const TAIL_BYTES: usize = 64 * 1024;
 
-/// Most MiB of a file to read: a Hit with the highest `--record-max`.
+/// The size limit for reading a file, which fits a Hit recorded with the highest `--record-max`.
 pub const FILE_MIB_MAX: usize = 2100;
 
-/// The same with the default, for a pipe or a device, which may never end.
+/// The size limit for a pipe or device, which may never end. It fits a Hit recorded with the default `--record-max`.
 pub const PIPE_MIB_MAX: usize = 150;
 
 /// A recorded request or reply.
@@ -25,14 +25,14 @@ pub const PIPE_MIB_MAX: usize = 150;
 pub struct Body {
     /// Its first bytes.
     pub bytes: Vec<u8>,
-    /// How many more it had.
+    /// The number of further bytes that were left out.
     pub missing: u64,
-    /// The last ones of these, if they are known.
+    /// The last of the omitted bytes, if known.
     pub tail: BytesMut,
 }
 
 impl Body {
-    /// Adds bytes at the end of a reply, as far as there is room.
+    /// Appends bytes to a reply. Those beyond the limit are counted, and only their tail is kept.
     pub fn push(&mut self, bytes: &[u8]) {
         let (kept, rest) = bytes.split_at(bytes.len().min(BODY_BYTES_MAX - self.bytes.len()));
         self.bytes.extend_from_slice(kept);
@@ -40,7 +40,7 @@ impl Body {
         keep_tail(&mut self.tail, rest, TAIL_BYTES);
     }
 
-    /// Its frames.
+    /// Appends the body's frames to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         let is_whole = self.missing == 0;
         out.extend(frame::head_of_body(self.bytes.len(), is_whole));
@@ -71,7 +71,7 @@ pub struct RecordedHit {
     pub requests: Vec<(Body, Option<Reply>)>,
     /// How the Hit was lost.
     pub over: Option<Over>,
-    /// Whether the Hit had more requests than the file.
+    /// Whether the Hit had more requests than the file contains.
     pub is_cut: bool,
 }
 
@@ -79,7 +79,7 @@ impl RecordedHit {
     /// Reads a file. If it ends in the middle of a frame, the rest counts as missing.
     ///
     /// # Errors
-    /// Why the file is not a record.
+    /// The reason why the file is not a valid recording.
     pub fn parse(mut file: Bytes) -> Result<Self, String> {
         let (mut record, mut body) = (Self::default(), Body::default());
         let Some((OPTIONS, facts)) = next_frame(&mut file) else {
@@ -126,7 +126,7 @@ impl RecordedHit {
     }
 }
 
-/// Takes the next frame; `None`: the rest of the file is not a whole frame.
+/// Takes the next frame, or returns `None` if no complete frame remains.
 fn next_frame(file: &mut Bytes) -> Option<(u8, Bytes)> {
     let head = file.get(..HEAD_BYTES)?;
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;

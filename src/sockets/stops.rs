@@ -1,4 +1,4 @@
-//! Stops of jobs whose connections cannot carry a frame `S`, because a Python pool closes their writing side after the request.
+//! Stops jobs whose connections cannot carry an `S` frame, because a Python pool shuts down their write side after the request.
 //!
 //! Such a client binds its connected socket to an abstract name with `NAME`, and sends the option `stop` over a second connection. Then
 //! each [`Caller`](super::Caller) of this process reads the name of its peer. Only the owner of a socket can name it.
@@ -15,7 +15,7 @@ use crate::os::Waker;
 
 const NAME: &[u8] = b"zhit-stop-";
 
-/// The threads that must look at their connections after a stop. Unset: this process takes no such stops.
+/// The threads that must check their connections after a stop. Unset if this process does not accept such stops.
 static WAKERS: OnceLock<Mutex<Vec<Waker>>> = OnceLock::new();
 
 /// Number of stops so far.
@@ -36,7 +36,7 @@ pub fn register(waker: &Waker) {
     }
 }
 
-/// A client has named its socket. Returns false if this process takes no such stops.
+/// Announces that a client has named its socket. Returns false if this process does not accept such stops.
 pub fn announce() -> bool {
     let Some(wakers) = WAKERS.get() else { return false };
     COUNT.fetch_add(1, Ordering::Release);
@@ -51,7 +51,7 @@ pub fn announce() -> bool {
 /// Notices that the client of one connection has named its socket.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// The number of stops at the last look.
+    /// The number of stops at the last check.
     seen: u64,
     is_stopped: bool,
 }

@@ -1,4 +1,4 @@
-//! Reads and writes a connected socket without waiting.
+//! Non-blocking reads and writes on a connected socket.
 //!
 //! `O_NONBLOCK` belongs to the open file, which several processes can share after a connection was passed on. So this sets a
 //! flag for each call instead.
@@ -15,10 +15,10 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 
-/// Size of the first read. Most requests and replies fit into one page.
+/// Size of the first read. Most requests and replies fit into one memory page.
 const FIRST_READ_BYTES: usize = 4096;
 
-/// Most pieces that one system call writes.
+/// The maximum number of pieces that one system call writes.
 const PIECES_PER_WRITE_MAX: usize = 16;
 
 /// The socket, and the bytes to write.
@@ -62,8 +62,8 @@ impl Stream {
         }
     }
 
-    /// Reads at most `room` bytes and one chunk. `room` must not be 0. `None`: there are no bytes now, or there will be none
-    /// any more ([`has_ended`](Self::has_ended)). Poll before you rely on this, because bytes may have just arrived.
+    /// Reads at most `room` bytes, and at most one chunk. `room` must not be 0. Returns `None` if no bytes are available or the stream [has
+    /// ended](Self::has_ended). Poll before relying on `None`, because bytes may have just arrived.
     pub fn read(&mut self, room: usize) -> Option<Bytes> {
         if self.has_ended || self.is_drained {
             self.is_drained &= self.is_polled;
@@ -89,12 +89,13 @@ impl Stream {
         }
     }
 
-    /// A poll has found whether the socket may have input; `None`: it has not looked. Once a socket is empty, reads wait for the next call.
+    /// Records whether a poll found possible input, or `None` if the socket was not polled. Once a polled socket is empty, reads are
+    /// skipped until the next call.
     pub fn on_polled(&mut self, has_input: Option<bool>) {
         (self.is_polled, self.is_drained) = (has_input.is_some(), has_input == Some(false));
     }
 
-    /// Removes this many bytes from the socket, which [`copy_first_bytes`] has returned. Returns false if another process has read them.
+    /// Consumes `count` bytes that [`copy_first_bytes`] returned earlier. Returns false if another process has read them.
     pub fn remove(&mut self, count: usize) -> bool {
         if count == 0 {
             return true;
@@ -104,7 +105,7 @@ impl Stream {
         removed.is_ok_and(|(_, length)| length == count)
     }
 
-    /// Adds bytes, which the next [`flush`](Self::flush) writes.
+    /// Queues bytes for the next [`flush`](Self::flush).
     pub fn write(&mut self, bytes: Bytes) {
         if !bytes.is_empty() && self.error.is_none() {
             self.unwritten += bytes.len();
@@ -159,7 +160,7 @@ impl Stream {
         }
     }
 
-    /// The socket, for a later use.
+    /// Returns a shared handle to the socket.
     pub fn share(&self) -> Arc<OwnedFd> {
         Arc::clone(&self.fd)
     }
@@ -169,7 +170,7 @@ impl Stream {
         self.unwritten == 0 && !self.has_ended && !self.is_broken()
     }
 
-    /// Bytes that wait to be written.
+    /// The number of bytes waiting to be written.
     pub const fn unwritten(&self) -> usize {
         self.unwritten
     }
@@ -211,8 +212,8 @@ pub fn take_first_bytes(socket: impl AsFd) -> Bytes {
     read_first_bytes(socket, RecvFlags::empty()).into()
 }
 
-/// Drops all that the other end has sent, and lets it send no more. Another process that reads the same socket then gets only the
-/// beginning of the bytes, and never a later part.
+/// Discards everything the peer has sent and prevents it from sending more. Another process that reads the same socket can then see only a
+/// prefix of the bytes, never a later part.
 pub fn discard_input(socket: impl AsFd) {
     // This fails if the other end has closed the connection.
     let _ = rustix::net::shutdown(&socket, Shutdown::Read);
@@ -242,8 +243,8 @@ impl Source for Socket<'_> {
     }
 }
 
-/// A buffer for reads, which grows if much arrives. It returns large chunks together with their memory, and copies small
-/// ones. So bytes that wait for an acknowledgement never occupy much more memory than their size.
+/// A read buffer that grows with the traffic. Large chunks are returned together with their allocation and small ones are copied, so bytes
+/// awaiting acknowledgement never occupy much more memory than their size.
 #[derive(Debug)]
 pub struct ReadBuffer {
     bytes: Vec<u8>,

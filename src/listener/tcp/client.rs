@@ -1,4 +1,4 @@
-//! One TCP client: its handshake, its bytes, and its end.
+//! One TCP client, from the handshake until its connection closes.
 
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -27,18 +27,17 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Most chunks in one direction that one turn moves, so that other clients get theirs.
+/// The maximum number of chunks to move in each direction per turn, so that other clients are not starved.
 const CHUNKS_PER_TURN_MAX: usize = 8;
 
-/// The phases of a client.
 pub(super) enum Client {
-    /// The listener does not know yet who it is.
+    /// The TLS handshake is in progress, so the client is not identified yet.
     Greeting(Greeting),
-    /// Its bytes go to the listener, or to the slot that has got the connection.
+    /// Bytes are relayed to the listener, or to the slot that received the connection.
     Bridged(Bridge),
-    /// Its Hit is over, or it was refused. It may still read its last bytes.
+    /// The Hit is over or was refused, but the client may still be reading its last bytes.
     Leaving(Leaving),
-    /// Its connection has ended.
+    /// The connection is closed.
     Closed,
 }
 
@@ -47,7 +46,7 @@ pub(super) struct Greeting {
     tls: Box<Encryption>,
     from: SocketAddr,
     until: Moment,
-    /// Whether nothing has arrived yet.
+    /// True until the first bytes arrive.
     is_first: bool,
 }
 
@@ -62,7 +61,7 @@ pub(super) struct Bridge {
 /// A client that may use the listener: the listener's end of the pair, and who the client is.
 pub(in crate::listener) type Admitted = (OwnedFd, Guest);
 
-/// The next phase, and the connection for the listener, if it begins now.
+/// The next phase, and the connection for the listener if the client has just been admitted.
 pub(super) type Turned = (Client, Option<Admitted>);
 
 impl Client {
@@ -91,7 +90,7 @@ impl Client {
         }
     }
 
-    /// Does what is possible now.
+    /// Makes as much progress as possible without blocking.
     pub(super) fn turn(self, now: Moment, framing: SocketFraming) -> Turned {
         match self {
             Self::Greeting(greeting) => greeting.turn(now, framing),
@@ -111,7 +110,7 @@ impl Client {
 impl Watched for Client {
     /// The client's connection, and the inner one.
     fn descriptors(&self) -> [Descriptor<'_>; 2] {
-        // Without events, the end of a connection must not be reported either: it would be reported again and again.
+        // With no events of interest, leave the descriptor out of epoll, which would otherwise report a hang-up repeatedly.
         let watch = |fd, events: EventFlags| Some((fd, Some(events).filter(|events| !events.is_empty())));
         let writes = |stream: &Stream| stream.unwritten() > 0;
         match self {
@@ -220,14 +219,14 @@ impl Greeting {
     }
 }
 
-/// Whether the client gets an error, and not the end of the stream, if this process closes the connection or exits. Otherwise a `raw`
-/// client would take a part of its reply for the whole.
+/// Sets whether the client sees a reset instead of EOF when this process closes the connection or exits. Without the reset, a `raw` client
+/// would mistake a partial reply for a complete one.
 fn reset_at_close(connection: impl AsFd, resets: bool) {
     // This cannot fail: the descriptor is a socket.
     let _ = sockopt::set_socket_linger(connection, resets.then_some(Duration::ZERO));
 }
 
-/// Tells a client why the listener does not get it.
+/// Tells a client why it is refused.
 fn refuse(now: Moment, stream: Stream, tls: Option<Box<Encryption>>, framing: SocketFraming, over: &Over) -> Turned {
     let mut last = (framing == SocketFraming::Zhit).then(|| frame::over(over));
     if let Some(mut tls) = tls {
@@ -281,7 +280,7 @@ impl Bridge {
             return Client::Closed;
         }
         if has_left || self.inner.has_ended() {
-            // The client gets the rest, and the end of the stream.
+            // Send the client the remaining bytes, followed by EOF.
             let last = self.tls.as_mut().map(|tls| tls.finish());
             return leave(now, self.stream, last);
         }
@@ -314,11 +313,11 @@ impl Bridge {
         self.inner.flush();
         let has_said_so = self.tls.as_ref().is_none_or(|tls| tls.has_ended());
         match self.framing {
-            // TCP does not tell whether the client still reads. So it has left, also if many of its bytes still wait.
+            // TCP cannot tell us whether the client is still reading, so treat it as gone even if many of its bytes are still queued.
             SocketFraming::Zhit => {
                 self.stream.has_ended() || (self.tls.is_some() && has_said_so) || self.is_cut_while_full()
             }
-            // The end of its bytes may belong to the request, but not if the stream was cut.
+            // EOF may simply mark the end of the request, unless the stream was truncated.
             SocketFraming::Raw => {
                 if has_said_so && (self.stream.has_ended() || self.tls.is_some()) {
                     self.inner.close_output();
@@ -356,7 +355,7 @@ impl Bridge {
     }
 }
 
-/// Logs something that a client has caused, at most some lines per second.
+/// Logs a rate-limited warning about something that a client caused.
 pub(super) fn log(now: Moment, text: &str) {
     if flood::may_log_line(now) {
         warn!("{text}");

@@ -1,8 +1,8 @@
-//! TLS for the TCP clients of a listener: its certificate, and who its clients are.
+//! TLS for a listener's TCP clients: presents the listener's certificate and identifies the clients.
 //!
-//! In TLS 1.3 the handshake of a client ends before the server has checked its certificate. If the handshake itself refused
-//! it, the client would only notice that the connection has ended, as if work had been lost. So the handshake takes any
-//! certificate, or none. The listener then checks it, and tells the client why it is refused.
+//! In TLS 1.3, the client finishes its handshake before the server has checked its certificate. A client rejected by the handshake itself
+//! would only see the connection close, as if work had been lost. The handshake therefore accepts any certificate, or none, and the
+//! listener checks it afterwards and tells the client why it is refused.
 
 mod any_certificate;
 mod current;
@@ -26,14 +26,14 @@ use crate::os::watched::WatchedFiles;
 /// How often to repeat the warning that the changed files cannot be used.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// How often to look whether the files have changed.
+/// How often to check the files for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The guests of the layout, by name.
 type Guests = BTreeMap<String, Arc<Known>>;
 
-/// The guests for new connections, which a reload can replace. `None`: there is no layout, so every certificate of the CA may use the
-/// listener.
+/// The guests for new connections, which a reload can replace. `None` means that there is no layout, so any certificate signed by the CA is
+/// admitted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GuestList(Arc<Mutex<Option<Arc<Guests>>>>);
 
@@ -73,7 +73,7 @@ pub(super) struct Certificates {
 #[derive(Debug)]
 pub(super) struct Encryption {
     connection: ServerConnection,
-    /// Whether the client has said that it sends nothing more.
+    /// Whether the client has sent `close_notify`.
     has_ended: bool,
     guests: Option<Arc<Guests>>,
     current: Arc<Current>,
@@ -83,7 +83,7 @@ impl Certificates {
     /// Reads the files.
     ///
     /// # Errors
-    /// Which file cannot be used, and why.
+    /// A message that says which file cannot be used, and why.
     pub(super) fn new(files: TlsFiles, guests: GuestList) -> Result<Self, String> {
         let paths = [&files.certificate, &files.key, &files.clients].map(Clone::clone);
         Ok(Self {
@@ -96,7 +96,7 @@ impl Certificates {
         })
     }
 
-    /// Reads the files if they have changed. After a failure it always does, because the cause may be outside of them.
+    /// Rereads the files if they changed. After a failure it always rereads them, because the cause may lie elsewhere.
     fn look(&mut self, now: Moment) {
         if self.watched.take_change().is_none() && self.failure.is_none() {
             return;
@@ -135,15 +135,15 @@ impl Certificates {
 }
 
 impl Encryption {
-    /// Reads bytes that have arrived. Returns what the client has sent in them.
+    /// Processes incoming TLS data, and returns the plaintext.
     pub(super) fn decrypt(&mut self, mut arrived: &[u8]) -> Result<Bytes, Error> {
         let mut plain = Vec::new();
         while !arrived.is_empty() {
             match self.connection.read_tls(&mut arrived) {
-                // After its last record, a client has nothing to say.
+                // Nothing may follow the client's last record.
                 Ok(0) => break,
                 Ok(_) => {}
-                // There is no room, because the client sends no complete record.
+                // The buffer filled up without containing a complete record.
                 Err(_) => return Err(Error::General("the client has sent something else than TLS".to_owned())),
             }
             let state = self.connection.process_new_packets()?;
@@ -151,13 +151,13 @@ impl Encryption {
             let count = state.plaintext_bytes_to_read();
             let start = plain.len();
             plain.resize(start + count, 0);
-            // The bytes are there.
+            // This cannot fail, because `count` bytes are available.
             let _ = std::io::Read::read_exact(&mut self.connection.reader(), &mut plain[start..]);
         }
         Ok(plain.into())
     }
 
-    /// Encrypts bytes for the client, and adds what the protocol has to say.
+    /// Encrypts bytes for the client, and includes any pending TLS messages.
     pub(super) fn encrypt(&mut self, plain: &[u8]) -> Bytes {
         // Writing into memory does not fail.
         let _ = std::io::Write::write_all(&mut self.connection.writer(), plain);
@@ -166,13 +166,13 @@ impl Encryption {
         sent.into()
     }
 
-    /// The last bytes for the client: the connection ends here, and was not cut.
+    /// Returns the last bytes for the client, which tell it that the stream is complete rather than truncated.
     pub(super) fn finish(&mut self) -> Bytes {
         self.connection.send_close_notify();
         self.encrypt(&[])
     }
 
-    /// Whether the client has ended its stream. Otherwise the connection was cut, perhaps by an attacker.
+    /// Whether the client closed its stream cleanly. An EOF without this means truncation, perhaps by an attacker.
     pub(super) const fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -181,7 +181,7 @@ impl Encryption {
         self.connection.is_handshaking()
     }
 
-    /// The client, by the name in its certificate; `None`: every client of the CA has the same rights.
+    /// Identifies the client by the name in its certificate. The entry is `None` if all of the CA's clients have the same rights.
     ///
     /// # Errors
     /// Why the client is refused.

@@ -17,13 +17,13 @@ use super::any_certificate::AnyCertificate;
 use crate::listener::options::TlsFiles;
 use crate::os::read_limited;
 
-/// Most MiB of a file in PEM form. A file with all public CAs has less than one.
+/// The maximum size of a PEM file. A bundle of all public CAs is under 1 MiB.
 const PEM_MIB_MAX: usize = 4;
 
 /// The keys that ring supports.
 const KEY_TYPES: &str = "P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
 
-/// The content of the files.
+/// The TLS configuration loaded from the files.
 #[derive(Debug)]
 pub(super) struct Current {
     pub(super) config: Arc<ServerConfig>,
@@ -90,7 +90,7 @@ impl Current {
     /// # Errors
     /// Why the client is refused.
     pub(super) fn names_of(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, String> {
-        // In the handshake, the listener names the types that it supports. A client with another type sends nothing.
+        // The handshake advertises the supported key types, and a client with any other type sends no certificate.
         let (own, others) = chain.split_first().ok_or_else(|| {
             format!(
                 "you have sent no certificate, or its key has an unsupported type: connect with one that this listener's CA has signed, \
@@ -106,7 +106,7 @@ impl Current {
         })?;
         let checked = self.clients.verify_client_cert(own, others, UnixTime::now());
         checked.map_err(|error| match error {
-            // The bad signature is of a CA with the same name.
+            // A bad signature comes from a different CA with the same name.
             Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
                 "your certificate was signed by another CA than this listener's".to_owned()
             }
@@ -128,7 +128,7 @@ impl Current {
     }
 }
 
-/// Why a handshake has failed. It checks only the key of a client's certificate.
+/// Explains a failed handshake. The handshake checks only the key of a client's certificate.
 pub(in crate::listener::tcp) fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(_) => {
@@ -138,10 +138,10 @@ pub(in crate::listener::tcp) fn explain(error: &Error) -> String {
     }
 }
 
-/// Why clients refuse this certificate of a listener today, and what to do.
+/// If the listener's certificate is outside its validity period, explains the problem and the fix.
 fn trouble_with_time(certificate: &CertificateDer<'_>) -> Option<&'static str> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
-    // This looks at the time first. Without a CA it fails in any case.
+    // Without a CA this always fails, but it checks the validity period first.
     let checked = certificate.verify_for_usage(&[], &[], &[], UnixTime::now(), KeyUsage::server_auth(), None, None);
     match checked.err()? {
         webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => {
@@ -164,7 +164,7 @@ fn text_of(path: &Path) -> Result<String, String> {
     })
 }
 
-/// All certificates of a file: at least one.
+/// Reads all certificates in a file, and fails if there are none.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let unreadable = |error| format!("cannot read a certificate from {}: {error}", path.display());
     let text = text_of(path)?;
