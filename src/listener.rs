@@ -159,10 +159,8 @@ fn run(
             // Skip the wait, because no event would wake us.
             continue;
         }
-        let command = command
-            .as_ref()
-            .filter(|_| !is_over)
-            .map(|command| command as &dyn AsFd);
+        let running = if is_over { None } else { command.as_ref() };
+        let command = running.map(|command| command as &dyn AsFd);
         let others: Vec<&dyn AsFd> = command.into_iter().chain(phase.watched()).collect();
         listener.wait(&waker, &others, phase.next_deadline())?;
     }

@@ -87,7 +87,8 @@ impl Backlogs {
     /// If a report is due, returns it without its `usage`.
     pub(super) fn take_report(&mut self, now: Moment) -> Option<BacklogReport> {
         self.report_at().filter(|at| *at <= now)?;
-        (self.is_changed, self.reported_at) = (false, now);
+        self.is_changed = false;
+        self.reported_at = now;
         let full = self.pools.iter().filter(|(_, backlog)| backlog.callers().len() > 0);
         Some(BacklogReport {
             full: full.map(|(pool, _)| pool.clone()).take(POOLS_COUNTED_MAX).collect(),

@@ -95,7 +95,8 @@ impl<'a> SharedBrokers<'a> {
                 .and_then(|host| broker.others().get(host).zip(others.get(host)));
             both.is_none_or(|(old, new)| old == new)
         });
-        (self.others, self.is_reloaded) = (others, true);
+        self.others = others;
+        self.is_reloaded = true;
     }
 
     /// Chooses the hosts to watch. Call this once per interval.
@@ -105,7 +106,11 @@ impl<'a> SharedBrokers<'a> {
         let watches = !self.others.is_empty()
             && !self.clients.iter().any(is_at_home)
             && !expects_broker(self.dir.place()).unwrap_or(true);
-        self.watch.set_hosts(self.others.keys().filter(|_| watches).cloned());
+        if watches {
+            self.watch.set_hosts(self.others.keys().cloned());
+        } else {
+            self.watch.set_hosts(std::iter::empty());
+        }
     }
 
     /// Queries the watched hosts that are due, and records which ones are not connected.
@@ -156,7 +161,8 @@ impl<'a> SharedBrokers<'a> {
     /// Adds a connection, and returns its index.
     fn add(&mut self) -> Result<usize, NetError> {
         let ListenOptions { place, timing, .. } = self.options;
-        let (dealer, silence_max) = (Dealer::new(self.context)?, timing.interval * timing.liveness);
+        let dealer = Dealer::new(self.context)?;
+        let silence_max = timing.interval * timing.liveness;
         let mut broker = BrokerClient::new(dealer, self.dir.place(), &place.host, &self.others, silence_max)?;
         if !place.is_given {
             broker.follow_host();

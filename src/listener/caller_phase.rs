@@ -121,7 +121,8 @@ impl CallerPhase {
         wanted: Option<HitKey>,
         shared: &mut Shared<'_>,
     ) -> Self {
-        let (connection, guest) = (caller.connection, caller.guest.count());
+        let connection = caller.connection;
+        let guest = caller.guest.count();
         let takes_offers = wanted.is_none() && config.leave != Leave::Keep && shared.hears_slots;
         let mut is_in_backlog = false;
         if takes_offers {
@@ -171,7 +172,8 @@ impl CallerPhase {
         };
         let pool = session.config.pool.clone();
         session.on_serving(now, shared.brokers.watch.serving(&pool));
-        let (mut since, mut in_backlog_until) = (now, None);
+        let mut since = now;
+        let mut in_backlog_until = None;
         match start {
             Start::Asks(_) => {}
             Start::InBacklog => {
@@ -200,7 +202,8 @@ impl CallerPhase {
     /// Takes a caller out of the backlog when its turn comes.
     pub(super) fn leave_backlog(self, now: Moment, turn: Turn, shared: &mut Shared<'_>) -> Self {
         let Self::Waiting(mut caller) = self else { return self };
-        let (config, waited) = (&caller.driver.session.config, now.since(caller.since));
+        let config = &caller.driver.session.config;
+        let waited = now.since(caller.since);
         if turn == Turn::Offer {
             report_wait(&caller.connection, config, waited);
         }
@@ -208,7 +211,8 @@ impl CallerPhase {
             && let Some((opened, worker)) = shared.pass_by_offer(now, caller.connection.as_fd(), config, waited)
         {
             shared.backlogs.add_wait(&config.pool, waited);
-            let (config, slot) = (caller.driver.session.config, (&opened, worker));
+            let config = caller.driver.session.config;
+            let slot = (&opened, worker);
             return Self::Passed(Passed::new(
                 (caller.since, now),
                 slot,

@@ -66,7 +66,8 @@ impl<'a> Clients<'a> {
     /// Starts serving a client. Its first byte has often arrived already, in which case a slot can take it before it is added to epoll.
     pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
         let caller = CallerPhase::New(Newcomer::new(now, connection, guest, self.shared.options));
-        let (id, next) = (self.table.new_id(), caller.turn(now, &mut self.shared));
+        let id = self.table.new_id();
+        let next = caller.turn(now, &mut self.shared);
         self.store(id, (None, None), next);
     }
 
@@ -74,7 +75,8 @@ impl<'a> Clients<'a> {
     fn change(&mut self, id: Id, step: impl FnOnce(CallerPhase, Moment, &mut Shared<'a>) -> CallerPhase) {
         if let Some(caller) = self.table.take(id) {
             let ticket = caller.standing().map(|(config, since, _)| (config.pool.clone(), since));
-            let (now, hit) = (clock::now(), caller.hit());
+            let now = clock::now();
+            let hit = caller.hit();
             let next = step(caller, now, &mut self.shared);
             self.store(id, (hit, ticket), next);
         }
@@ -131,7 +133,9 @@ impl<'a> Clients<'a> {
             return;
         }
         let mut next = self.postponed.first().copied();
-        while let Some(id) = next.filter(|_| !self.shared.is_full()) {
+        while let Some(id) = next
+            && !self.shared.is_full()
+        {
             next = self.postponed.range(id..).nth(1).copied();
             self.drive([id]);
         }
@@ -200,7 +204,8 @@ impl<'a> Clients<'a> {
         if let Some(driver) = id.and_then(|id| self.table.get_mut(id)?.driver()) {
             // The session may have left this host in the meantime.
             if driver.session.host() == host {
-                let (session, outbox) = (&mut driver.session, &mut driver.outbox);
+                let session = &mut driver.session;
+                let outbox = &mut driver.outbox;
                 if host.is_none() && matches!(&message, Message::Placement(placement) if placement.has_permit) {
                     self.shared.backlogs.on_permit(clock::now(), &session.config.pool);
                     self.shared.brokers.knows_backlog = true;

@@ -253,13 +253,16 @@ impl<'a> Listener<'a> {
     }
 
     fn receive_from_brokers(&mut self) -> Result<(), Failure> {
-        let (mut changed, mut must_reload) = (BTreeSet::new(), false);
+        let mut changed = BTreeSet::new();
+        let mut must_reload = false;
         for at in 0..self.clients.shared.brokers.clients.len() {
             for _ in 0..MESSAGES_PER_TURN_MAX {
                 let broker = &mut self.clients.shared.brokers.clients[at];
                 let Some(message) = broker.recv()? else { break };
                 let host = broker.other_host().map(str::to_owned);
-                if let Some(reloads) = self.reloads.as_mut().filter(|_| host.is_none()) {
+                if host.is_none()
+                    && let Some(reloads) = &mut self.reloads
+                {
                     must_reload |= reloads.on_message(clock::now(), &message);
                 }
                 changed.extend(self.on_message(host.as_deref(), message));
@@ -284,7 +287,8 @@ impl<'a> Listener<'a> {
         let hits = &mut self.clients.shared.hits;
         let before = std::mem::replace(&mut hits.earlier, predecessor.hits().unwrap_or(usize::MAX));
         if predecessor.has_exited() {
-            (self.predecessor, hits.earlier) = (None, 0);
+            self.predecessor = None;
+            hits.earlier = 0;
         }
         hits.has_ended |= hits.earlier < before;
     }
@@ -339,7 +343,8 @@ impl<'a> Listener<'a> {
 
     /// Accepts a client. Returns whether there was one.
     fn accept(&mut self) -> bool {
-        let (now, has_room) = (clock::now(), self.has_room());
+        let now = clock::now();
+        let has_room = self.has_room();
         let Some(connection) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
             return false;
         };
@@ -376,9 +381,8 @@ impl<'a> Listener<'a> {
         }
         let answers = self.answers.as_ref();
         let handed_back = answers.map(|answers| poll.fd(answers.handed_back(), Interest::READ));
-        let answers = answers
-            .filter(|_| answers_at.is_none())
-            .map(|answers| poll.fd(answers, Interest::READ));
+        let polled_answers = if answers_at.is_none() { answers } else { None };
+        let answers = polled_answers.map(|answers| poll.fd(answers, Interest::READ));
         if let Some(predecessor) = &self.predecessor {
             poll.fd(predecessor, Interest::READ);
         }
@@ -404,7 +408,9 @@ impl<'a> Listener<'a> {
             if broker.has_connected(&ready, key) {
                 let host = broker.other_host().map(str::to_owned);
                 self.clients.on_broker_connected(clock::now(), host.as_deref());
-                if let Some(reloads) = self.reloads.as_mut().filter(|_| host.is_none()) {
+                if host.is_none()
+                    && let Some(reloads) = &mut self.reloads
+                {
                     reloads.on_connected();
                 }
             }

@@ -110,7 +110,8 @@ impl Counted {
     /// Transfers the count to the returned value. Returns `None` if the guest has no limit.
     pub(super) fn take(&mut self) -> Option<Self> {
         let known = self.0.known.take_if(|known| known.principal.hits_max.is_some())?;
-        let (origin, known) = (self.0.origin.clone(), Some(known));
+        let origin = self.0.origin.clone();
+        let known = Some(known);
         Some(Self(Guest { origin, known }))
     }
 }

@@ -102,7 +102,8 @@ impl Newcomer {
                 explain_at,
             } => (greeting, until, explain_at),
             Phase::Postponed { requested, until, .. } => {
-                let (requested, until) = (std::mem::take(requested), *until);
+                let requested = std::mem::take(requested);
+                let until = *until;
                 return self.admit(now, requested, until, shared);
             }
         };
@@ -256,19 +257,24 @@ impl Newcomer {
                 } else {
                     &config.label
                 };
-                let (client, ttl, hours) = (one_line(client), format_duration(ttl), TTL_MAX.as_secs() / 3600);
+                let client = one_line(client);
+                let ttl = format_duration(ttl);
+                let hours = TTL_MAX.as_secs() / 3600;
                 warn!(
                     "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a page; set ttl={hours}h or less"
                 );
             }
             // The Hit outlives this process, too.
-            (config.leave, config.ttl, config.process) = (Leave::Keep, ttl.min(TTL_MAX), None);
+            config.leave = Leave::Keep;
+            config.ttl = ttl.min(TTL_MAX);
+            config.process = None;
         }
         if let Some(HitName { host, .. }) = requested.hit.map(|hit| *hit) {
             if host != shared.options.place.host && !shared.brokers.knows(&host) {
                 return Err((Exit::Usage, format!("this listener knows no host {host}; nothing ran")));
             }
-            (config.hosts.only, config.process) = (Some(host), None);
+            config.hosts.only = Some(host);
+            config.process = None;
         }
         Ok(config)
     }

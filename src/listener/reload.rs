@@ -47,7 +47,8 @@ impl Reloads {
 
     /// A new broker of this host has connected.
     pub(super) fn on_connected(&mut self) {
-        (self.broker, self.send_at) = (Broker::Unknown, Moment::ZERO);
+        self.broker = Broker::Unknown;
+        self.send_at = Moment::ZERO;
     }
 
     /// Handles a message of this host's broker. Returns whether the listener must reload.
@@ -101,7 +102,8 @@ impl Reloads {
 
 /// Returns `wanted` if the listener may take its hosts and guests. Without a layout, every certificate of the CA would be admitted.
 fn check_same_cluster(now: &ListenOptions, wanted: ListenOptions) -> Result<ListenOptions, String> {
-    let (here, there) = (&now.place.cluster, &wanted.place.cluster);
+    let here = &now.place.cluster;
+    let there = &wanted.place.cluster;
     if now.guests.is_some() && wanted.guests.is_none() {
         Err("its file is missing; put it back, or restart the listener".to_owned())
     } else if here != there {

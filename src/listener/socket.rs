@@ -31,7 +31,9 @@ pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocke
         ServerAddress::Path(path) => {
             check_address(Some(path), 0)?;
             let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
-            if let Some(group) = options.group.as_ref().filter(|_| options.mode & GROUP_MAY_CONNECT == 0) {
+            if let Some(group) = &options.group
+                && options.mode & GROUP_MAY_CONNECT == 0
+            {
                 warn!("the members of group {group} cannot connect to the socket; add --mode 660");
             }
             // The default of systemd is SocketMode=0666.

@@ -108,7 +108,8 @@ impl<T: Watched> Table<T> {
             has_hung_up: false,
             due: None,
         });
-        let (mut descriptors, mut due) = (client.descriptors(), client.next_deadline());
+        let mut descriptors = client.descriptors();
+        let mut due = client.next_deadline();
         if let Some((_, events)) = &mut descriptors[0] {
             // If the connection is added to epoll again later, the hang-up must be reported again.
             entry.has_hung_up &= events.is_some();

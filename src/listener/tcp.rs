@@ -78,7 +78,9 @@ impl TcpClients {
             .transpose()?;
         let (accepted, to_accept) = channel();
         let (admitted, received) = channel();
-        let (waker, news, clients) = (Waker::new()?, Waker::new()?, Arc::default());
+        let waker = Waker::new()?;
+        let news = Waker::new()?;
+        let clients = Arc::default();
         let table = Table::new()?;
         table.add_waker(&waker)?;
         let bridges = Bridges {

@@ -38,7 +38,10 @@ impl Acceptor {
 
     /// Accepts the next client, or returns `None` if there is none right now.
     pub fn accept(&mut self, now: Moment) -> Option<OwnedFd> {
-        let socket = self.socket.as_ref().filter(|_| self.accept_at <= now)?;
+        if now < self.accept_at {
+            return None;
+        }
+        let socket = self.socket.as_ref()?;
         match socket.accept() {
             Ok(None) if self.is_closing => {
                 self.socket = None;
@@ -92,7 +95,9 @@ impl Acceptor {
 
     /// The descriptor that reports new clients, unless accepting pauses after an error.
     pub fn watched(&self, now: Moment) -> Option<BorrowedFd<'_>> {
-        let socket = self.socket.as_ref().filter(|_| self.accept_at <= now);
-        socket.map(AsFd::as_fd)
+        if now < self.accept_at {
+            return None;
+        }
+        self.socket.as_ref().map(AsFd::as_fd)
     }
 }

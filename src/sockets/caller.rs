@@ -131,7 +131,11 @@ impl Caller {
 
     /// Limits how long the client may take to send each request, even one that fails early.
     pub fn limit_uploads(&mut self, timeout: Option<Duration>) {
-        self.timeout = timeout.filter(|_| self.framing == SocketFraming::Zhit);
+        self.timeout = if self.framing == SocketFraming::Zhit {
+            timeout
+        } else {
+            None
+        };
     }
 
     /// Records when the current request began.
@@ -161,7 +165,9 @@ impl Caller {
         let Some(status) = piece.end else { return };
         self.stops.has_ended_hit |= status == Status::Cancelled && self.stops.asked > 0;
         let has_raised = self.has_raised.take() == Some(true);
-        if let Some(upload) = self.upload.as_mut().filter(|_| session.is_answered_early()) {
+        if let Some(upload) = &mut self.upload
+            && session.is_answered_early()
+        {
             // At its own deadline, the slot ends the Hit, and names the method.
             upload.has_failed = status != Status::Deadline && (has_raised || status != Status::Ok);
         }
@@ -337,7 +343,8 @@ impl Caller {
                     self.notice_end(now, session, out);
                     return moved;
                 };
-                (self.input, moved) = (bytes, true);
+                self.input = bytes;
+                moved = true;
             }
             if self.framing == SocketFraming::Raw {
                 self.piece = Some((std::mem::take(&mut self.input), false));
@@ -396,7 +403,8 @@ impl Caller {
 
     /// Writes replies to the connection. Returns whether there were any, or whether the client read more.
     fn give_replies(&mut self, session: &mut Session) -> bool {
-        let (mut moved, before) = (false, self.stream.unwritten());
+        let mut moved = false;
+        let before = self.stream.unwritten();
         loop {
             if self.stream.unwritten() >= CALLER_BYTES_MAX {
                 self.stream.flush();
@@ -408,7 +416,8 @@ impl Caller {
                 break;
             }
             let Some(piece) = session.next_reply() else { break };
-            let (length, ended) = (piece.bytes.len() as u64, piece.end.is_some());
+            let length = piece.bytes.len() as u64;
+            let ended = piece.end.is_some();
             self.follow_reply(&piece, session);
             self.give(piece);
             session.consumed(length, ended);
@@ -509,9 +518,10 @@ impl Caller {
     fn idle_at(&self, session: &Session) -> Option<Moment> {
         let works = session.is_outstanding() && !session.is_mid_request();
         let waits = works && self.stream.unwritten() == 0;
-        self.idle_max(session)
-            .filter(|_| !waits)
-            .map(|most| self.active_at + most)
+        if waits {
+            return None;
+        }
+        self.idle_max(session).map(|most| self.active_at + most)
     }
 
     /// Why the client is disconnected at [`idle_at`](Self::idle_at).
@@ -534,7 +544,8 @@ impl Caller {
         let has_last_bytes = self.has_left() && self.interests(session).0;
         let at_once = has_last_bytes.then_some(Moment::ZERO);
         let others = earliest(self.idle_at(session), self.last_bytes_until());
-        earliest(earliest(at_once, self.late_at()), others).filter(|_| !self.is_over())
+        let due = earliest(earliest(at_once, self.late_at()), others);
+        if self.is_over() { None } else { due }
     }
 
     /// Tells the client that the Hit is over.

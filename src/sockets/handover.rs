@@ -78,7 +78,8 @@ impl Handover {
         let mut bytes = Vec::with_capacity(FIXED_BYTES + self.label.len());
         bytes.put_slice(self.hit.as_bytes());
         let flag = |flag: u8, is_set: bool| flag * u8::from(is_set);
-        let (has_origin, has_waited) = (!self.origin.is_empty(), self.waited_ms > 0);
+        let has_origin = !self.origin.is_empty();
+        let has_waited = self.waited_ms > 0;
         let raw = flag(RAW, self.framing == SocketFraming::Raw);
         let has_trace = !self.trace.is_none();
         bytes.put_u8(raw | flag(HAS_ORIGIN, has_origin) | flag(HAS_WAITED, has_waited) | flag(HAS_TRACE, has_trace));
@@ -195,7 +196,8 @@ pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitK
     let socket = UnixDatagram::unbound()?;
     socket.connect(path)?;
     // If a server dies, many slots send at once, and the listener's socket takes only ten messages (`net.unix.max_dgram_qlen`).
-    let (message, until) = ([hit.as_bytes(), read].concat(), clock::now() + ROOM_WAIT_MAX);
+    let message = [hit.as_bytes(), read].concat();
+    let until = clock::now() + ROOM_WAIT_MAX;
     loop {
         let left = until.since(clock::now());
         match send_to(&socket, None, connection, &message) {
@@ -237,7 +239,8 @@ fn send_to(
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut rights = SendAncillaryBuffer::new(&mut space);
     rights.push(SendAncillaryMessage::ScmRights(&fds));
-    let (bytes, flags) = ([IoSlice::new(bytes)], SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+    let bytes = [IoSlice::new(bytes)];
+    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
     let sent = retry_on_intr(|| match address {
         Some(address) => rustix::net::sendmsg_addr(socket, address, &bytes, &mut rights, flags),
         None => rustix::net::sendmsg(socket, &bytes, &mut rights, flags),

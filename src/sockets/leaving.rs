@@ -91,7 +91,8 @@ impl Leaving {
 
     /// Logs that a [stalled](Self::is_stalled) client loses the rest of its reply.
     pub fn log_disconnection(&self) {
-        let (silence, missing) = (STALLED_AFTER.as_secs(), self.unread_bytes());
+        let silence = STALLED_AFTER.as_secs();
+        let missing = self.unread_bytes();
         warn!(
             "disconnected a client that has read nothing for {silence} s, to make room for others; its reply lacks {missing} bytes"
         );

@@ -80,7 +80,9 @@ pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
     let id = {
         let mut pairs = pump.pairs();
         pairs.last_id += 1;
-        let (id, moved, owner) = (pairs.last_id, Moved::default(), owner.clone());
+        let id = pairs.last_id;
+        let moved = Moved::default();
+        let owner = owner.clone();
         let ends = ends.clone();
         pairs.by_id.insert(id, Pair { ends, moved, owner });
         id
@@ -141,7 +143,8 @@ impl Pump {
             }
             let now = clock::now();
             for Event { flags, data } in events.iter().copied() {
-                let (id, from) = (data.u64() / 2, (data.u64() % 2) as usize);
+                let id = data.u64() / 2;
+                let from = (data.u64() % 2) as usize;
                 // The owner may have ended this pair since the wait.
                 if let Some(pair) = self.pairs().by_id.get_mut(&id)
                     && !(flags == EventFlags::IN && pair.forward(from, &mut piece, now))

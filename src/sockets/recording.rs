@@ -81,7 +81,8 @@ impl RecordedHit {
     /// # Errors
     /// The reason why the file is not a valid recording.
     pub fn parse(mut file: Bytes) -> Result<Self, String> {
-        let (mut record, mut body) = (Self::default(), Body::default());
+        let mut record = Self::default();
+        let mut body = Body::default();
         let Some((OPTIONS, facts)) = next_frame(&mut file) else {
             return Err("it does not begin like a file of zhit worker --record".to_owned());
         };

@@ -83,7 +83,8 @@ impl Stream {
                 None
             }
             Err(errno) => {
-                (self.has_ended, self.error) = (true, Some(errno));
+                self.has_ended = true;
+                self.error = Some(errno);
                 None
             }
         }
@@ -92,7 +93,8 @@ impl Stream {
     /// Records whether a poll found possible input, or `None` if the socket was not polled. Once a polled socket is empty, reads are
     /// skipped until the next call.
     pub fn on_polled(&mut self, has_input: Option<bool>) {
-        (self.is_polled, self.is_drained) = (has_input.is_some(), has_input == Some(false));
+        self.is_polled = has_input.is_some();
+        self.is_drained = has_input == Some(false);
     }
 
     /// Consumes `count` bytes that [`copy_first_bytes`] returned earlier. Returns false if another process has read them.

@@ -76,7 +76,8 @@ impl Client {
         let stream = Stream::new(fd);
         match tls {
             Some(tls) => {
-                let (tls, until) = (Box::new(tls), now + HANDSHAKE_MAX);
+                let tls = Box::new(tls);
+                let until = now + HANDSHAKE_MAX;
                 let greeting = Greeting {
                     stream,
                     tls,

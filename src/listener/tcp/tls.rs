@@ -103,7 +103,8 @@ impl Certificates {
         }
         match Current::read(&self.files) {
             Ok(current) => {
-                (self.current, self.failure) = (Arc::new(current), None);
+                self.current = Arc::new(current);
+                self.failure = None;
                 info!("read the certificates again");
             }
             Err(why) => {
