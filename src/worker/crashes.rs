@@ -1,14 +1,13 @@
-//! Reports about servers that have crashed or hang, for the authors of their libraries: the stacks of all threads, and the
-//! Hits that the server served.
+//! Crash and hang reports for the authors of a server's libraries: the stacks of all threads, and the Hits that were being served.
 //!
 //! | module | task |
 //! |---|---|
-//! | `core_file` | allows core files, and finds the one of a crashed process |
-//! | `culprit` | marks the Hit that has crashed the server |
-//! | `head` | describes the end of the server, and its Hits |
+//! | `core_file` | enables core files, and locates the one of a crashed process |
+//! | `culprit` | marks the Hit that crashed the server |
+//! | `head` | describes how the server ended, and lists its Hits |
 //! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
 //!
-//! A thread writes each report, so no loop waits for a debugger or a disk. A new server can start meanwhile.
+//! Each report is written on its own thread, so no loop waits for a debugger or a disk, and a new server can start meanwhile.
 
 mod core_file;
 mod culprit;
@@ -45,36 +44,35 @@ use crate::worker::journal::recorder::Recorder;
 use crate::worker::kept;
 use crate::worker::server::ProcessInfo;
 
-/// A server that crashes at each start must not fill the disk.
+/// A server that crashes on every start must not fill the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
     files: 100,
     bytes: 64 * 1024 * 1024,
     age: Duration::from_secs(90 * 24 * 3600),
 };
 
-/// Longest report. A server with a thousand threads needs about 1 MiB.
+/// The maximum size of a report. A server with a thousand threads needs about 1 MiB.
 const REPORT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How long a hung server may wait for its report. A disk can hang, too.
+/// How long a hung server is kept alive for its report. The disk may hang, too.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// A server that still hangs is not stopped again within this time, to read the same stacks.
+/// The minimum time between two reports about a hung server, so that it is not paused repeatedly for the same stacks.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-/// The report about a crash also names the Hits that ended within this time before. The crash can be in the function that frees
-/// their state.
+/// A crash report also lists the Hits that ended this recently, because the function that frees their state may have crashed.
 const JUST_ENDED: Duration = Duration::from_secs(1);
 
-/// How much of a server's last output a report has. `AddressSanitizer` writes about 5 KB.
+/// How much of a server's final output a report includes. `AddressSanitizer` writes about 5 KB.
 const OUTPUT_BYTES_MAX: usize = 16 * 1024;
 
-/// The program of a server, its working directory and its last output. After a crash, the kernel does not tell them any more.
+/// A server's executable, working directory and recent output, saved because they cannot be queried after a crash.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     file: PathBuf,
     dir: PathBuf,
     output: BytesMut,
-    /// Its sandbox and its private directory, in which the debugger runs, too.
+    /// The server's sandbox and private directory, where the debugger also runs.
     pub(crate) sandbox: Option<(Arc<Sandbox>, Arc<Home>)>,
 }
 
@@ -96,7 +94,7 @@ impl Program {
         outfit.core_files = core_file::limit(&self.dir);
     }
 
-    /// A copy has inherited the limit for core files from its template. Since then, a file of the user may have taken their name.
+    /// A copy inherits its template's core file limit, but a user's file may since have taken the core file's name.
     pub(crate) fn protect_from_core_file(&self, copy: Pid) {
         if let Some(limit) = core_file::own_if_forbidden(&self.dir) {
             // This fails if the copy has ended.
@@ -104,13 +102,13 @@ impl Program {
         }
     }
 
-    /// The server has printed this line.
+    /// Records a line that the server printed.
     pub(crate) fn on_line(&mut self, line: &str) {
         let line = format!("{}\n", one_line(line));
         keep_tail(&mut self.output, line.as_bytes(), OUTPUT_BYTES_MAX);
     }
 
-    /// Reads this while the process runs. A start script may have replaced itself by the server.
+    /// Refreshes the paths while the process is running, because a start script may have exec'd the server.
     pub(crate) fn update(&mut self, pid: u32) {
         let read = |name| fs::read_link(format!("/proc/{pid}/{name}"));
         if let (Ok(file), Ok(dir)) = (read("exe"), read("cwd")) {
@@ -127,23 +125,23 @@ impl Program {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     No,
-    /// It got SIGTERM. If it is a wrapper, the rest of its group may end later.
+    /// SIGTERM was sent. If the process is a wrapper, the rest of its group may exit later.
     Asked,
-    /// It got SIGABRT, because it did not end its Hit.
+    /// SIGABRT was sent, because the process did not end its Hit.
     Aborted,
     Killed,
-    /// It got SIGKILL, because it exceeded `--kill-memory`.
+    /// SIGKILL was sent, because the process exceeded `--kill-memory`.
     TooLarge(Excess),
 }
 
 impl Ending {
-    /// The state after the next signal. An aborted process keeps this cause of its end.
+    /// The state after another signal. Once a process is aborted, that remains the cause of its exit.
     pub(crate) fn then(self, next: Self) -> Self {
         if self == Self::Aborted { self } else { next }
     }
 }
 
-/// The reports of a worker.
+/// Writes a worker's crash and hang reports.
 pub struct CrashReports {
     archive: Archive,
     worker: WorkerId,
@@ -153,10 +151,9 @@ pub struct CrashReports {
     records: Option<Arc<Recorder>>,
     /// Wakes the thread that ends servers.
     waker: Waker,
-    /// There is a second reference while a core file is read. A server that crashes at each start must not occupy all processors
-    /// with debuggers.
+    /// Cloned while a core file is being read, so that a server that crashes on every start cannot occupy every CPU with debuggers.
     core_file: Arc<()>,
-    /// How many reports still lack their head, and a signal for each change.
+    /// The number of reports whose head is not written yet, and a condition variable that signals each change.
     headless: (Mutex<usize>, Condvar),
 }
 
@@ -185,8 +182,8 @@ impl CrashReports {
         })
     }
 
-    /// Waits until each report has its head, or for `longest`. Returns whether all have. An exiting worker calls this, because clients
-    /// have already got the paths. It does not wait for the stacks.
+    /// Waits up to `longest` for every report's head, but not its stacks, and returns whether all were written. An exiting worker calls
+    /// this because clients have already been given the paths.
     pub(in crate::worker) fn wait_for_heads(&self, longest: Duration) -> bool {
         let (count, changed) = &self.headless;
         let count = count.lock().unwrap_or_else(PoisonError::into_inner);
@@ -201,8 +198,8 @@ impl CrashReports {
         changed.notify_all();
     }
 
-    /// A server has ended. If it has crashed, or has left Hits without being asked to exit, this begins a report and returns its
-    /// path. `cause`: why it was probably killed.
+    /// Handles a server's exit. If it crashed, or abandoned Hits without being asked to exit, begins a report and returns its path. `cause`
+    /// is the likely reason why it was killed.
     pub(crate) fn on_end(
         self: &Arc<Self>,
         process: &Arc<ProcessInfo>,
@@ -244,13 +241,13 @@ impl CrashReports {
         }
         let records = self.records.clone();
         let head = move || describe(pid, end, excess, &hits, records.as_deref()) + &rest;
-        // This comes before the next server starts, because the core file of its crash would replace this one.
+        // Do this before the next server starts, because another crash would overwrite the core file.
         let core = is_crash.then(|| self.find_core_file(pid, program, exit));
         let (program, sandbox) = (program.file.clone(), program.sandbox.clone());
         self.write(process, head, move |mut report| {
             let Some(core) = core else { return Ok(()) };
             let (file, _reading) = core?;
-            // Otherwise the core file ends with the private directory.
+            // In a sandbox, the core file is deleted along with the private directory.
             if sandbox.is_none() {
                 let (program, file) = (shell::quote(&program), shell::quote(&file));
                 let _ = writeln!(report, "Core file, until the next crash: gdb {program} {file}\n");
@@ -259,7 +256,7 @@ impl CrashReports {
         })
     }
 
-    /// Finds the core file of a server that has just crashed. It is not replaced while the second value exists.
+    /// Finds the core file of a server that just crashed. The file is not replaced while the returned `Arc` is held.
     fn find_core_file(&self, pid: u32, program: &Program, exit: Exit) -> Result<(PathBuf, Arc<()>), String> {
         if Arc::strong_count(&self.core_file) > 1 {
             return Err("zhit was still reading the core file of an earlier crash".to_owned());
@@ -269,7 +266,7 @@ impl CrashReports {
         Ok((file, reading))
     }
 
-    /// A server hangs. Begins a report, unless there is a new one, and returns its path.
+    /// Begins a report about a hung server, unless a recent one exists, and returns its path.
     pub(crate) fn on_hang(self: &Arc<Self>, process: &Arc<ProcessInfo>) -> Option<PathBuf> {
         let ProcessInfo { pid, start_ticks, .. } = **process;
         if !begin_reading(&mut process.read_until(), clock::now()) {
@@ -303,7 +300,7 @@ impl CrashReports {
         self.archive.path_of(&self.name_of(pid))
     }
 
-    /// A slot gives up its Hit, which the process has not ended. Keeps the Hit for a report, and returns its id.
+    /// Remembers a Hit that its slot abandoned before the process ended it, for a later report. Returns the Hit's id.
     pub(crate) fn on_left(&self, process: &ProcessInfo, slot: u32) -> Option<HitId> {
         let hit = with_thread(process, slot, self.file.slot(slot).newest()?);
         let (id, mut left) = (hit.hit, process.left());
@@ -318,7 +315,7 @@ impl CrashReports {
         self.hits_of(process).first().map(|(slot, _)| *slot)
     }
 
-    /// The Hits that a process serves now. A slot writes into the file only after its Hit has moved there.
+    /// The Hits that a process is serving. A slot updates the file only after its Hit has moved to the process.
     fn hits_of(&self, process: &ProcessInfo) -> Vec<(SlotId, ServedHit)> {
         let (slots, mut hits) = (process.slots().clone(), process.left().clone());
         for (number, hit) in self.file.served() {
@@ -336,7 +333,7 @@ impl CrashReports {
         }
     }
 
-    /// Writes a report on a thread, and returns its path. `add_stacks` returns the reason if there are none.
+    /// Writes a report on a new thread, and returns its path. `add_stacks` fails with the reason if no stacks are available.
     fn write(
         self: &Arc<Self>,
         process: &Arc<ProcessInfo>,
@@ -348,7 +345,7 @@ impl CrashReports {
         let write = move || {
             let head = head();
             let begun = reports.archive.append(&name).and_then(|mut report| {
-                // The file can have earlier reports about this process.
+                // The file may contain earlier reports about this process.
                 let start = report.metadata()?.len();
                 report.write_all(head.as_bytes())?;
                 Ok((report, start))
@@ -367,7 +364,7 @@ impl CrashReports {
                 let path = reports.archive.path_of(&name);
                 let remedy = kept::wording("; choose another directory with --crashes.", ".");
                 warn!("cannot write {}: {error}{remedy} The report begins:", path.display());
-                // The output of the server follows, which the log has already.
+                // Skip the server's output, which is already in the log.
                 let hits = head.lines().take_while(|line| !line.is_empty());
                 hits.for_each(|line| warn!("{line}"));
             }
@@ -387,7 +384,7 @@ impl CrashReports {
     }
 }
 
-/// A paragraph for the report about a hang; empty: zhit knows no possible cause.
+/// A paragraph for a hang report, or an empty string if no possible cause is known.
 fn hang_hint(process: &ProcessInfo) -> String {
     let hint = process.hang_hint.get();
     hint.map(|hint| format!("A possible cause: {hint}.\n\n"))
@@ -411,7 +408,7 @@ fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHi
     hit
 }
 
-/// Writes the report that begins at `start` again, if its stacks show which Hit has crashed. Its head must not wait for the debugger.
+/// Rewrites the report that begins at `start` if its stacks show which Hit crashed. The head was written without waiting for the debugger.
 fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::Result<()> {
     // Someone may have moved the file.
     let all = fs::read(path).unwrap_or_default();
@@ -423,7 +420,7 @@ fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::R
     report.write_all(&[head.as_bytes(), stacks].concat())
 }
 
-/// Whether the stacks of this hung server must be read now. Then they count as being read.
+/// Returns whether a hung server's stacks are due to be read, and if so, marks them as being read.
 fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
     let must_read = until.is_none_or(|read_at| now.since(read_at) >= REPORT_EVERY);
     if must_read {
@@ -467,7 +464,7 @@ mod tests {
         assert_eq!(fs::read_to_string(path.unwrap()).unwrap(), "the head\n");
     }
 
-    /// Each crash can give the waiting connections of several pages to the next process.
+    /// Each crash can pass the queued connections of several callers on to the next process.
     #[test]
     fn a_report_has_the_hits_that_have_moved_to_its_process_and_none_of_other_dead_ones() {
         let (dir, own) = (tempfile::tempdir().unwrap(), std::process::id());
@@ -490,7 +487,7 @@ mod tests {
         assert_eq!(slots.collect::<Vec<_>>(), [1, 3]);
     }
 
-    /// Otherwise the first report would have the stacks of the second crash.
+    /// Otherwise the first report would contain the stacks of the second crash.
     #[test]
     fn a_core_file_is_not_replaced_while_it_is_read() {
         let dir = tempfile::tempdir().unwrap();
@@ -518,7 +515,7 @@ mod tests {
         }
         drop(reading);
         assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core.w1");
-        // Where the kernel leaves core files, the next one has its own name before another server can crash.
+        // If the kernel writes core files here, the next one is renamed before another server can crash.
         let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
         if is_left && core_file::limit(&dir.path().join("unused")).is_some() {
             reports

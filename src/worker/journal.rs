@@ -1,4 +1,4 @@
-//! What a worker notes about its Hits: counts for `zhit ping`, the access log, and records.
+//! What a worker records about its Hits: counters for `zhit ping`, the access log, and recordings.
 
 mod access_log;
 mod background;

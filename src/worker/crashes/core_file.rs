@@ -1,4 +1,4 @@
-//! Allows core files for servers, and finds the core file of a crashed one, where the kernel puts it (core(5)).
+//! Enables core files for servers, and finds the one that the kernel wrote for a crash (core(5)).
 
 use std::fs;
 use std::io::{self, Read as _};
@@ -12,32 +12,33 @@ use zhit_core::protocol::WorkerId;
 
 use crate::os::clock;
 
-/// Most bytes of a core file. Other pages wait for a new server until the kernel has written it, a second or two for this size.
+/// The maximum size of a core file. Other callers wait for a new server while the kernel writes it, which takes a second or two at this
+/// size.
 const CORE_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
-/// The kernel has written the core file just before the process ended. An older file belongs to another process.
+/// The kernel writes the core file just before the process ends, so an older file belongs to another process.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The type of an ELF file has two bytes, which end at this offset (elf(5)).
+/// The two-byte type field of an ELF file ends at this offset (elf(5)).
 const ELF_TYPE_END: u64 = 18;
 const ELF_TYPE_CORE: u16 = 4;
 
 const PATTERN: &str = "/proc/sys/kernel/core_pattern";
 const USES_PID: &str = "/proc/sys/kernel/core_uses_pid";
 
-/// Whether the kernel gives each core file another name. Then zhit allows none: if a program that the server starts crashes again
-/// and again, its files would fill the disk.
+/// Whether the kernel gives each core file a different name. If so, zhit does not enable them, because a child of the server that crashed
+/// repeatedly would fill the disk.
 fn has_many_names(pattern: &str) -> bool {
     let uses_pid = || fs::read_to_string(USES_PID).is_ok_and(|text| text.trim_end() != "0");
     !pattern.starts_with('|') && (pattern.contains('%') || uses_pid())
 }
 
-/// The limits of this process, which its servers inherit. A soft limit of 0 is the default of Linux.
+/// Whether this process's limit, which its servers inherit, is Linux's default: a soft limit of 0.
 fn is_default(limit: &Rlimit) -> bool {
     limit.current == Some(0)
 }
 
-/// Whether a file or folder of the user has this path. The kernel would delete such a file to write a core file.
+/// Whether a user's file or directory occupies this path. The kernel would delete such a file to write a core file.
 fn is_taken(path: &Path) -> bool {
     let has_other_content = || -> io::Result<bool> {
         let mut head = Vec::new();
@@ -54,9 +55,8 @@ fn is_taken(path: &Path) -> bool {
         .is_ok_and(|file| !file.is_file() || has_other_content().unwrap_or_else(|_| path.exists()))
 }
 
-/// The limit for the core files of a new server; `None`: it keeps the limit of this process, which the user may have set
-/// (`ulimit -c`, `LimitCORE=`). The server may lower it later, for example to protect keys in its memory.
-/// `dir`: the working directory of the server.
+/// The core file limit for a new server that runs in `dir`, or `None` to keep this process's limit, which the user may have set (`ulimit
+/// -c`, `LimitCORE=`). The server may lower it later, for example to protect keys in its memory.
 pub(super) fn limit(dir: &Path) -> Option<Rlimit> {
     let limit = getrlimit(Resource::Core);
     let pattern = fs::read_to_string(PATTERN).ok()?;
@@ -71,8 +71,8 @@ pub(super) fn own_if_forbidden(dir: &Path) -> Option<Rlimit> {
     Some(getrlimit(Resource::Core)).filter(|own| is_default(own) && limit(dir).is_none())
 }
 
-/// Finds the core file of a server that has just crashed, or returns the reason why there is none. If zhit has allowed the core
-/// file, this renames it, so that each worker keeps only the last one. `dir`: the working directory of the server.
+/// Finds the core file of a server that just crashed in `dir`, or explains why there is none. If zhit enabled the core file, it is renamed,
+/// so that each worker keeps only the latest.
 pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> Result<PathBuf, String> {
     let limit = getrlimit(Resource::Core);
     if limit.maximum == Some(0) {
@@ -112,7 +112,7 @@ pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> 
         return Ok(found);
     }
     if found.metadata().is_ok_and(|file| file.blocks() * 512 >= CORE_BYTES_MAX) {
-        // The kernel has cut it off before the stacks.
+        // The kernel truncated it before the stacks.
         let _ = fs::remove_file(found);
         return Err(format!(
             "the server used more than {} MiB of memory; to get larger core files, set a limit: ulimit -c unlimited, or \
@@ -152,8 +152,7 @@ fn newest(dir: &Path, pattern: &str, pid: u32) -> Option<PathBuf> {
         .map(|(_, path)| path)
 }
 
-/// Whether a core file of this process can have this name. Only the number of the process is known; other parts, such as
-/// the time, can be any text.
+/// Whether `name` could be this process's core file. Only the pid is known; other specifiers, such as the time, match any text.
 fn fits(pattern: &str, name: &str, pid: u32) -> bool {
     let Some((literal, rest)) = pattern.split_once('%') else {
         return name == pattern;

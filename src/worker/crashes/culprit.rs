@@ -1,14 +1,14 @@
-//! Marks the Hit that has crashed its server in a report. Pure.
+//! Marks the Hit that crashed its server in a report. Pure.
 
 /// The line below a Hit whose request was the only running one. Another thread may still have crashed.
 pub(super) const SUSPECT: &str = "    ^ probably crashed here: no other request was running\n";
 
-/// The line below the Hit whose thread has crashed.
+/// The line below the Hit whose thread crashed.
 const CULPRIT: &str = "    ^ crashed here: this thread got the signal\n";
 
-/// The head of a report with a mark at the Hit whose thread has crashed. `None`: the `stacks` do not name the thread of a Hit.
+/// Returns the report's head with a mark on the Hit whose thread crashed, or `None` if `stacks` do not point to any Hit's thread.
 pub(super) fn mark(head: &str, stacks: &str) -> Option<String> {
-    // In a core file, gdb gives the number 1 to the thread that has got the signal.
+    // In a core file, gdb's thread 1 is the one that received the signal.
     let (_, threads) = stacks.split_once("\nProgram terminated with signal ")?;
     let (thread, _) = threads.split_once("\nThread 1 (Thread ")?.1.split_once(' ')?;
     let is_its_hit = |line: &&str| {

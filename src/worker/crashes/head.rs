@@ -1,4 +1,4 @@
-//! The sentences about the end of a server, and about its Hits.
+//! The opening of a report, which describes how the server ended and lists its Hits.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -25,13 +25,13 @@ pub(super) fn is_crash(status: Status) -> bool {
     matches!(status, Status::Signal(number) if CRASHES.contains(&number))
 }
 
-/// The name of the signal that has ended a process, such as `SIGSEGV`.
+/// The name of the signal that killed a process, such as `SIGSEGV`.
 pub(crate) fn signal_name(status: Status) -> Option<&'static str> {
     let Status::Signal(number) = status else { return None };
     Signal::try_from(i32::from(number)).ok().map(Signal::as_str)
 }
 
-/// The usual cause of a SIGKILL that zhit has not sent. The server had so many bytes at the last measurement; 0: unknown.
+/// Describes the usual cause of a SIGKILL that zhit did not send. `bytes` is the server's last measured size, or 0 if unknown.
 pub(crate) fn cause_of_kill(bytes: u64) -> String {
     let mut text = "the usual cause is a lack of memory".to_owned();
     if bytes > 0 {
@@ -43,7 +43,7 @@ pub(crate) fn cause_of_kill(bytes: u64) -> String {
     text
 }
 
-/// Why the report about a process that has ended without a crash has no stacks. If it `has_children`, it may be a wrapper.
+/// Explains why there are no stacks for a process that exited without crashing. If it `has_children`, it may be a wrapper.
 pub(super) fn why_no_stacks(status: Status, has_children: bool) -> String {
     let signal = match status {
         Status::Exit(code @ 129..) => signal_name(Status::Signal(code - 128)),
@@ -61,8 +61,8 @@ pub(super) fn why_no_stacks(status: Status, has_children: bool) -> String {
     }
 }
 
-/// The first lines of a report: how the server has ended, or that it hangs, and its Hits with the labels of their clients.
-/// After a crash, this can wait for uploads.
+/// The first lines of a report: how the server ended, or that it hangs, and its Hits with their clients' labels. After a crash, this may
+/// wait for uploads to finish.
 pub(super) fn describe(
     pid: u32,
     end: Option<Status>,
@@ -107,7 +107,7 @@ pub(super) fn describe(
         if end.is_some_and(is_crash) && (running, hit.stage) == (1, HitStage::Runs) {
             text += culprit::SUSPECT;
         }
-        // With --record-failed, a Hit that has ended in time has no record.
+        // With --record-failed, a Hit that already ended is not recorded.
         if let Some(records) = records.filter(|_| hit.stage != HitStage::Ended) {
             let line = replay(
                 records,
@@ -128,7 +128,7 @@ pub(super) fn describe(
     text
 }
 
-/// The command that repeats a Hit, or why there is none. Waits at most this long for the rest of an upload.
+/// The command that replays a Hit, or the reason why it cannot be replayed. Waits up to `longest` for the rest of an upload.
 fn replay(recorder: &Recorder, name: &str, longest: Duration) -> String {
     if let Some(gap) = recorder.gaps.of(name, longest) {
         return format!("its record is incomplete: {}", gap.advice());

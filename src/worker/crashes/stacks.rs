@@ -16,13 +16,13 @@ use crate::os::{Stat, signal_process};
 use crate::sandbox::{Cell, Home, Sandbox};
 use crate::worker::handler::Leader;
 
-/// How long a tool may read a process. The other pages of a hung server wait meanwhile.
+/// How long a tool may inspect a live process. The hung server's other callers wait meanwhile.
 const PROCESS_MAX: Duration = Duration::from_secs(10);
 
 /// How long it may read a core file. Only the report waits for that.
 const CORE_FILE_MAX: Duration = Duration::from_secs(60);
 
-/// Most frames of each thread. An endless recursion has a hundred thousand.
+/// The maximum number of frames per thread. Infinite recursion produces a hundred thousand.
 const FRAMES_MAX: &str = "50";
 
 /// The stacks to read.
@@ -33,8 +33,8 @@ pub(super) enum Subject {
     Core { program: PathBuf, file: PathBuf },
 }
 
-/// Writes the stacks to the end of a report, or returns the reason why that fails. The tool reads what the server has written, so it runs in
-/// the server's `sandbox`.
+/// Appends the stacks to a report, or explains why it cannot. The tool parses data that the server wrote, so it runs in the server's
+/// `sandbox`.
 pub(super) fn read(
     subject: &Subject,
     sandbox: Option<&(Arc<Sandbox>, Arc<Home>)>,
@@ -72,7 +72,7 @@ pub(super) fn read(
     Err("install gdb or eu-stack (Debian: apt install gdb)".to_owned())
 }
 
-/// Runs a tool that writes to the end of the report. Returns whether it has finished in time.
+/// Runs a tool that appends to the report. Returns whether it finished in time.
 fn run(command: &mut Command, cell: Option<Cell>, report: &File, longest: Duration) -> io::Result<bool> {
     // Otherwise the tools would download symbols.
     command.env("DEBUGINFOD_URLS", "");

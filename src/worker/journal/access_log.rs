@@ -1,7 +1,6 @@
-//! The access log (`--access-log`): a JSON object for each request, for each Hit that was lost or had no request, and for each client
-//! that got no slot.
+//! The access log (`--access-log`): one JSON object per request, per Hit that was lost or made no request, and per client that got no slot.
 //!
-//! Slots only put their entries into a queue, and one thread writes them. If that is impossible, the next line says how many are missing.
+//! Slots only queue their entries, and a single thread writes them. If entries are dropped, the next line says how many.
 
 mod line;
 mod lost;
@@ -28,32 +27,31 @@ use crate::worker::kept;
 use crate::worker::options::WorkerOptions;
 use zhit_core::protocol::Member;
 
-/// Most bytes that wait for the disk.
+/// The maximum number of bytes queued for the disk.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// How long the thread collects entries. Waking it for each one takes longer than writing the line.
 const COLLECT: Duration = Duration::from_millis(100);
 
-/// Pause after a failure. Lines of this time are missing.
+/// The pause after a failed write. Lines are dropped meanwhile.
 const TRY_EVERY: Duration = Duration::from_secs(1);
 
 /// How often the worker's own log warns about such failures.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// The thread writes about so many bytes at once.
+/// The approximate size of one write.
 const WRITE_BYTES: usize = 256 * 1024;
 
-/// How long the program and the user of a client's process are remembered. Many Hits of a web server come from the same process, and its
-/// number belongs to no other one so soon.
+/// How long to cache the program and user of a client process. A web server sends many Hits from the same process, and a pid is not reused
+/// this quickly.
 const PROCESS_MAX_AGE: Duration = Duration::from_secs(1);
 
-/// How many of these processes are remembered.
+/// The maximum number of cached client processes.
 const PROCESSES_MAX: usize = 1024;
 
-/// How many start times of servers are remembered.
+/// The maximum number of cached server start times.
 const SERVERS_MAX: usize = 64;
 
-/// An entry of the log.
 struct Entry {
     at: Moment,
     client: Arc<Client>,
@@ -63,14 +61,14 @@ struct Entry {
 /// The log of a worker.
 pub(in crate::worker) struct AccessLog {
     writer: Background<Entry>,
-    /// Number of entries for which the queue had no room.
+    /// The number of lines dropped because the queue was full.
     missing: Arc<AtomicU64>,
-    /// Clients' processes, and when they were read.
+    /// Cached client processes, with the time of each lookup.
     processes: Mutex<HashMap<u32, (Moment, ClientProcess)>>,
 }
 
 impl AccessLog {
-    /// Starts the log of a worker; `None`: its options ask for none.
+    /// Starts a worker's access log, or returns `None` if its options do not enable one.
     ///
     /// # Errors
     /// If the file cannot be opened.
@@ -126,7 +124,7 @@ impl AccessLog {
         }
     }
 
-    /// Adds a client that has stopped waiting for a slot of this pool.
+    /// Logs a client that gave up waiting for a slot of this pool.
     pub(in crate::worker) fn add_waiting(&self, now: Moment, client: &Waiting) {
         let ended_at = now.before(Duration::from_millis(client.ago_ms.into()));
         let client = Client {
@@ -140,7 +138,7 @@ impl AccessLog {
         self.add(ended_at, &Arc::new(client), Event::NoSlot);
     }
 
-    /// Adds the Hits that workers of this pool served when they died. `own`: the calling worker.
+    /// Logs the Hits that this pool's workers were serving when they died. `own` is the calling worker.
     pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: Member, pool: &str) {
         let add = |at, client, event| self.add(at, &Arc::new(client), event);
         if let Err(error) = lost::find(dir, own, pool, &add) {
@@ -177,10 +175,10 @@ struct LogWriter {
     unqueued: Arc<AtomicU64>,
     /// Number of lines that could not be written.
     missing: u64,
-    /// When to try again after a failure, and when to warn again about one.
+    /// When to retry after a failure, and when the next warning is allowed.
     try_at: Moment,
     warn_at: Moment,
-    /// Names of users.
+    /// User names by uid.
     users: BTreeMap<u32, String>,
     /// The start times of servers, as text.
     servers: BTreeMap<Moment, String>,
@@ -225,7 +223,7 @@ impl LogWriter {
             }),
             _ => &client.origin,
         };
-        // All lines of a server must have the same text, also after a change of the clock.
+        // All lines of a server must show the same start time, even if the system clock changes.
         let server_since: &str = client.server_since.map_or("", |since| {
             if self.servers.len() >= SERVERS_MAX && !self.servers.contains_key(&since) {
                 self.servers.pop_first();
@@ -237,7 +235,7 @@ impl LogWriter {
         line.of_event(&entry.event).write(text);
     }
 
-    /// Writes so many lines. If some are missing, their number comes first.
+    /// Writes `count` lines, preceded by the number of dropped lines if there are any.
     fn write(&mut self, now: Moment, time: SystemTime, lines: &[u8], count: u64) {
         let mut text = Vec::new();
         if self.missing > 0 {

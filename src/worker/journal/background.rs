@@ -1,4 +1,4 @@
-//! Threads that write files for the slots. A slot never waits for a disk: if a queue is full, its data is lost, and the Hit goes on.
+//! Threads that write files for the slots. A slot never waits for a disk: if a queue is full, the data is dropped and the Hit continues.
 
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
@@ -12,7 +12,7 @@ use crate::os::signals;
 /// A thread with a queue of jobs.
 pub(in crate::worker) struct Background<J> {
     queue: Arc<Queue<J>>,
-    /// Disconnects when the thread has done all jobs.
+    /// Disconnects when the thread has finished all jobs.
     ended: Mutex<Receiver<()>>,
 }
 
@@ -33,7 +33,7 @@ impl<J: Send + 'static> Background<J> {
         Ok(background)
     }
 
-    /// Only the queue.
+    /// Creates only the queue.
     #[cfg(test)]
     pub(in crate::worker) fn without_thread() -> Self {
         Self {
@@ -47,12 +47,12 @@ impl<J: Send + 'static> Background<J> {
         &self.queue
     }
 
-    /// How many bytes wait for the disk.
+    /// The number of bytes queued for the disk.
     pub(in crate::worker) fn waiting_bytes(&self) -> usize {
         self.queue.lock().bytes
     }
 
-    /// Adds a job, which holds so many bytes.
+    /// Queues a job that occupies `bytes` bytes.
     pub(in crate::worker) fn send(&self, bytes: usize, job: J) {
         let mut waiting = self.queue.lock();
         waiting.bytes += bytes;
@@ -83,7 +83,7 @@ pub(in crate::worker) struct Queue<J> {
 
 struct Waiting<J> {
     jobs: Vec<J>,
-    /// Bytes of these jobs, and of the ones that the thread has taken last.
+    /// The size of these jobs plus the batch that the thread took last.
     bytes: usize,
     taken: usize,
     is_closed: bool,
@@ -109,8 +109,8 @@ impl<J> Queue<J> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next jobs. The thread has done the ones before. Waits up to `longest` for the first job, and then collects more for the time
-    /// `collect`, because waking the thread takes longer than a small job. `None`: there will be no more.
+    /// Marks the previous batch as done and returns the next, or `None` once there will be no more. Waits up to `longest` for the first
+    /// job, then gathers more for `collect`, because waking the thread costs more than a small job.
     pub(in crate::worker) fn take(&self, longest: Duration, collect: Duration) -> Option<Vec<J>> {
         let mut waiting = self.lock();
         waiting.bytes -= std::mem::take(&mut waiting.taken);

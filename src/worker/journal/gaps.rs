@@ -1,4 +1,4 @@
-//! Knows which records cannot be replayed, so that no report offers them.
+//! Tracks which recordings cannot be replayed, so that reports do not offer them.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -9,19 +9,19 @@ use crate::worker::kept::is_kept;
 /// A report names only recent Hits, so older gaps are forgotten.
 const GAPS_MAX: usize = 4096;
 
-/// Why a record lacks a request, or a part of one.
+/// Why all or part of a request is missing from a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::worker) enum Gap {
     /// The rest of a request may still arrive. Only this gap can close.
     Arriving,
-    /// A request has ended before all of it had arrived.
+    /// A request ended before all of it had arrived.
     Unsent,
     TooLarge,
     Disk,
 }
 
 impl Gap {
-    /// The cause and the fix, for people.
+    /// The cause and the fix, as shown to the user.
     pub(in crate::worker) fn advice(self) -> &'static str {
         match self {
             Self::Arriving | Self::Unsent => "the page had not sent all of its request",
@@ -33,7 +33,7 @@ impl Gap {
     }
 }
 
-/// The gaps, by the names of their records.
+/// The gaps, keyed by the name of the recording.
 #[derive(Default)]
 pub(in crate::worker) struct Gaps {
     all: Mutex<VecDeque<(String, Gap)>>,
@@ -41,7 +41,7 @@ pub(in crate::worker) struct Gaps {
 }
 
 impl Gaps {
-    /// Notes the first gap of a record. `None`: the request that was arriving is complete.
+    /// Notes the first gap in a recording. `None` means that the request that was arriving is now complete.
     pub(super) fn set(&self, name: &str, gap: Option<Gap>) {
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(known, gap)| *gap != Gap::Arriving || known != name);
@@ -52,7 +52,7 @@ impl Gaps {
         self.changed.notify_all();
     }
 
-    /// The gap of a record. Waits at most this long for a request that is arriving.
+    /// The gap in a recording, if any. Waits up to `longest` for a request that is still arriving.
     pub(in crate::worker) fn of(&self, name: &str, longest: Duration) -> Option<Gap> {
         let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self

@@ -1,5 +1,5 @@
-//! The journal of one Hit. It counts, logs and records the requests: those that a handler ends, and those that a server answers over a
-//! lent connection. The end of the Hit consumes it.
+//! The journal of one Hit, which counts, logs and records its requests, whether a handler finishes them or a server answers them over a
+//! lent connection. It is consumed when the Hit ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,20 +26,20 @@ const STDERR_BYTES: usize = 2048;
 /// The client of a Hit, as its slot knows it.
 #[derive(Clone, Debug, Default)]
 pub(in crate::worker) struct HitClient {
-    /// Its process; 0: unknown, as for clients on other hosts.
+    /// 0 if unknown, as for clients on other hosts.
     pub(in crate::worker) pid: u32,
-    /// Its user, if the connection tells it.
+    /// Its user, if the connection reveals it.
     pub(in crate::worker) uid: Option<u32>,
 }
 
-/// What the access log has of a Hit.
+/// How much of a Hit the access log covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Logged {
-    /// The Hit has had no request.
+    /// The Hit has made no request.
     Nothing,
-    /// It has had a request, so its usual end needs no line.
+    /// The Hit has made a request, so a normal end needs no line.
     Requests,
-    /// The log has its end, or another slot serves the Hit and logs it.
+    /// The Hit's end is logged, or another slot serves the Hit and logs it.
     Everything,
 }
 
@@ -48,18 +48,18 @@ pub(in crate::worker) struct Journal {
     journals: Arc<Journals>,
     slot: SlotId,
     hit: HitId,
-    /// The end of the current handler's standard error.
+    /// The tail of the current handler's standard error.
     stderr: BytesMut,
     /// `None` without `--record`, and after the last request.
     tape: Option<Tape>,
     /// `None` without an access log.
     client: Option<Arc<Client>>,
-    /// A request without a whole reply. The end of the Hit may follow, and give the reason.
+    /// A request without a complete reply. It is held back because the end of the Hit may supply the reason.
     unanswered: Option<(Moment, Request)>,
     logged: Logged,
-    /// Whether a handler runs a request.
+    /// Whether a handler is running a request.
     is_running: bool,
-    /// Why the Hit has ended for its page during a request. The line of that request comes first.
+    /// Why the Hit ended for its caller during a request. That request's line must be logged first.
     caller_reason: String,
 }
 
@@ -95,7 +95,7 @@ impl Journal {
         self.tape.is_some()
     }
 
-    /// A client uses the Hit. `server_since` returns when its server was started, if it has one.
+    /// Records the Hit's client. `server_since` returns when the Hit's server was started, if it has one.
     pub(in crate::worker) fn on_client(
         &mut self,
         hit: &Hit,
@@ -136,14 +136,14 @@ impl Journal {
         (self.logged, self.is_running) = (self.logged.max(Logged::Requests), true);
     }
 
-    /// The handler has got this part of the request.
+    /// The handler received this part of the request.
     pub(in crate::worker) fn on_input(&mut self, bytes: &[u8], is_end: bool) {
         if let Some(tape) = &mut self.tape {
             tape.on_request(bytes, is_end);
         }
     }
 
-    /// The handler has written something.
+    /// The handler produced output.
     pub(in crate::worker) fn on_output(&mut self, channel: Channel, bytes: &Bytes) {
         if channel == Channel::Stderr {
             keep_tail(&mut self.stderr, bytes, STDERR_BYTES);
@@ -153,7 +153,7 @@ impl Journal {
         }
     }
 
-    /// The handler has ended a request, or itself. A server has named its `call`, and may have crashed during it.
+    /// The handler finished a request or exited. `call` is what a server named, and `has_crashed` says whether it crashed during that call.
     pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, (call, has_crashed): (Call, bool)) {
         self.is_running = false;
         if let Some(tape) = &mut self.tape {
@@ -197,7 +197,7 @@ impl Journal {
             (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
             _ => "",
         };
-        // The end of the Hit is logged with the reason, and what a client cancels is no failure.
+        // The end of the Hit is logged with its reason, and a cancellation by the client is not a failure.
         if let Some(status) = status.filter(|status| !matches!(status, Status::Ok | Status::Cancelled)) {
             self.warn(now, seq, &failure(status, note.as_bytes(), &stderr));
         }
@@ -287,17 +287,17 @@ impl Journal {
         }
     }
 
-    /// The Hit.
+    /// The Hit's id.
     pub(in crate::worker) const fn hit(&self) -> HitId {
         self.hit
     }
 
-    /// No server has got anything of the Hit, so another slot or worker serves it.
+    /// No server received any part of the Hit, so another slot or worker will serve it.
     pub(in crate::worker) const fn on_moved(&mut self) {
         self.logged = Logged::Everything;
     }
 
-    /// The Hit is over for its page, for this reason; empty: the page has ended it. The handler may still run.
+    /// The Hit is over for its caller, though the handler may still be running. `why` is empty if the caller ended it.
     pub(in crate::worker) fn on_caller_end(&mut self, why: &str) {
         if self.is_running {
             return why.clone_into(&mut self.caller_reason);
@@ -317,14 +317,14 @@ impl Journal {
         self.add(event.0, event.1);
     }
 
-    /// The last handler has ended. This completes the record, before the next Hit of the slot begins its own.
+    /// The last handler has ended. Completes the recording before the slot's next Hit begins another.
     pub(in crate::worker) fn on_last_handler_end(&mut self) {
         if let Some(tape) = self.tape.take() {
             tape.close();
         }
     }
 
-    /// The Hit has ended for this reason; empty: its client has ended it.
+    /// Ends the Hit. `why` is empty if its client ended it.
     pub(in crate::worker) fn end(mut self, why: &str) {
         let caller_reason = std::mem::take(&mut self.caller_reason);
         self.is_running = false;

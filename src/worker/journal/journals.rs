@@ -1,4 +1,4 @@
-//! The places to which the journals of all Hits of a worker write.
+//! The destinations that all of a worker's journals share.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,11 +10,11 @@ use crate::worker::options::WorkerOptions;
 
 /// The counts, the access log and the recorder of a worker.
 pub(in crate::worker) struct Journals {
-    /// `None`: no Hits are recorded.
+    /// `None` if Hits are not recorded.
     pub(in crate::worker) recorder: Option<Arc<Recorder>>,
-    /// `None`: no requests are logged.
+    /// `None` if requests are not logged.
     pub(in crate::worker) access_log: Option<AccessLog>,
-    /// What all slots have done, without their Hits: the state file counts these.
+    /// The totals of all slots, except the number of Hits, which the state file counts.
     work: Mutex<Work>,
 }
 

@@ -1,4 +1,4 @@
-//! Records the requests and replies of Hits into files (`--record`, `--record-failed`). `sockets/recording.rs` has the format.
+//! Records the requests and replies of Hits in files (`--record`, `--record-failed`). `sockets/recording.rs` defines the format.
 //!
 //! Each slot collects its Hit on a tape (`tape.rs`), and one thread writes the files.
 
@@ -22,22 +22,22 @@ use crate::os::{Archive, ArchiveLimits, clock, flood};
 use crate::runtime::state::SlotFile;
 use crate::worker::WorkerOptions;
 
-/// Records of a busy site reach the limit of files after minutes, and of a quiet one the limit of age.
+/// A busy site reaches the file limit within minutes, and a quiet one reaches the age limit.
 const LIMITS: ArchiveLimits = ArchiveLimits {
     files: 10_000,
     bytes: 1024 * 1024 * 1024,
     age: Duration::from_secs(7 * 24 * 3600),
 };
 
-/// The limit of bytes grows with `--record-max`, so that this many of the largest Hits fit.
+/// The byte limit grows with `--record-max`, so that this many of the largest Hits fit.
 const LARGEST_HITS_KEPT: u64 = 4;
 
-/// How much the thread writes before it checks the limits again: 1% of them. Each file counts as so many more bytes that the limit
-/// of files holds, too.
+/// How much the thread writes before checking the limits again: 1% of the byte limit. Each file counts as `FILE_BYTES` extra bytes, so that
+/// the file limit is enforced as well.
 const PRUNE_AFTER_BYTES: u64 = LIMITS.bytes / 100;
 const FILE_BYTES: u64 = LIMITS.bytes / LIMITS.files as u64;
 
-/// How often it checks the limit of age.
+/// How often the age limit is checked.
 const PRUNE_EVERY: Duration = Duration::from_secs(600);
 
 /// A job for the thread that writes the files.
@@ -63,13 +63,13 @@ fn archive(options: &Recording) -> Archive {
     Archive::new(options.dir.clone(), ".zhit", ArchiveLimits { bytes, ..LIMITS })
 }
 
-/// Name of the record of a Hit, without its suffix.
+/// The name of a Hit's recording, without its suffix.
 pub(in crate::worker) fn name_of(slot: SlotId, hit: HitId) -> String {
     format!("{}.{}-{hit}", slot.worker, slot.number)
 }
 
 impl Recorder {
-    /// Starts the recorder of a worker; `None`: its options ask for none.
+    /// Starts a worker's recorder, or returns `None` if its options do not enable one.
     ///
     /// # Errors
     /// If the directory cannot be used.
@@ -117,7 +117,7 @@ impl Recorder {
         })
     }
 
-    /// Whether so many more bytes may wait for the disk. A page can upload faster than a disk writes, so the largest Hit must fit.
+    /// Whether `bytes` more bytes fit in the queue. A caller can upload faster than the disk writes, so the largest Hit must fit.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         (self.writer.waiting_bytes() + bytes) as u64 <= self.options.hit_bytes()
     }
@@ -143,7 +143,7 @@ impl Recorder {
 struct Writer {
     archive: Archive,
     gaps: Arc<Gaps>,
-    /// The file of each slot that serves a Hit, with its name. `None`: it cannot be written.
+    /// The name and file of each slot's current recording. The file is `None` if it cannot be written.
     files: BTreeMap<u32, (String, Option<File>)>,
     /// Number of bytes since the limits were checked, with [`FILE_BYTES`] for each new file.
     unpruned: u64,

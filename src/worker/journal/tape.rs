@@ -15,21 +15,21 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::recording::Body;
 use crate::worker::kept;
 
-/// A long request goes to the disk in parts of this size. By then, its Hit can no longer move to another slot.
+/// A long request is written in parts of this size. By then, its Hit can no longer move to another slot.
 const PART_BYTES: usize = 1024 * 1024;
 
-/// The request that runs.
+/// The current request.
 #[derive(Default)]
 struct Request {
     /// The part that is not written yet.
     body: Body,
-    /// Its bytes so far.
+    /// Its length so far.
     length: u64,
-    /// Whether it has ended. If its client dies before, the server must not run it, and no replay may.
+    /// Whether all of it has arrived. If its client dies earlier, neither the server nor a replay may run it.
     is_whole: bool,
 }
 
-/// The part of a slot's current Hit that is recorded and not written yet.
+/// The part of a slot's current Hit that has been captured but not written yet.
 pub(super) struct Tape {
     recorder: Arc<Recorder>,
     slot: SlotId,
@@ -42,7 +42,7 @@ pub(super) struct Tape {
     requests: u64,
     /// Size of the file so far.
     size: u64,
-    /// The gap that the recorder knows.
+    /// The gap that was last reported to the recorder.
     gap: Option<Gap>,
     /// Whether the rest of the Hit is not recorded.
     is_cut: bool,
@@ -66,7 +66,7 @@ impl Tape {
         }
     }
 
-    /// The handler has got this part of the request.
+    /// The handler received this part of the request.
     pub(super) fn on_request(&mut self, bytes: &[u8], is_end: bool) {
         let Request { body, length, is_whole } = &mut self.request;
         (*length, *is_whole) = (*length + bytes.len() as u64, is_end);
@@ -95,7 +95,7 @@ impl Tape {
         }
     }
 
-    /// The handler has ended a request or itself. `has_raised`: the reply is an error of a method.
+    /// The handler finished a request or exited. `has_raised` means that the reply is an error raised by a method.
     pub(super) fn on_end(&mut self, hit: &Hit, end: &End, has_raised: bool) {
         let (mut request, reply) = (std::mem::take(&mut self.request), std::mem::take(&mut self.reply));
         if let Next::NotBegun(_) = end.next {
@@ -122,7 +122,7 @@ impl Tape {
                 };
                 frames.extend(frame::failed(status.code(), &why));
             }
-            // A Hit that is over has a reason only if its server has crashed or hung at its end.
+            // A finished Hit has a reason only if its server crashed or hung while ending it.
             (None, Next::Done) if hit.is_over() => {}
             (None, next @ (Next::Nothing(_) | Next::Done)) => {
                 self.has_failed = true;
@@ -144,7 +144,7 @@ impl Tape {
         }
     }
 
-    /// Adds frames to the record. If there is no room, the record ends here and says so, or never begins.
+    /// Appends frames to the recording. If there is no room, marks the recording as truncated, or never begins it.
     fn add(&mut self, mut frames: Vec<u8>) {
         if self.is_cut || frames.is_empty() {
             return;

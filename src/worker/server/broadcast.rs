@@ -1,13 +1,13 @@
 //! A broadcast that the servers themselves answer (`--broadcast-to-server`).
 //!
-//! Each server process gets the request over its own connection, also a process that only finishes its last Hits. The
-//! reply has the answers of all processes, the oldest one first. If a process does not answer within the patience, the
-//! reply says that it hangs, but the worker does not replace it.
+//! Each server process receives the request over its own connection, even one that is only finishing its last Hits. The reply contains all
+//! their answers, oldest process first. If a process does not answer within the patience, the reply says that it hangs, but the worker does
+//! not replace it.
 //!
 //! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process that has started.
 //!
-//! The servers of a `zhit.Pool` in a sandbox may lie, and its page cannot see who has written which part of the reply. So the
-//! worker refuses an answer that would spoil the others: by its name, its size, or its time. Other servers may reply with any text.
+//! The servers of a sandboxed `zhit.Pool` may lie, and the caller cannot see who wrote which part of the reply. The worker therefore
+//! rejects an answer whose name, size or duration would spoil the others. Other servers may reply with any text.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,10 +38,10 @@ use crate::worker::server::shared::info::ProcessInfo;
 /// How often to check whether a process can take the broadcast.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Most bytes in the note of one failed process, so that the notes of all processes fit into the answer.
+/// The maximum size of one failed process's note, so that the notes of all processes fit in the answer.
 const FAILURE_BYTES_MAX: usize = 1000;
 
-/// How long the answers wait for a server that may lie, if it goes on reporting progress. The timeout of `ask_all` is longer
+/// How long to wait for an untrusted server that keeps reporting progress. The timeout of `ask_all` is longer
 /// (`python/zhit/_page/broadcasts.py`).
 const LIAR_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -50,11 +50,11 @@ pub(in crate::worker) struct ServerBroadcast {
     question: Question,
     asked: Vec<Asked>,
     turned_at: Moment,
-    /// Whether servers sleep, and none has a problem. Then it is in order if no server answers.
+    /// Whether some servers are asleep and none has a problem. If so, it is fine if no server answers.
     has_sleepers: bool,
 }
 
-/// What each server process gets.
+/// The request for each server process.
 struct Question {
     servers: Arc<Servers>,
     id: BroadcastId,
@@ -99,34 +99,34 @@ impl Question {
 struct Asked {
     id: ServerId,
     name: String,
-    /// 0: it is not a process of this worker.
+    /// 0 if this worker did not start the server.
     pid: u32,
-    /// The process that has the request.
+    /// The process that received the request.
     info: Option<Arc<ProcessInfo>>,
     /// The socket of that process.
     endpoint: Option<Arc<Endpoint>>,
     phase: Phase,
     reply: Vec<u8>,
     progress: Option<Progress>,
-    /// When it was asked, or has sent something last.
+    /// When it was asked, or last sent something.
     active_at: Moment,
 }
 
 enum Phase {
     /// The process cannot take the broadcast yet.
     Waiting(Claim),
-    /// The process has the request.
+    /// The process has received the request.
     Answering(Box<ServerConnection>),
     /// The process has answered or failed.
     Over(Reply),
-    /// The process has not answered in time, as this text says. `Held`: because of a debugger.
+    /// The process did not answer in time, as the text explains. The state is `Held` if a debugger caused that.
     Late(WorkState, String),
     /// The process was replaced before it could take the broadcast.
     Replaced,
 }
 
 impl ServerBroadcast {
-    /// A broadcast to all server processes that run now.
+    /// A broadcast to all server processes that are currently running.
     pub(in crate::worker) fn new(
         servers: Arc<Servers>,
         id: BroadcastId,
@@ -134,7 +134,7 @@ impl ServerBroadcast {
         now: Moment,
     ) -> Self {
         let claims = Claim::for_broadcast(&servers).into_iter();
-        // After SIGHUP, the worker can have a server of another kind.
+        // After SIGHUP, the worker may have a different kind of server.
         let claims = claims.filter(|claim| claim.server.takes_broadcasts());
         let asked = claims.map(|claim| Asked {
             id: claim.id,
@@ -165,7 +165,7 @@ impl ServerBroadcast {
         }
     }
 
-    /// The answers of all processes as one.
+    /// Combines the answers of all processes.
     fn conclude(&mut self, done: &mut TurnResult) {
         self.asked.retain(|asked| !matches!(asked.phase, Phase::Replaced));
         if self.question.may_lie {
@@ -212,7 +212,7 @@ impl ServerBroadcast {
         }
     }
 
-    /// Refuses answers until the others fit into one reply. So an answer within an equal share always arrives.
+    /// Rejects the longest answers until the rest fit in one reply, so an answer within its equal share always arrives.
     fn refuse_longest_answers(&mut self) {
         if self.asked.len() == 1 {
             return;
@@ -253,7 +253,7 @@ impl Asked {
         matches!(&self.phase, Phase::Over((status, _)) if status.is_ok())
     }
 
-    /// `None`: it has succeeded, or is not a process of this worker.
+    /// `None` if the server succeeded, or this worker did not start it.
     fn failure(&self) -> Option<FailedServer> {
         let (state, mut note) = match &self.phase {
             Phase::Over((status, _)) if status.is_ok() => return None,
@@ -300,7 +300,7 @@ impl Asked {
         (self.name, self.info, self.active_at) = (claim.name(), claim.info.clone(), now);
         self.pid = claim.process().0;
         self.endpoint = Some(target.endpoint);
-        // This hangs before the connection itself would report a hang, which replaces the server.
+        // The broadcast times out before the connection would report a hang, which would replace the server.
         let mut connection = ServerConnection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
         connection.feed(question.request.clone(), true);
@@ -334,7 +334,7 @@ impl Asked {
             _ if question.ends_at.is_some_and(|end| now >= end) => self.late(false, "has not finished", LIAR_TIME_MAX),
             _ => return Phase::Answering(connection),
         };
-        // This cancels the request if the server still works on it.
+        // This cancels the request if the server is still working on it.
         connection.stop(now, Status::Cancelled, patience);
         if let Some(endpoint) = &self.endpoint {
             endpoint.end_broadcast();
@@ -342,7 +342,7 @@ impl Asked {
         next
     }
 
-    /// The process has closed the connection without an answer, for this reason. It may have ended.
+    /// The process closed the connection without answering, and may have exited.
     fn closed(&self, why: String) -> Phase {
         let end = self.info.as_ref().and_then(|process| process.end.get());
         let status = end.map_or(Status::Refused, |(status, _)| *status);

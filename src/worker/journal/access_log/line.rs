@@ -1,4 +1,4 @@
-//! What the access log says about a Hit, and its line. `man/source/json/worker.txt` documents the keys.
+//! The access log's events, and the format of its lines. `man/source/json/worker.txt` documents the keys.
 
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use crate::term::json::millis;
 /// A Hit and its client.
 #[derive(Clone, Debug, Default)]
 pub(in crate::worker) struct Client {
-    /// Number 0: it has got none.
+    /// Its number is 0 if the client got no slot.
     pub(in crate::worker) slot: SlotId,
     pub(in crate::worker) hit: HitId,
-    /// How long it has waited for the slot.
+    /// How long the client waited for the slot.
     pub(in crate::worker) waited: Duration,
-    /// When the server was started; `None`: another process serves the Hit.
+    /// When the server was started; `None` if another kind of process serves the Hit.
     pub(in crate::worker) server_since: Option<Moment>,
     pub(in crate::worker) label: String,
     pub(in crate::worker) trace: TraceId,
-    /// The guest or host from which it comes; empty: from this host.
+    /// The guest or host that the client came from; empty for this host.
     pub(in crate::worker) origin: String,
-    /// Its process; 0: unknown.
+    /// 0 if unknown.
     pub(in crate::worker) pid: u32,
     pub(in crate::worker) process: ClientProcess,
 }
@@ -32,7 +32,7 @@ pub(in crate::worker) struct Client {
 /// A client's process.
 #[derive(Clone, Debug, Default)]
 pub(in crate::worker) struct ClientProcess {
-    /// Its name, as ps(1) shows it; empty: unknown.
+    /// The name that ps(1) shows; empty if unknown.
     pub(in crate::worker) program: Arc<str>,
     pub(in crate::worker) uid: Option<u32>,
 }
@@ -44,32 +44,31 @@ pub(in crate::worker) struct Request {
     /// Bytes of the request, and of its reply.
     pub(in crate::worker) bytes: [u64; 2],
     pub(in crate::worker) took: Duration,
-    /// `None`: the reply is lost.
+    /// `None` if the reply was lost.
     pub(in crate::worker) status: Option<Status>,
-    /// Why it has failed, and the end of its stderr.
+    /// Why it failed, and the tail of its stderr.
     pub(in crate::worker) note: String,
     pub(in crate::worker) stderr: String,
-    /// Its method, and the error that this has raised, if the server has named them.
+    /// The method and the error that it raised, if the server named them.
     pub(in crate::worker) method: String,
     pub(in crate::worker) raised: String,
 }
 
-/// What has happened.
 #[derive(Debug)]
 pub(in crate::worker) enum Event {
     Request(Request),
-    /// The server has answered so many requests of which it has told only their number.
+    /// The server answered this many requests without giving their details.
     Missing(u64),
-    /// The Hit has ended without a request.
+    /// The Hit ended without a request.
     Unused,
-    /// The Hit has ended for this reason, and its client has not ended it. The number of the request that ran; 0: none, or unknown.
+    /// The Hit was ended by something other than its client. Holds the number of the running request (0 if none or unknown) and the reason.
     Lost(u64, String),
-    /// The client has stopped waiting for a slot.
+    /// The client gave up waiting for a slot.
     NoSlot,
 }
 
 impl Event {
-    /// How many lines are missing without this entry.
+    /// How many lines count as missing if this entry is dropped.
     pub(super) const fn lines(&self) -> u64 {
         match self {
             Self::Missing(count) => *count,
@@ -78,7 +77,7 @@ impl Event {
     }
 }
 
-/// The keys, in the order of the line. Missing values leave out their key.
+/// The keys in output order. A key without a value is omitted.
 #[derive(Serialize)]
 pub(super) struct Line<'a> {
     time: Shown<Time>,
@@ -174,7 +173,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Adds what has happened.
+    /// Adds the event.
     pub(super) fn of_event(self, event: &'a Event) -> Self {
         let waited = Some(millis(self.waited));
         match event {
@@ -184,7 +183,7 @@ impl<'a> Line<'a> {
                     seq: Some(request.seq),
                     bytes_in: Some(bytes_in),
                     bytes_out: Some(bytes_out),
-                    // Only the first request has waited for the slot.
+                    // Only the first request waited for the slot.
                     wait_ms: if request.seq == 1 { waited } else { Some(0.0) },
                     work_ms: Some(millis(request.took)),
                     status: Some(Shown(request.status.map_or(Ending::Lost, Ending::Status))),
@@ -225,7 +224,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// A value that is written as text, without a copy.
+/// Serializes a value as a string without copying it.
 struct Shown<T>(T);
 
 impl<T: Display> Serialize for Shown<T> {
@@ -251,7 +250,7 @@ impl<T: Display> Display for On<'_, T> {
     }
 }
 
-/// How a request or Hit has ended.
+/// How a request or Hit ended.
 enum Ending {
     Status(Status),
     Lost,

@@ -1,4 +1,4 @@
-//! The Hits of workers that were killed. Such a worker cannot log them, so the next worker of its pool reads them from its state file.
+//! Recovers the Hits of killed workers. Such a worker cannot log them, so the next worker in its pool reads them from its state file.
 
 use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{Member, Moment, SlotId};
@@ -8,7 +8,7 @@ use crate::os::Life;
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::runtime::{RuntimeDir, RuntimeError, Workers, life_of_worker};
 
-/// Calls `add` for each Hit that a worker of this pool served when it died. `own`: the calling worker.
+/// Calls `add` for each Hit that a worker of this pool was serving when it died. `own` is the calling worker.
 pub(super) fn find(
     dir: &RuntimeDir,
     own: Member,
@@ -17,7 +17,7 @@ pub(super) fn find(
 ) -> Result<(), RuntimeError> {
     let is_dead = |member: &Member| {
         if member.worker == own.worker {
-            // The caller has its number now.
+            // The calling worker has taken over its number.
             *member != own
         } else {
             life_of_worker(dir, *member) == Life::Ended
@@ -53,7 +53,7 @@ fn find_hits_of(
             ..Client::default()
         };
         let why = format!("worker {} has died", member.worker);
-        // Its loop has turned a quarter of a second before its end, or later.
+        // The worker's loop last turned at most a quarter of a second before it died.
         let event = Event::Lost(if is_known { request } else { 0 }, why);
         add(file.turned_at(), client, event);
     }

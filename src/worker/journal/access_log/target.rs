@@ -13,15 +13,15 @@ use zhit_core::text::one_line;
 use crate::runtime::PlacedFile;
 use crate::term::Output;
 
-/// These paths mean stdout. The second one cannot be opened in a service of systemd, whose stdout is a socket.
+/// These paths mean stdout. The second cannot be opened in a systemd service, whose stdout is a socket.
 const STDOUT: [&str; 2] = ["-", "/dev/stdout"];
 
-/// The file, pipe or terminal that gets the log.
+/// The file, pipe or terminal that receives the log.
 pub(super) struct Target {
     path: PathBuf,
-    /// `None`: it could not be opened, or is stdout.
+    /// `None` for stdout, or if the file could not be opened.
     file: Option<(File, PlacedFile)>,
-    /// Whether the last line has no end, because the disk was full.
+    /// Set if the last line is incomplete because the disk was full.
     is_torn: bool,
     /// Whether the open file was renamed, and the new one cannot be opened.
     is_outdated: bool,
@@ -45,7 +45,7 @@ impl Target {
         STDOUT.iter().any(|name| self.path == Path::new(name))
     }
 
-    /// Whether it could not be opened because it is a pipe that has no reader yet.
+    /// Whether opening failed because the target is a pipe without a reader.
     pub(super) fn waits_for_reader(&self, error: &io::Error) -> bool {
         let is_pipe = || fs::metadata(&self.path).is_ok_and(|found| found.file_type().is_fifo());
         error.raw_os_error() == Some(Errno::NXIO.raw_os_error()) && is_pipe()
@@ -72,7 +72,7 @@ impl Target {
         Ok(())
     }
 
-    /// The path cannot be opened, because of this error. The old file gets the lines until it is deleted.
+    /// Handles a failure to open the path by writing to the old file until that is deleted.
     fn keep_old_file(&mut self, error: io::Error) -> io::Result<()> {
         let is_deleted = |file: &File| file.metadata().is_ok_and(|found| found.is_file() && found.nlink() == 0);
         self.file.take_if(|(file, _)| is_deleted(file));
@@ -88,14 +88,14 @@ impl Target {
         Ok(())
     }
 
-    /// Writes whole lines. On failure, `rest` has what is missing.
+    /// Writes whole lines. On failure, `rest` holds the unwritten bytes.
     pub(super) fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         if rest.is_empty() {
             return Ok(());
         }
         self.open().or_else(|error| self.keep_old_file(error))?;
         if let Some((file, _)) = &self.file {
-            // Otherwise a full disk could take half a line. Not all file systems can reserve space, and pipes need none.
+            // Reserve space, so that a full disk does not leave half a line. Not all file systems support this, and pipes do not need it.
             let end = file.metadata()?.len();
             let reserved = fallocate(file, FallocateFlags::KEEP_SIZE, end, rest.len() as u64);
             if let Err(error @ (Errno::NOSPC | Errno::DQUOT)) = reserved {

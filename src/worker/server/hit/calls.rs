@@ -1,7 +1,7 @@
-//! The part of the shared memory in which a server names its methods. `zhit.h` and `python/zhit/_serve/naming.py` have the same layout.
+//! The part of the shared memory where a server names its methods. `zhit.h` and `python/zhit/_serve/naming.py` use the same layout.
 //!
-//! Each slot has its last calls. The *stamp* of a call is the sum of its request's number and a number that the worker chooses for each Hit.
-//! So no Hit gets the names of an earlier one. Rule C4: the server can write anything here.
+//! Each slot stores its most recent calls. A call's *stamp* is its request number plus a base that the worker chooses for each Hit, so a
+//! Hit never sees the names of an earlier one. Rule C4: the server can write anything here.
 
 use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
@@ -19,7 +19,7 @@ const ROW_WORDS: usize = 3;
 const NAMES: usize = 1 + ROWS_MAX * ROW_WORDS;
 const TOTALS_WORDS: usize = NAMES + ROWS_MAX * METHOD_WORDS;
 
-/// The part of a slot: the stamp before its Hit's first request, the stamp of the call that runs, and the last calls.
+/// A slot's section: the stamp before its Hit's first request, the stamp of the running call, and the most recent calls.
 const FIRST: usize = 0;
 const RUNNING: usize = 1;
 const LAST: usize = 2;
@@ -30,16 +30,16 @@ const SLOT_WORDS: usize = LAST + CALLS_KEPT * CALL_WORDS;
 /// The difference between the stamps of two Hits. The first stamp stays below 2^63, so Python can add to it.
 const HIT_STAMPS: u64 = 1 << 37;
 
-/// The facts that a server has given about a request.
+/// What a server reported about a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Call {
-    /// Its method, such as `Doc.render`; empty: unknown.
+    /// The method, such as `Doc.render`; empty if unknown.
     pub method: String,
-    /// The error that the method has raised; empty: none.
+    /// The error that the method raised; empty if none.
     pub raised: String,
 }
 
-/// A name from a server, as text that is safe on each screen.
+/// Converts a name from a server into text that is safe to display.
 pub(crate) fn name(bytes: &[u8]) -> String {
     let mut name = one_line(&String::from_utf8_lossy(bytes)).into_owned();
     name.truncate(name.floor_char_boundary(METHOD_BYTES_MAX));
@@ -51,7 +51,7 @@ pub(crate) fn name(bytes: &[u8]) -> String {
 pub(crate) struct Calls(pub(crate) Words);
 
 impl Calls {
-    /// The size for this many slots. Their numbers begin with 1.
+    /// The size in words for this many slots, which are numbered from 1.
     pub(crate) const fn words_for(slots: u32) -> usize {
         TOTALS_WORDS + (slots as usize + 1) * SLOT_WORDS
     }
@@ -60,7 +60,7 @@ impl Calls {
         SlotCalls(self.0.part(TOTALS_WORDS + slot as usize * SLOT_WORDS, SLOT_WORDS))
     }
 
-    /// The calls that any thread has answered over a lent connection, since any slot has last asked.
+    /// Takes the totals of the calls that any thread answered over a lent connection since any slot last asked.
     pub(crate) fn take_totals(&self) -> Vec<MethodWork> {
         let rows = 0..self.0.load(USED).min(ROWS_MAX as u64) as usize;
         let take = |row| {
@@ -91,7 +91,7 @@ impl SlotCalls {
             .store(FIRST, self.0.load(FIRST).wrapping_add(HIT_STAMPS) % (1 << 63));
     }
 
-    /// The reply to this request has ended. Only a server that takes loans must say so itself.
+    /// Marks the end of the reply to this request. Only a server that takes loans must do so itself.
     pub(crate) fn on_reply(&self, request: u64) {
         self.0.replace(RUNNING, self.0.load(FIRST).wrapping_add(request), 0);
     }
@@ -101,7 +101,7 @@ impl SlotCalls {
         self.read(self.0.load(FIRST).wrapping_add(request)).unwrap_or_default()
     }
 
-    /// The method that runs now, or ran when the process ended; empty: none.
+    /// The method that is running, or was when the process ended; empty if none.
     pub(crate) fn running(&self) -> String {
         let stamp = Some(self.0.load(RUNNING)).filter(|stamp| *stamp > self.0.load(FIRST));
         stamp.and_then(|stamp| self.read(stamp)).unwrap_or_default().method
@@ -113,7 +113,7 @@ impl SlotCalls {
             method: name(&self.0.until_zero(at + 1, METHOD_WORDS)),
             raised: name(&self.0.until_zero(at + 1 + METHOD_WORDS, RAISED_WORDS)),
         });
-        // A later call may have taken its place meanwhile.
+        // A later call may have overwritten it meanwhile.
         call.filter(|_| self.0.load(at) == stamp)
     }
 }
@@ -137,7 +137,7 @@ mod tests {
         assert_eq!([slot.running(), slot.of_request(1).method], ["render"; 2]);
         assert_eq!(slot.of_request(65), Call::default());
         slot.begin_hit();
-        // The thread of the earlier Hit goes on.
+        // The earlier Hit's thread keeps running.
         slot.0.store(RUNNING, stamp);
         assert_eq!([slot.running(), slot.of_request(1).method], [""; 2]);
     }

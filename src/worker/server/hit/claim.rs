@@ -1,4 +1,4 @@
-//! The share of a Hit in a server, and its connection.
+//! A Hit's claim on a server, and the process of connecting to it.
 
 use std::cell::Cell;
 use std::io;
@@ -28,17 +28,17 @@ use crate::worker::server::shared::info::ProcessInfo;
 use crate::worker::server::shared::silence::Asker;
 use crate::worker::server::shared::{Grant, Servers};
 
-/// A connection of a Hit to its server, which may not stand yet.
+/// A Hit's connection to its server, which may not be established yet.
 pub struct Connecting {
     connection: OwnedFd,
     claim: Claim,
     give_up_at: Moment,
-    /// Whether it is known that the connection stands.
+    /// Set if the connection is known to be established.
     stands: bool,
 }
 
 impl Servers {
-    /// Begins to connect the Hit of this slot to a server; `None` if no server has a place.
+    /// Begins to connect this slot's Hit to a server. Returns `None` if no server has room.
     ///
     /// A slot connects before it accepts a Hit. If that fails, it declines, and the broker gives the Hit to another slot.
     pub fn connect(self: &Arc<Self>, slot: u32) -> Option<Connecting> {
@@ -73,7 +73,7 @@ impl Connecting {
         }
     }
 
-    /// Whether the connection stands; `None`: it has failed.
+    /// Whether the connection is established; `None` if it failed.
     pub fn is_established(&self, now: Moment) -> Option<bool> {
         if self.stands {
             return Some(true);
@@ -92,7 +92,7 @@ impl Connecting {
         (Stream::new(self.connection), self.claim)
     }
 
-    /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
+    /// The server's pid and its start time in clock ticks; zeros if this worker did not start it.
     pub fn process(&self) -> (u32, u64) {
         self.claim.process()
     }
@@ -104,29 +104,29 @@ impl Connecting {
 }
 
 impl AsFd for Connecting {
-    /// Writable once the connection stands, or has failed.
+    /// Becomes writable once the connection is established or has failed.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.connection.as_fd()
     }
 }
 
-/// The share of a Hit or broadcast in a server. Drop it after the connection.
+/// The place that a Hit or broadcast holds in a server. Drop it after the connection.
 pub struct Claim {
     /// `None` in tests.
     servers: Option<Arc<Servers>>,
     pub(crate) id: ServerId,
-    /// The slot of its Hit; `None`: it belongs to a broadcast, which says nothing about how the server serves Hits.
+    /// The Hit's slot; `None` for a broadcast, which says nothing about how well the server serves Hits.
     slot: Option<u32>,
     /// The socket of the process, and the number of the Hit's connection to it.
     endpoint: Option<Arc<Endpoint>>,
     connection: u64,
     pub(crate) server: Arc<Server>,
-    /// If the process belongs to this Hit: how long a call may go on after its deadline.
+    /// Set if the process belongs to this Hit: how long a call may continue after its deadline.
     pub(crate) kill_after: Option<Duration>,
     silence: Asker,
     /// Whether the server has lost its request.
     pub(crate) has_lost: Cell<bool>,
-    /// The process that has the connection; `None`: the server is not a process of this worker.
+    /// The process at the other end; `None` if this worker did not start the server.
     pub(crate) info: Option<Arc<ProcessInfo>>,
 }
 
@@ -207,25 +207,25 @@ impl Claim {
         self.info.as_ref().is_some_and(|process| process.is_sandboxed)
     }
 
-    /// Name of the server, for people.
+    /// The server's name in messages.
     pub fn name(&self) -> String {
         diagnosis::name(self.server.address(), self.process().0)
     }
 
-    /// The server's process id, and its start in clock ticks; zeros if it is not a process of this worker.
+    /// The server's pid and its start time in clock ticks; zeros if this worker did not start it.
     pub fn process(&self) -> (u32, u64) {
         self.info
             .as_ref()
             .map_or((0, 0), |process| (process.pid, process.start_ticks))
     }
 
-    /// What debuggers do with the server; `None`: it is not a process of this worker.
+    /// The server's debugging state; `None` if this worker did not start it.
     fn debugger(&self) -> Option<&Debugger> {
         Some(&self.info.as_ref()?.debugger)
     }
 
-    /// When a debugger last held the server; `None`: never, or the worker exits and waits for no debugger. This takes
-    /// milliseconds, so call it only when a time is over.
+    /// When a debugger last held the server; `None` if none has, or if the worker is exiting and no longer waits for one. This takes
+    /// milliseconds, so call it only when a deadline has passed.
     pub fn held_at(&self, now: Moment) -> Option<Moment> {
         let servers = self.servers.as_ref().filter(|servers| !servers.is_exiting())?;
         if servers.context().has_no_deadlines {
@@ -252,7 +252,7 @@ impl Claim {
         self.debugger()?.thread_named(&slot.to_string())
     }
 
-    /// The memory for lending connections to the server; `None`: it is not a process of this worker.
+    /// The memory for lending connections to the server; `None` if this worker did not start it.
     pub fn memory(&self) -> Option<&Memory> {
         self.info.as_ref()?.memory.as_ref()
     }
@@ -262,8 +262,8 @@ impl Claim {
         Some(self.memory()?.calls.of_slot(self.slot?))
     }
 
-    /// The Hit is over, but the server has not closed this connection, so it may still run the Hit. It gets no other Hit in its place until
-    /// it closes the connection. If a process has not done so `until` this time, another one replaces it.
+    /// The Hit is over, but the server has not closed this connection and may still be running it. The place stays occupied until the
+    /// server closes the connection. A process that has not done so by `until` is replaced.
     pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
         // With `raw`, a server at an address may keep its connections without a reason.
         let is_limited = self.is_of_process() || self.server.framing == SocketFraming::Zhit;
@@ -280,7 +280,7 @@ impl Claim {
         }
     }
 
-    /// Lets a later report about the process name this Hit, although its slot goes on. Returns the Hit's id.
+    /// Lets a later report about the process name this Hit, even though its slot moves on. Returns the Hit's id.
     fn keep_for_report(&self) -> Option<HitId> {
         self.servers
             .as_ref()?
@@ -288,34 +288,34 @@ impl Claim {
             .on_left(self.info.as_ref()?, self.slot?)
     }
 
-    /// Whether a signal has stopped the server. A debugger stops it in another way.
+    /// Whether a signal has stopped the server. A stop by a debugger does not count.
     pub fn is_stopped(&self) -> bool {
         Stat::of(self.process().0).is_some_and(|stat| stat.state == 'T')
     }
 
-    /// Whether these first bytes of the connection are from this worker, because the server process has never taken the
-    /// connection. Then none of the Hit's requests ran.
+    /// Whether these first bytes are the worker's refusal, sent because the server process never accepted the connection. If so, none of
+    /// the Hit's requests ran.
     pub fn is_refusal(&self, bytes: &[u8]) -> bool {
         self.servers.as_ref().is_some_and(|servers| servers.refusal() == bytes)
     }
 
-    /// Connects to the server that gets new Hits now; `None`: there is none with this framing.
+    /// Connects to the server that currently receives new Hits; `None` if there is none with this framing.
     pub fn connect_again(&self, framing: SocketFraming) -> Option<(Stream, Self)> {
         let connecting = Connecting::begin(self.servers.as_ref()?, self.slot?, Some(self.id))?;
         (connecting.claim.server.framing == framing).then(|| connecting.into_parts())
     }
 
-    /// Whether no other server will work, because the worker exits or has another handler.
+    /// Whether no other server will become available, because the worker is exiting or has a different handler.
     pub fn is_last(&self) -> bool {
         !self.servers.as_ref().is_some_and(|servers| servers.may_serve())
     }
 
-    /// The server gets a request.
+    /// A request is being sent to the server.
     pub fn report_request(&self, now: Moment, grace: Duration) {
         self.silence.on_request(now, grace);
     }
 
-    /// The server has sent something at this time. `is_first`: for the first time in this Hit.
+    /// The server sent output at this time. `is_first` marks the first output of this Hit.
     pub fn report_output(&self, at: Moment, is_first: bool) {
         self.silence.on_output(at);
         if is_first && let Some(servers) = self.of_hit() {
@@ -333,7 +333,7 @@ impl Claim {
         }
     }
 
-    /// The server has closed the connection after it had begun a request.
+    /// The server closed the connection after beginning a request.
     pub fn report_lost_request(&self) {
         if let Some(servers) = self.of_hit()
             && !self.has_lost.replace(true)
@@ -342,12 +342,12 @@ impl Claim {
         }
     }
 
-    /// Whether zhit's own debugger reads the stacks of the server, which counts as hung already.
+    /// Whether zhit's own debugger is reading the stacks of the server, which already counts as hung.
     pub fn is_being_read(&self) -> bool {
         self.info.as_ref().is_some_and(|process| process.is_being_read())
     }
 
-    /// How the process has ended, for people; `None`: it has not, or the supervisor does not know yet.
+    /// Describes how the process ended; `None` if it is still running, or the supervisor has not noticed yet.
     fn how_ended(&self) -> Option<&String> {
         Some(&self.info.as_ref()?.end.get()?.1)
     }
@@ -360,8 +360,8 @@ impl Claim {
         self.info.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
     }
 
-    /// Describes to the client that the server has closed the connection. If the server has crashed, the text says where the
-    /// report is. `None`: the server is just ending, so ask again.
+    /// Explains to the client that the server closed the connection, including the report's path after a crash. Returns `None` while the
+    /// server is still exiting, so ask again later.
     pub fn describe_loss(&self, when: &str) -> Option<String> {
         let (has_ended, how) = (self.has_ended(), self.how_ended().cloned());
         how.or_else(|| (!has_ended).then(|| format!("{} closed the connection{when}", self.name())))
@@ -374,7 +374,7 @@ impl Claim {
         }
     }
 
-    /// Kills the process, because it has not ended a stopped request. The server has not failed, so its successor starts at once.
+    /// Kills the process because it did not end a stopped request. This is not a failure, so its successor starts immediately.
     pub fn kill(&self) {
         if let Some((servers, process)) = self.of_hit().zip(self.info.as_ref()).filter(|_| !self.has_ended()) {
             process.is_killed_for_client.store(true, Ordering::Release);
@@ -389,7 +389,7 @@ impl Claim {
         self.report(Symptom::Late { grace, is_silent });
     }
 
-    /// The server has not ended the Hit within the grace. Returns the path of the report about it.
+    /// The server did not end the Hit within the grace period. Returns the path of the report.
     pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
         // Such a process gets its report only when it has ended.
         if self.kill_after.is_some() {

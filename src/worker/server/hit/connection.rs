@@ -1,6 +1,6 @@
 //! A connection to a server (`--server`, `--connect`) as the handler of a whole Hit. The server serves each connection on one thread.
 //!
-//! It joins a [`Dialogue`], which decides, and a [`SocketLine`], which moves the bytes.
+//! It combines a [`Dialogue`], which makes the decisions, with a [`SocketLine`], which moves the bytes.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub struct ServerConnection {
 }
 
 impl ServerConnection {
-    /// The handler of a Hit that has connected to its server. So many bytes of each request are recorded.
+    /// The handler for a Hit that has connected to its server. Up to `recorded_bytes` of each request are recorded.
     pub fn of(connecting: Connecting, grace: Duration, recorded_bytes: u64) -> Self {
         let (stream, claim) = connecting.into_parts();
         let framing = claim.server.framing;
@@ -40,7 +40,7 @@ impl ServerConnection {
         connection
     }
 
-    /// A new connection, over which nothing was sent.
+    /// Wraps a connection over which nothing has been sent yet.
     pub fn new(stream: Stream, framing: SocketFraming, claim: Claim, grace: Duration) -> Self {
         Self {
             dialogue: Dialogue::new(framing, grace, 0),
@@ -54,7 +54,7 @@ impl ServerConnection {
         self.dialogue.late()
     }
 
-    /// The call of the last request, and whether the server has ended or has closed the connection during it.
+    /// The call of the last request, and whether the server exited or closed the connection during it.
     pub fn last_call(&self) -> (Call, bool) {
         (
             self.line.call(self.dialogue.requests_sent()),
@@ -62,12 +62,12 @@ impl ServerConnection {
         )
     }
 
-    /// The method that the server runs; empty: none, or unknown.
+    /// The method that the server is running; empty if none or unknown.
     pub fn method(&self) -> String {
         self.line.method()
     }
 
-    /// The process and thread that serve this slot, if the server tells which is whose.
+    /// The process and thread that serve this slot, if the server identifies its threads.
     pub fn thread_of(&self, slot: SlotId) -> Option<(u32, u32)> {
         self.line.claim.thread_of(slot)
     }
@@ -98,13 +98,13 @@ impl ServerConnection {
         self.dialogue.is_cancel_due()
     }
 
-    /// The server's process and its start, if the Hit has moved to it since the last call.
+    /// The server's pid and start time, if the Hit has moved to it since the last call.
     pub fn take_move(&mut self) -> Option<(u32, u64)> {
         std::mem::take(&mut self.line.has_moved).then(|| self.line.claim.process())
     }
 
-    /// If the Hit needs another server, and this worker has none, calls `pass` with all that the client has sent. Returns whether `pass`
-    /// has succeeded. Then the next turn ends the Hit as not begun.
+    /// If the Hit needs another server and this worker has none, calls `pass` with everything that the client has sent. Returns whether
+    /// `pass` succeeded, in which case the next turn ends the Hit as not begun.
     pub fn give_up_search(&mut self, pass: impl FnOnce(&[u8]) -> bool) -> bool {
         let first = &mut self.line.first;
         if !first.is_stranded() || !self.dialogue.can_move() {
@@ -120,7 +120,7 @@ impl ServerConnection {
         has_passed
     }
 
-    /// The line, if it carries plain bytes in the middle of a request, and none of them wait here.
+    /// The line, if it is streaming raw bytes in the middle of a request and none are buffered here.
     pub fn quiet_stream(&self) -> Option<&Stream> {
         (self.dialogue.is_streaming() && self.line.is_quiet()).then_some(&self.line.stream)
     }
@@ -130,8 +130,8 @@ impl ServerConnection {
         self.line.stream.on_polled(has_input);
     }
 
-    /// The pump has forwarded bytes until now. `output_at`: when some of them came from the server. It could not send `unsent` to the
-    /// server.
+    /// The pump has stopped forwarding bytes. `output_at` is when some of them came from the server, and `unsent` holds those that it could
+    /// not send to the server.
     pub fn on_pumped(&mut self, output_at: Option<Moment>, unsent: Bytes) {
         if let Some(at) = output_at {
             self.line.on_output(at);
@@ -139,8 +139,8 @@ impl ServerConnection {
         self.line.stream.write(unsent);
     }
 
-    /// Whether the server could get a loan over this connection. A server in a sandbox gets none, because it could tell its page that a
-    /// request did not run.
+    /// Whether the server can take a loan over this connection. A sandboxed server never does, because it could falsely tell its caller
+    /// that a request did not run.
     pub fn takes_loan(&self) -> bool {
         let line = &self.line;
         line.claim.memory().is_some_and(Memory::is_used)

@@ -1,6 +1,6 @@
-//! The line of a Hit: the socket between its slot and its server. It carries bytes and frames, and knows nothing of deadlines.
+//! A Hit's line: the socket between its slot and its server. It carries bytes and frames, and knows nothing about deadlines.
 //!
-//! If its server ends before it has got anything, the line connects to another one.
+//! If the server exits before receiving anything, the line connects to another one.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -20,23 +20,23 @@ use crate::os::clock;
 use crate::sockets::Stream;
 use crate::worker::server::shared::socket::REFUSAL_BYTES;
 
-/// Most frames, or pieces of frames, that one turn reads. So a busy server does not delay the slot's loop (rule A1).
+/// The maximum number of frames or fragments to read per turn, so that a busy server does not delay the slot's loop (rule A1).
 const READS_MAX: u32 = 64;
 
-/// How long to wait until the worker knows how a server has ended.
+/// How long to wait for the worker to learn how a server ended.
 const END_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 
-/// What has come from the server.
+/// What has been received from the server so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Heard {
     Nothing,
-    /// The worker's refusal: the server has never accepted the line.
+    /// The worker's refusal: the server never accepted the line.
     Refusal,
     /// The server has taken a loan, or has named a method.
     Taken,
-    /// The server has sent something, and the worker knows that.
+    /// The server has sent output, and this has been reported.
     Output,
-    /// A request has succeeded, and the worker knows that.
+    /// A request has succeeded, and this has been reported.
     Success,
 }
 
@@ -44,7 +44,7 @@ enum Heard {
 pub(crate) struct SocketLine {
     pub(crate) stream: Stream,
     pub(crate) framing: SocketFraming,
-    /// It comes after `stream`, because the socket must close before the claim ends.
+    /// Declared after `stream`, because the socket must close before the claim is dropped.
     pub(crate) claim: Claim,
     pub(crate) first: FirstRequest,
     decoder: Decoder,
@@ -53,13 +53,13 @@ pub(crate) struct SocketLine {
     /// How many more frames or pieces this turn may read.
     reads_left: u32,
     heard: Heard,
-    /// Number of replies that have ended on this line.
+    /// The number of replies completed on this line.
     replies: u64,
     /// The last request whose method the server has named in a frame, and its call.
     named: (u64, Call),
-    /// When to ask again how the server has ended.
+    /// When to ask again how the server ended.
     inquiry: Option<Retry>,
-    /// Whether it has connected to another server, which the slot has not recorded yet.
+    /// Set if the line has moved to another server, until the slot records that.
     pub(crate) has_moved: bool,
 }
 
@@ -113,12 +113,12 @@ impl SocketLine {
             .unwrap_or_default()
     }
 
-    /// The server has sent something at this time, here or to the page.
+    /// The server sent output at this time, either here or directly to the caller.
     pub(crate) fn on_output(&mut self, at: Moment) {
         self.claim.report_output(at, self.heard < Heard::Output);
         (self.heard, self.first) = (self.heard.max(Heard::Output), FirstRequest::Taken);
         if self.framing == SocketFraming::Raw {
-            // Plain bytes do not tell whether they report an error.
+            // Raw bytes do not reveal whether they report an error.
             self.on_success();
         }
     }
@@ -138,7 +138,7 @@ impl SocketLine {
         (self.heard, self.first) = (self.heard.max(Heard::Taken), FirstRequest::Taken);
     }
 
-    /// Whether both directions are open, and no bytes wait here.
+    /// Whether both directions are open and no bytes are buffered here.
     pub(crate) const fn is_quiet(&self) -> bool {
         self.input.is_empty() && self.reads_left > 0 && self.stream.is_quiet()
     }
@@ -154,7 +154,7 @@ impl SocketLine {
 impl Line for SocketLine {
     fn write(&mut self, bytes: Bytes) {
         self.first.on_sent(&bytes);
-        // If the server has closed the line before the first request, it must not get a part of it.
+        // If the server closed the line before the first request, it must not receive any part of it.
         if self.has_replied() || !self.stream.has_ended() {
             self.stream.write(bytes);
         }
@@ -216,7 +216,7 @@ impl Line for SocketLine {
         // If a process ends with unread bytes in a Unix socket, the kernel reports it to the other end.
         let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
         match self.heard {
-            // It can peek at a request, run it, and leave it unread.
+            // A sandboxed server could peek at a request, run it, and leave it unread.
             Heard::Nothing if self.claim.is_sandboxed() => !self.stream.has_written(),
             Heard::Nothing => {
                 !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())

@@ -1,4 +1,4 @@
-//! Lends the connection of a page to the thread of its server, so that requests and replies do not pass the worker. See "Lending" in
+//! Lends a caller's connection to its server's thread, so that requests and replies bypass the worker. See "Lending" in
 //! src/worker/README.md.
 
 mod answered;
@@ -34,15 +34,15 @@ use crate::net::{Interest, Poll};
 use crate::sockets::copy_first_bytes;
 use crate::worker::handler::RunningHandler as _;
 
-/// A loan. It has the slot's connection to the server, so no request can pass the worker meanwhile.
+/// A loan. It owns the slot's connection to the server, so no request can pass through the worker meanwhile.
 pub struct Loan {
-    /// The page's side.
+    /// The caller's side.
     pub lent: LentConnection,
     server: Box<ServerConnection>,
 }
 
 impl Loan {
-    /// Lends a page's connection to the server. Returns both connections if the server takes no loans.
+    /// Lends a caller's connection to the server. Returns both connections if the server takes no loans.
     pub fn begin(
         now: Moment,
         mut server: Box<ServerConnection>,
@@ -63,8 +63,7 @@ impl Loan {
         }
     }
 
-    /// Looks at the loan, and ends it if necessary. If it goes on, also returns the requests that the server has answered since the last
-    /// look.
+    /// Checks the loan, and ends it if necessary. If it continues, also returns the requests that the server answered since the last check.
     pub fn turn(self, now: Moment) -> ControlFlow<(Returned, Box<ServerConnection>), (Self, Answered)> {
         let Self { lent, mut server } = self;
         let line = &mut server.line;
@@ -95,7 +94,7 @@ impl Loan {
         ControlFlow::Continue((Self { lent, server }, answered))
     }
 
-    /// Ends the loan at once, because the worker needs the Hit.
+    /// Ends the loan immediately, because the worker needs the Hit.
     pub fn take_back(self, now: Moment) -> (Returned, Box<ServerConnection>) {
         after_loan(self.lent.take_back(now), self.server)
     }
@@ -105,7 +104,7 @@ impl Loan {
         &self.server
     }
 
-    /// Whether the server runs, or a debugger holds it during a request. Asks the kernel.
+    /// Asks the kernel whether the server is running, or is held by a debugger during a request.
     pub fn state(&self) -> WorkState {
         if self.lent.is_running() && self.server.line.claim.is_held(false) {
             WorkState::Held
@@ -165,36 +164,36 @@ fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Ret
     (returned, server)
 }
 
-/// How often one look tries to end a loan. The thread can be faster only if it goes on at the same moment.
+/// How many times one check tries to end a loan. An attempt fails only if the thread advances at the same moment.
 const TRIES_MAX: usize = 8;
 
-/// The page and the limits of a loan.
+/// The caller and the limits of a loan.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms<'a> {
     /// The slot.
     pub slot: SlotId,
-    /// The label of the page.
+    /// The caller's label.
     pub label: &'a str,
-    /// The longest time for a request.
+    /// The time limit for a request.
     pub timeout: Option<Duration>,
-    /// The longest time without a request.
+    /// The maximum idle time between requests.
     pub idle_max: Option<Duration>,
     /// The longest silence until the first request is complete.
     pub first_request_within: Option<Duration>,
 }
 
-/// The page's side of a loan: its connection, and the memory that the slot shares with the server.
+/// The caller's side of a loan: its connection, and the memory that the slot shares with the server.
 #[derive(Debug)]
 pub struct LentConnection {
     connection: OwnedFd,
     memory: SlotMemory,
     lender: Lender,
     reader: Reader,
-    /// The progress of the current request at the last look.
+    /// The progress of the current request at the last check.
     progress: Option<Progress>,
     /// Whether the client has closed its connection.
     has_left: bool,
-    /// Whether the slot must look at once, because it does not know what the client has sent.
+    /// Set if the slot must check immediately, because it does not know what the client has sent.
     must_look: bool,
 }
 
@@ -203,17 +202,17 @@ pub struct LentConnection {
 pub struct Returned {
     /// The connection.
     pub connection: OwnedFd,
-    /// How the loan has ended.
+    /// How the loan ended.
     pub end: LoanEnd,
-    /// Where the Hit goes on.
+    /// Where the Hit resumes.
     pub resume: Resume,
-    /// The requests that the server has answered since the last look.
+    /// The requests that the server answered since the last check.
     pub answered: Answered,
-    /// When bytes have last moved.
+    /// When bytes were last transferred.
     pub active_at: Moment,
-    /// Bytes that the server has received and not used.
+    /// Bytes that the server received but did not consume.
     pub unread: Bytes,
-    /// When the server has last sent something, if the worker does not know it yet.
+    /// When the server last sent output, if that has not been reported yet.
     pub output_at: Option<Moment>,
     /// Why the worker must end the Hit, although the server may still use it.
     pub why_lost: Option<String>,
@@ -270,8 +269,7 @@ impl LentConnection {
         })
     }
 
-    /// Looks at the loan, and ends it if necessary. `has_line_ended`: the thread has closed its connection to the worker, or
-    /// has died.
+    /// Checks the loan, and ends it if necessary. `has_line_ended` means that the thread closed its connection to the worker or died.
     pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
         self.must_look = false;
         self.has_left |= has_hung_up(&self.connection);
@@ -313,7 +311,7 @@ impl LentConnection {
             };
             let is_lost = cause == Cause::Late && !end.goes_on();
             if is_lost && server.held_at(now).is_some_and(|at| !self.lender.is_late(now, at)) {
-                // A debugger has held the server, so it gets the whole time again.
+                // A debugger held the server, so its time limit starts over.
                 break;
             }
             if self.memory.replace(word, word.with(end.next_phase())) {
@@ -347,7 +345,7 @@ impl LentConnection {
         self.end_unknown(now)
     }
 
-    /// The thread has given the connection back, or has finished: its phase in one byte, and the bytes that it has not used.
+    /// The thread returned the connection or finished. `bytes` holds its phase in one byte, followed by the input that it did not consume.
     pub fn on_given_back(mut self, now: Moment, mut bytes: Bytes) -> Returned {
         let word = self.memory.word();
         let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
@@ -371,7 +369,7 @@ impl LentConnection {
         )
     }
 
-    /// Ends a loan about which the server has written nonsense.
+    /// Ends a loan whose shared state the server has corrupted.
     fn end_unknown(self, now: Moment) -> Returned {
         let word = self.memory.clear();
         let end = LoanEnd {
@@ -409,29 +407,29 @@ impl LentConnection {
         }
     }
 
-    /// The requests that the server has answered since the last look.
+    /// The requests that the server answered since the last check.
     pub fn read_answered(&mut self, now: Moment) -> Answered {
         self.reader
             .read(now, &self.memory, self.lender.requests().answered, false)
     }
 
-    /// When the server has last sent something, if it has done so since the last call.
+    /// When the server last sent output, if it has done so since the last call.
     pub fn take_output(&mut self) -> Option<Moment> {
         self.lender.take_output()
     }
 
-    /// Whether the thread had a request at the last look, or should have read one.
+    /// Whether the thread had a request at the last check, or should have read one.
     pub fn is_running(&self) -> bool {
         self.lender.requests().begun.is_some() || self.lender.stuck_since().is_some()
     }
 
-    /// The last request at the last look.
+    /// The number of the latest request at the last check.
     pub fn request(&self) -> u64 {
         let Requests { answered, begun } = self.lender.requests();
         answered + u64::from(begun.is_some())
     }
 
-    /// When to look again at the latest.
+    /// The deadline for the next check.
     pub fn next_look(&self) -> Moment {
         if self.must_look {
             Moment::ZERO
@@ -440,7 +438,7 @@ impl LentConnection {
         }
     }
 
-    /// The client's connection, if only the slot would notice its end at once. Between two requests, the thread does.
+    /// The client's connection, if only the slot would notice promptly that it closed. Between requests, the thread notices.
     pub fn watched(&self) -> Option<&OwnedFd> {
         Some(&self.connection).filter(|_| self.is_running() && !self.has_left)
     }
@@ -455,7 +453,7 @@ impl LentConnection {
         self.progress.as_ref()
     }
 
-    /// Describes the current request for `zhit ping`, if there is one. Then the server `does` this.
+    /// Describes the current request, if any, for `zhit ping`. `does` is the state to report during a request.
     pub fn describe(&self, now: Moment, does: WorkState, state: &mut State) {
         let word = self.memory.word();
         state.seq = word.request;
@@ -467,7 +465,7 @@ impl LentConnection {
             state.idle_ms = None;
             state.progress = self.memory.progress(word);
         } else if let Some(since) = self.lender.stuck_since().filter(|_| count_unread(&self.connection) > 0) {
-            // The server does not read this request.
+            // The server is not reading this request.
             state.seq += 1;
             state.state = does;
             state.elapsed_ms = now.since(since).as_millis() as u64;
@@ -486,7 +484,7 @@ fn has_hung_up(connection: &OwnedFd) -> bool {
     rustix::event::poll(&mut fds, Some(&at_once)).is_ok_and(|ready| ready > 0)
 }
 
-/// How many bytes of the client wait to be read.
+/// The number of bytes from the client that are waiting to be read.
 fn count_unread(connection: &OwnedFd) -> usize {
     // This cannot fail: the descriptor is a connected socket.
     rustix::io::ioctl_fionread(connection).map_or(0, |count| count as usize)
@@ -528,7 +526,7 @@ mod tests {
         LentConnection::begin(now, line, memory, connection.into(), terms).unwrap()
     }
 
-    /// Otherwise its deadline would count from the last request, and could be over already.
+    /// Otherwise its deadline would count from the previous request, and might already have passed.
     #[test]
     fn a_request_that_is_returned_at_once_has_its_own_start() {
         let (memory, _descriptor) = Memory::new(1).unwrap();

@@ -1,7 +1,7 @@
-//! Remembers what debuggers do with a server process. While one holds it, all times for its Hits stand still.
+//! Tracks debuggers attached to a server process. While one holds the process, all timers for its Hits are paused.
 //!
-//! The slots ask this before they end something, and share each look. Looks take milliseconds, so never ask while the
-//! state of the servers is locked.
+//! Slots check here before they end anything, and share each result. A check takes milliseconds, so never ask while holding the lock on the
+//! servers' state.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,13 +11,13 @@ use zhit_core::protocol::{Moment, SlotId};
 
 use crate::os::{Debugged, Stat, family, thread_named};
 
-/// How long a look stays valid. So many slots cost no more than one.
+/// How long a check stays valid, so that many slots cost no more than one.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long a look stays valid when a time is over. An older one would miss a breakpoint shortly before a deadline.
+/// How long a check stays valid once a deadline has passed. An older one could miss a breakpoint just before the deadline.
 const LAST_LOOK_AGE_MAX: Duration = Duration::from_millis(10);
 
-/// How long a tool may take to report the abort of its server, and to end. A tool that holds the server has no limit.
+/// How long a tool may take to report its server's abort and exit. A tool that holds the server has no limit.
 const TOOL_REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// A server process, and its debuggers.
@@ -29,7 +29,7 @@ pub(crate) struct Debugger {
 
 #[derive(Debug, Default)]
 struct Looks {
-    /// Whether the server works. Then it has started its processes.
+    /// Set once the server works, by which time it has started its child processes.
     is_ready: bool,
     started: Vec<u32>,
     /// Whether the server's process is a tool, such as `gdbserver`, that debugs the processes that it has started.
@@ -37,7 +37,7 @@ struct Looks {
     looked_at: Option<Moment>,
     found: Debugged,
     held_at: Option<Moment>,
-    /// When the server below the tool got SIGABRT.
+    /// When SIGABRT was sent to the server running under the tool.
     aborted_at: Option<Moment>,
 }
 
@@ -58,14 +58,14 @@ impl Debugger {
         looks.find_started(self.pid);
     }
 
-    /// Looks at the server.
+    /// Checks whether the server is being debugged.
     pub(crate) fn look(&self, now: Moment) -> Debugged {
         self.look_unless_newer(now, LOOK_EVERY)
     }
 
     fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
         let looks = &mut *self.looks();
-        // A look at a held server takes long, and ends nothing.
+        // Checking a held server is slow, and a stale "held" ends nothing.
         let age_max = if looks.found == Debugged::Held {
             LOOK_EVERY
         } else {
@@ -84,18 +84,18 @@ impl Debugger {
         looks.found
     }
 
-    /// When a debugger last held the server, according to this look and all earlier ones.
+    /// When a debugger last held the server, according to this check and all earlier ones.
     pub(crate) fn held_at(&self, now: Moment) -> Option<Moment> {
         self.look_unless_newer(now, LAST_LOOK_AGE_MAX);
         self.looks().held_at
     }
 
-    /// Whether the process had started others when the server began to work, as a wrapper has.
+    /// Whether the process had children when the server became ready, as a wrapper does.
     pub(crate) fn has_children(&self) -> bool {
         !self.looks().started.is_empty()
     }
 
-    /// Whether the worker has started the server through its debugger. A second one would need the same port or terminal.
+    /// Whether the worker started the server under a debugger. A second instance would need the same port or terminal.
     pub(crate) fn is_tool(&self) -> bool {
         self.looks().is_tool
     }
@@ -110,8 +110,8 @@ impl Debugger {
         let mut traced = family::started_by(self.pid);
         traced.retain(|pid| is_traced(*pid));
         let is_first = |pid: &u32| Stat::of(*pid).is_some_and(|stat| !traced.contains(&stat.parent));
-        // gdb shows the thread that gets the signal, and kill(2) prefers the thread whose number it has got. A Hit on the main
-        // thread does not name it.
+        // gdb shows the thread that receives the signal, and kill(2) prefers the thread whose id it is given. A Hit on the main thread does
+        // not name its thread.
         let thread = slot.and_then(|slot| traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string())));
         let is_sent = thread
             .or_else(|| traced.iter().copied().find(is_first))
@@ -121,12 +121,12 @@ impl Debugger {
         is_sent
     }
 
-    /// Whether the server below a tool has got SIGABRT.
+    /// Whether SIGABRT was sent to the server running under a tool.
     pub(crate) fn has_aborted(&self) -> bool {
         self.looks().aborted_at.is_some()
     }
 
-    /// Whether the tool still has time to report that.
+    /// Whether the tool still has time to report the abort.
     pub(crate) fn is_reporting(&self, now: Moment) -> bool {
         self.looks()
             .aborted_at

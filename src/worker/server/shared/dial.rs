@@ -1,4 +1,4 @@
-//! Connects to servers without waiting.
+//! Connects to servers without blocking.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -15,24 +15,23 @@ use crate::net::{self, Unresolved};
 
 const NONBLOCKING: SocketFlags = SocketFlags::NONBLOCK.union(SocketFlags::CLOEXEC);
 
-/// How long to wait for a TCP connection, or for the address of a name. The kernel retries after a second.
+/// How long to wait for a TCP connection or a name lookup. The kernel retries after a second.
 pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// How often to read an unneeded answer in one turn of a loop.
+/// The maximum number of reads of an unwanted answer in one turn of a loop.
 const DISCARDED_READS_MAX: u32 = 16;
 
-/// The kernel asks a silent host this often, nine times by default.
+/// The interval between keepalive probes to a silent host. The kernel sends nine by default.
 const ASK_AFTER: Duration = Duration::from_secs(5);
 
 const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 const PEEK: RecvFlags = RecvFlags::PEEK.union(RecvFlags::DONTWAIT);
 
-/// Begins to connect to an address; `None`: its name is still being looked up. The connection stands when
-/// [`is_established`] says so.
+/// Begins to connect to an address, or returns `None` while its name is being resolved. Use [`is_established`] to learn when the connection
+/// is ready.
 ///
-/// If a name has several addresses, this waits until one of them answers, at most for `wait_max`. So do not call it with
-/// a lock.
+/// If a name has several addresses, this waits up to `wait_max` for one of them to answer, so do not call it while holding a lock.
 pub(crate) fn connect(address: &ServerAddress, wait_max: Duration) -> io::Result<Option<OwnedFd>> {
     match address {
         ServerAddress::Path(path) => connect_to_path(path).map(Some),
@@ -62,7 +61,7 @@ pub(crate) fn connect_to_path(path: &Path) -> io::Result<OwnedFd> {
     }
 }
 
-/// Whether a connection stands; false: not yet.
+/// Whether a connection is established yet.
 pub(crate) fn is_established(socket: &OwnedFd) -> io::Result<bool> {
     let mut fds = [PollFd::new(socket, PollFlags::OUT)];
     if rustix::event::poll(&mut fds, Some(&NOW))? == 0 {
@@ -72,7 +71,7 @@ pub(crate) fn is_established(socket: &OwnedFd) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Whether the other end has not closed an established connection. Does not read what has arrived.
+/// Whether the peer still has an established connection open. Consumes no input.
 pub(crate) fn is_open(socket: impl AsFd) -> bool {
     is_silent(&socket) || rustix::net::recv(socket, &mut [0; 1], PEEK).is_ok_and(|(_, length)| length > 0)
 }
@@ -83,7 +82,7 @@ pub(crate) fn is_silent(socket: impl AsFd) -> bool {
     matches!(received, Err(Errno::AGAIN | Errno::INTR))
 }
 
-/// Makes a TCP connection end within a minute after its host has.
+/// Enables keepalive, so that a TCP connection fails within a minute of its host dying.
 pub(crate) fn notice_dead_host(socket: &OwnedFd) {
     use rustix::net::sockopt;
     // These fail for a Unix socket.
@@ -92,13 +91,13 @@ pub(crate) fn notice_dead_host(socket: &OwnedFd) {
         .and_then(|()| sockopt::set_socket_keepalive(socket, true));
 }
 
-/// Whether the other end has closed a Unix connection, or a TCP connection that this end has shut down. What has arrived need not be read.
+/// Whether the peer has closed a Unix connection, or a TCP connection that this end has shut down. Pending input need not be read first.
 pub(crate) fn is_closed(socket: &OwnedFd) -> bool {
     let mut fds = [PollFd::new(socket, PollFlags::empty())];
     rustix::event::poll(&mut fds, Some(&NOW)).is_ok_and(|ready| ready > 0)
 }
 
-/// Reads and drops what has arrived, but not more than a loop has time for.
+/// Discards pending input, but no more than a loop has time for.
 pub(crate) fn discard(socket: &OwnedFd) {
     let mut bytes = vec![0; 64 * 1024];
     let mut read = || rustix::net::recv(socket, &mut bytes, RecvFlags::DONTWAIT);

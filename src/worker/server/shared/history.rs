@@ -10,10 +10,10 @@ use zhit_core::protocol::{Moment, Status};
 use super::info::ProcessInfo;
 use crate::worker::crashes::{Ending, signal_name};
 
-/// How a process has ended that exceeded `--kill-memory`.
+/// The cause recorded for a process that exceeded `--kill-memory`.
 const MEMORY: &str = "memory";
 
-/// The last such end of a handler, which has no report.
+/// Describes the last such kill of a handler, which has no report.
 pub(super) fn memory_kill(ago: Duration) -> Crash {
     Crash {
         ago_ms: ago.as_millis() as u64,
@@ -25,7 +25,7 @@ pub(super) fn memory_kill(ago: Duration) -> Crash {
 #[derive(Default)]
 pub(super) struct History {
     totals: ServerHistory,
-    /// When the last crash or hang was.
+    /// The time of the last crash or hang.
     last_at: Moment,
 }
 
@@ -34,13 +34,13 @@ impl History {
         self.totals.starts += 1;
     }
 
-    /// A server hangs. Each process counts once.
+    /// Records a hang. Each process is counted once.
     pub(super) fn on_hang(&mut self, now: Moment, process: Option<&ProcessInfo>, report: Option<&Path>) {
         self.totals.hangs += u64::from(process.is_none_or(|process| !process.has_hung.swap(true, Ordering::Relaxed)));
         self.set_last(now, "hang".to_owned(), report);
     }
 
-    /// A process has ended. It has crashed if it has a report, or has failed although zhit did not end it.
+    /// Records an exit. It counts as a crash if there is a report, or if the process failed without zhit ending it.
     pub(super) fn on_end(
         &mut self,
         now: Moment,
@@ -50,7 +50,7 @@ impl History {
         report: Option<&Path>,
     ) {
         if ending == Ending::Aborted {
-            // Only now does this hang have its report.
+            // The report for this hang did not exist until now.
             self.on_hang(now, Some(process), report);
         } else if let Ending::TooLarge(_) = ending {
             self.set_last(now, MEMORY.to_owned(), report);
@@ -61,7 +61,7 @@ impl History {
         }
     }
 
-    /// A server at an address has closed a connection during a request. It has probably crashed.
+    /// A server at an address closed a connection during a request, so it probably crashed.
     pub(super) fn on_lost_connection(&mut self, now: Moment) {
         self.totals.crashes += 1;
         self.set_last(now, "lost connection".to_owned(), None);

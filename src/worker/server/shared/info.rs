@@ -1,4 +1,4 @@
-//! The facts about one server process that its supervisor, its Hits and its reports share. The next process has another record.
+//! The facts about one server process that its supervisor, Hits and reports share. Each process gets a new record.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -15,26 +15,26 @@ use crate::worker::server::hit::loan::Memory;
 pub(crate) struct ProcessInfo {
     pub(crate) pid: u32,
     pub(crate) start_ticks: u64,
-    /// Whether it runs in a sandbox. Then zhit does not trust it to tell what it has run.
+    /// Whether it runs in a sandbox. If so, zhit does not trust its account of what it ran.
     pub(crate) is_sandboxed: bool,
     pub(crate) debugger: Debugger,
-    /// Through which it borrows connections. It says which requests run there.
+    /// The shared memory for lent connections, which shows which requests are running.
     pub(crate) memory: Option<Memory>,
     /// Enforces `--kill-memory`.
     pub(crate) guard: Option<Arc<Guard>>,
-    /// The slots that have Hits there.
+    /// The slots whose Hits it is serving.
     slots: Mutex<BTreeSet<u32>>,
-    /// The Hits that it has not ended, although their slots have gone on, with the numbers of these slots.
+    /// The Hits that it has not ended although their slots have moved on, with the slot numbers.
     left: Mutex<Vec<(u32, ServedHit)>>,
-    /// Whether it has counted as hung.
+    /// Set once it has been counted as hung.
     pub(crate) has_hung: AtomicBool,
-    /// Why it may hang, for the report.
+    /// A possible cause of a hang, for the report.
     pub(crate) hang_hint: OnceLock<String>,
-    /// Whether zhit has killed it, because a client has stopped its request.
+    /// Set if zhit killed it because a client stopped its request.
     pub(crate) is_killed_for_client: AtomicBool,
-    /// Until when its stacks are being read, or were read last.
+    /// The deadline for reading its stacks, or the time when the last read finished.
     read_until: Mutex<Option<Moment>>,
-    /// How it has ended, and the same for people.
+    /// Its exit status, and a description for messages.
     pub(crate) end: OnceLock<(Status, String)>,
 }
 
@@ -63,7 +63,7 @@ impl ProcessInfo {
         self.is_sandboxed && self.read_until().is_some()
     }
 
-    /// Whether zhit has killed it because of its memory. It may not have ended yet.
+    /// Whether zhit killed it for exceeding its memory limit. It may not have exited yet.
     pub(crate) fn is_too_large(&self) -> bool {
         self.guard.as_ref().is_some_and(|guard| guard.excess().is_some())
     }
@@ -80,7 +80,7 @@ impl ProcessInfo {
         self.read_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether zhit's own debugger reads its stacks. It must not be ended meanwhile.
+    /// Whether zhit's own debugger is reading its stacks. It must not be ended meanwhile.
     pub(crate) fn is_being_read(&self) -> bool {
         self.read_until().is_some_and(|until| clock::now() < until)
     }

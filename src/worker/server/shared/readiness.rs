@@ -9,7 +9,7 @@ pub struct Readiness {
     pub state: ServerState,
     /// Describes a problem, or is empty. One server can have a problem while another one works.
     pub trouble: String,
-    /// How many Hits they can serve at once.
+    /// How many Hits they can serve concurrently.
     pub places: u32,
     /// How many processes have not worked yet.
     pub unstarted: u32,

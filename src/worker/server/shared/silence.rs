@@ -1,11 +1,11 @@
-//! Measures how long a server has not answered. One slow call proves nothing, so the time counts only after a second Hit has asked.
+//! Measures how long a server has been silent. One slow call proves nothing, so the clock starts only when a second Hit sends a request.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
 
-/// How long a server process has been silent although it had requests. All its Hits share this.
+/// How long a server process has been silent despite pending requests. All its Hits share this.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Silence(Arc<Mutex<Unanswered>>);
 
@@ -14,15 +14,15 @@ pub(crate) struct Silence(Arc<Mutex<Unanswered>>);
 struct Unanswered {
     /// Number of Hits so far.
     askers: u64,
-    /// The Hit of the first request, and its time.
+    /// The Hit that sent the first request, and when.
     first: Option<(u64, Moment)>,
-    /// When another Hit has asked.
+    /// When a different Hit sent a request.
     since: Option<Moment>,
     last_request_at: Moment,
 }
 
 impl Silence {
-    /// The share of a new Hit.
+    /// Creates the handle for a new Hit.
     pub(crate) fn asker(&self) -> Asker {
         let mut state = self.lock();
         state.askers += 1;
@@ -37,7 +37,7 @@ impl Silence {
     }
 }
 
-/// The share of a Hit in the silence of its server.
+/// A Hit's handle on its server's [`Silence`].
 #[derive(Debug, Default)]
 pub(crate) struct Asker {
     silence: Silence,
@@ -45,7 +45,7 @@ pub(crate) struct Asker {
 }
 
 impl Asker {
-    /// The server gets a request. If the one before is older than `grace`, its client has given up, and its age proves nothing.
+    /// Notes a request to the server. If the previous one is older than `grace`, its client has given up, so its age proves nothing.
     pub(crate) fn on_request(&self, now: Moment, grace: Duration) {
         let mut state = self.silence.lock();
         let is_after_pause = now.since(std::mem::replace(&mut state.last_request_at, now)) > grace;
@@ -58,7 +58,7 @@ impl Asker {
         }
     }
 
-    /// The server has sent something at this time. It may have been silent since a later request.
+    /// The server sent output at this time. It may still have been silent since a later request.
     pub(crate) fn on_output(&self, at: Moment) {
         let mut state = self.silence.lock();
         state.first.take_if(|(_, asked_at)| *asked_at <= at);
@@ -67,7 +67,7 @@ impl Asker {
         }
     }
 
-    /// Whether the server has sent nothing for this long, although several Hits had requests, and no debugger held it.
+    /// Whether the server has sent nothing for `span`, although several Hits had requests and no debugger held it.
     pub(crate) fn is_for(&self, now: Moment, span: Duration, held_at: Option<Moment>) -> bool {
         let since = self.silence.lock().since;
         since.is_some_and(|since| now.since(since.max(held_at.unwrap_or_default())) >= span)
@@ -106,7 +106,7 @@ mod tests {
         let after_pause = START + GRACE * 6;
         second.on_request(after_pause, GRACE);
         assert!(!second.is_for(after_pause + GRACE / 2, GRACE, None));
-        // Pages go on, and none is answered.
+        // Callers keep coming, and none is answered.
         first.on_request(after_pause + GRACE / 2, GRACE);
         assert!(second.is_for(after_pause + GRACE, GRACE, None));
         second.on_output(after_pause + GRACE);

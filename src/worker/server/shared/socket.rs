@@ -1,7 +1,7 @@
 //! The Unix socket on which a server process listens. The worker creates it, and keeps it open.
 //!
-//! So a connection outlives the process if the process has not taken it: the next process takes it instead. And the
-//! worker sees whether connections wait.
+//! A connection that the process has not accepted therefore outlives it, and the next process accepts it instead. The worker can also see
+//! whether connections are waiting.
 
 use std::fs;
 use std::io;
@@ -27,8 +27,8 @@ const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 /// Length of a `Refusal`.
 pub const REFUSAL_BYTES: usize = 32;
 
-/// The worker sends these random bytes, and nothing else, over each connection that the server has not taken. So its Hit
-/// knows that it has not begun.
+/// The worker sends these random bytes, and nothing else, over each connection that the server has not accepted, so the Hit knows that it
+/// has not begun.
 pub(crate) type Refusal = [u8; REFUSAL_BYTES];
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(crate) struct ServerSocket {
 }
 
 impl ServerSocket {
-    /// Creates the socket. A file of an earlier server at this path is replaced.
+    /// Creates the socket, replacing any file that an earlier server left at this path.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         match fs::remove_file(path) {
             // Otherwise a read-only disk would be reported as an address in use.
@@ -62,31 +62,30 @@ impl ServerSocket {
         dial::connect_to_path(self.file.path())
     }
 
-    /// Whether a connection waits for the server to take it.
+    /// Whether a connection is waiting to be accepted.
     pub(crate) fn has_waiting(&self) -> bool {
         let mut fds = [PollFd::new(&self.listener, PollFlags::IN)];
         rustix::event::poll(&mut fds, Some(&NOW)).is_ok_and(|ready| ready > 0)
     }
 
-    /// Closes the socket and all connections that wait.
+    /// Closes the socket and all waiting connections.
     pub(crate) fn close(self, refusal: &Refusal) {
         self.file.remove();
-        // Other processes may have inherited the socket. This fails only if it does not listen.
+        // Other processes may have inherited the socket. This fails only if it is not listening.
         let _ = rustix::net::shutdown(&self.listener, Shutdown::Read);
         self.refuse_waiting(refusal);
     }
 
-    /// Closes all connections that wait. The server can still use the socket: if accept(2) failed, the server might exit, and
-    /// its other Hits would be lost.
+    /// Closes all waiting connections, but leaves the socket usable: if accept(2) failed, the server might exit and lose its other Hits.
     pub(crate) fn refuse_waiting(&self, refusal: &Refusal) {
         if self.has_waiting() {
             refuse(&self.listener, refusal);
         }
     }
 
-    /// The same on another thread, because a server that was taken over can make accept(2) wait. Closing the socket ends this thread.
+    /// Does the same on another thread, because a compromised server can make accept(2) block. Closing the socket ends the thread.
     pub(crate) fn refuse_waiting_apart(&self, refusal: Refusal) {
-        // Each thread has a reference.
+        // Each such thread holds a reference.
         if self.has_waiting() && Arc::strong_count(&self.listener) == 1 {
             let listener = Arc::clone(&self.listener);
             let _ = signals::spawn("refuser", move || refuse(&listener, &refusal));
@@ -95,7 +94,7 @@ impl ServerSocket {
 }
 
 fn refuse(listener: &UnixListener, refusal: &Refusal) {
-    // The server may take the last connection first, so accept(2) must not wait. The server shares this flag.
+    // The server may accept the last connection first, so accept(2) must not block. The server shares this flag.
     let Ok(flags) = fcntl_getfl(listener) else { return };
     if fcntl_setfl(listener, flags | OFlags::NONBLOCK).is_err() {
         return;
@@ -134,7 +133,7 @@ mod tests {
         let refused = Some(refusal.to_vec());
         let all: Vec<_> = connections.iter().map(received).collect();
         assert_eq!(all, [None, refused.clone(), refused.clone()]);
-        // The server can go on.
+        // The server can still use the socket.
         let taken = socket.connect().unwrap();
         let (other, _) = socket.listener.accept().unwrap();
         let late = socket.connect().unwrap();

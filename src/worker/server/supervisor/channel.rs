@@ -1,4 +1,4 @@
-//! The sockets to a template and to a new copy. They keep the bounds of messages, and name the process that has sent each one.
+//! The sockets to a template and to a new copy. They preserve message boundaries, and identify the sender of each message.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -14,17 +14,17 @@ use rustix::process::Pid;
 
 use crate::os::spawn::FIRST_OTHER_FD;
 
-/// Most descriptors of one message, a limit of Linux.
+/// Linux's limit on the descriptors in one message.
 pub(super) const FILES_MAX: usize = 253;
 
-/// Longest message to a template, and longest one from it.
+/// The maximum size of a message to a template, and of one from it.
 const SENT_BYTES_MAX: usize = 65_536;
 const RECEIVED_BYTES_MAX: usize = 1024;
 
 /// The first word of the message with which a template says that it has loaded its code.
 const LOADED: &str = "template";
 
-/// The worker's end. It never waits.
+/// The worker's end, which never blocks.
 pub(super) struct Channel(OwnedFd);
 
 impl Channel {
@@ -47,7 +47,7 @@ impl Channel {
         Ok(())
     }
 
-    /// The next message and its sender; `None`: none has come yet. The end of the socket is an error.
+    /// The next message and its sender, or `None` if none has arrived. EOF is an error.
     pub(super) fn receive(&self) -> io::Result<Option<(String, Pid)>> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
         let (mut control, mut bytes) = (RecvAncillaryBuffer::new(&mut space), [0; RECEIVED_BYTES_MAX]);
@@ -56,7 +56,7 @@ impl Channel {
             Err(Errno::AGAIN | Errno::INTR) => return Ok(None),
             received => received?.bytes,
         };
-        // The end of the socket has no sender.
+        // EOF has no sender.
         match (length > 0).then(|| control.drain().next()).flatten() {
             Some(RecvAncillaryMessage::ScmCredentials(sender)) => Ok(Some((
                 String::from_utf8_lossy(&bytes[..length]).into_owned(),
@@ -73,16 +73,16 @@ impl AsFd for Channel {
     }
 }
 
-/// A process that has been started as a template, and still loads its code.
+/// A process that was started as a template and is still loading its code.
 pub(super) struct Loading {
-    /// `None`: the process has closed its end.
+    /// `None` once the process has closed its end.
     pub(super) channel: Option<Channel>,
-    /// The number of that end.
+    /// The descriptor number of that end.
     pub(super) number: RawFd,
 }
 
 impl Loading {
-    /// Whether the template has loaded its code. Then returns its pid, and the descriptors that it closes in each copy.
+    /// Once the template has loaded its code, returns its pid and the descriptors that it closes in each copy.
     pub(super) fn loaded(&mut self) -> Option<(u32, Vec<RawFd>)> {
         let Ok(received) = self.channel.as_ref()?.receive() else {
             self.channel = None;

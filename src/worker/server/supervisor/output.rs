@@ -9,22 +9,23 @@ use zhit_core::protocol::message::Channel;
 use crate::term::log::{self, SERVER_OUTPUT};
 use crate::worker::handler::Outlet;
 
-/// Longest line: a record of JSON with a long traceback. The log cuts a longer line, and plain output passes it in pieces.
+/// The maximum line length, enough for a JSON record with a long traceback. The log truncates longer lines, and plain output forwards them
+/// in pieces.
 const LINE_BYTES_MAX: usize = 256 * 1024;
 
-/// Most bytes of one read, and most reads in one turn, so that a server with many lines does not delay the loop (rule A1).
+/// The limits on bytes per read and reads per turn, so that a chatty server does not delay the loop (rule A1).
 const READ_BYTES: usize = 4096;
 const READS_MAX: usize = 16;
 
 pub(super) struct ServerOutput {
     pub(super) outlet: Outlet,
-    /// The process, from its start on.
+    /// Set once the process has started.
     pub(super) pid: u32,
     splitter: Splitter,
 }
 
 impl ServerOutput {
-    /// The worker's end, and the end for the process. `is_plain`: the output stays unchanged (`--plain-output`).
+    /// Returns the worker's end and the process's end. With `is_plain`, the output is forwarded unchanged (`--plain-output`).
     pub(super) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
         let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
         let splitter = Splitter {
@@ -35,7 +36,7 @@ impl ServerOutput {
         Ok((Self { outlet, pid, splitter }, theirs))
     }
 
-    /// Passes on new output; if the process `has_ended`, all of it. `is_new` gets each line, and returns whether the log needs it.
+    /// Forwards new output, or all that remains if the process `has_ended`. `is_new` sees each line, and returns whether to log it.
     pub(super) fn pass_on(&mut self, has_ended: bool, mut is_new: impl FnMut(&str) -> bool) {
         let (pid, is_plain) = (self.pid, self.splitter.is_plain);
         let mut take = |piece: &[u8]| {
@@ -64,7 +65,7 @@ impl ServerOutput {
 }
 
 impl Drop for ServerOutput {
-    /// A worker that exits at once does not wait for the end of its servers.
+    /// A worker that exits immediately does not wait for its servers to exit.
     fn drop(&mut self) {
         self.pass_on(true, |_| true);
     }
@@ -78,7 +79,7 @@ struct Splitter {
     line: Vec<u8>,
     /// How many bytes of this line were beyond the limit.
     cut_bytes: usize,
-    /// Whether this line has a carriage return. Then it is a progress bar, and plain output does not wait for its end.
+    /// Set if this line contains a carriage return. That indicates a progress bar, so plain output does not wait for the newline.
     is_redrawn: bool,
 }
 
@@ -124,7 +125,7 @@ impl Splitter {
 mod tests {
     use super::*;
 
-    /// The pieces that pass before the end of the process.
+    /// The pieces that are forwarded before the process exits.
     fn pieces(is_plain: bool, writes: &[&str]) -> Vec<String> {
         let mut splitter = Splitter {
             is_plain,

@@ -1,6 +1,6 @@
 //! Finds out whether a server works: opens a connection, sends nothing, and closes it. A server must close it, too.
 //!
-//! Between these steps is a pause, unless a new process says on this connection that it works.
+//! The probe pauses between these steps, unless a new process announces its readiness on the connection.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -13,15 +13,15 @@ use zhit_core::protocol::Moment;
 use crate::layout::ServerAddress;
 use crate::worker::server::shared::dial::{self, CONNECT_MAX, timed_out};
 
-/// A server that does not work often takes connections and closes them at once, or a proxy does so in its place. A
-/// server works if it has kept the connection for this long.
+/// A broken server, or a proxy in front of it, often accepts connections and closes them immediately. A server counts as working once it
+/// has kept the connection open for this long.
 const KEPT_FOR: Duration = Duration::from_millis(100);
 
-/// The variable that allows a process to say that it works, and the frame with which it does so.
+/// The variable that allows a process to announce its readiness, and the frame that it sends to do so.
 pub(super) const READY_VARIABLE: &str = "ZHIT_READY";
 const READY: [u8; 5] = *b"Y\0\0\0\0";
 
-/// The pause between two checks is this part of the time so far, because some servers start within milliseconds, and others need a minute.
+/// The pause between checks is the elapsed time divided by this, because some servers start within milliseconds and others need a minute.
 const PAUSES: u32 = 8;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -29,13 +29,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Probe {
     step: Step,
-    /// Whether the server must close the connection after this worker. Servers with another protocol may not.
+    /// Whether the server must close the connection after the worker does. Servers with another protocol might not.
     must_close: bool,
     /// How long the server must keep the connection.
     kept_for: Duration,
-    /// Whether the server may say that it works, and whether it has.
+    /// Whether the server may announce its readiness, and whether it has.
     ready: Ready,
-    /// Whether input on the connection is an event. Input that this probe leaves unread would be one for ever.
+    /// Whether input on the connection wakes the loop. Input that the probe leaves unread would wake it forever.
     listens: bool,
     /// When the probe began, or when it began to wait for the end of the connection.
     began_at: Moment,
@@ -45,22 +45,22 @@ pub(super) struct Probe {
 /// The meaning of the frame [`READY`] for a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ready {
-    /// Nothing: the server is not new, or has another protocol.
+    /// The server is not new, or uses another protocol.
     Ignored,
     /// It ends the pause.
     Possible,
-    /// It will probably come, so the probe seldom checks whether the server has taken the connection.
+    /// The frame will probably arrive, so the probe rarely checks whether the server has accepted the connection.
     Expected,
     Heard,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// Connects to an address until this time. Without a connection, the address is still being looked up.
+    /// Connecting to an address, with this deadline. There is no connection while the name is being resolved.
     Connecting(Option<OwnedFd>, Moment),
-    /// The connection waits until the server process takes it.
+    /// The connection is waiting for the server process to accept it.
     Queued(OwnedFd),
-    /// The server has the connection, and must keep it until the next check.
+    /// The server has accepted the connection, and must keep it open until the next check.
     Taken(OwnedFd),
     /// This worker has closed the connection for writing, as at the end of a Hit. The server must do the same.
     Closing(OwnedFd),
@@ -73,10 +73,10 @@ pub(super) enum Finding {
     Works {
         /// The unused connection, if it is still open.
         connection: Option<OwnedFd>,
-        /// Whether the server has said so.
+        /// Whether the server announced its readiness itself.
         has_said_so: bool,
     },
-    /// The server closes its connections at once.
+    /// The server closes its connections immediately.
     Closes,
     /// The server cannot be reached.
     Unreachable(io::Error),
@@ -114,7 +114,7 @@ impl Probe {
         self
     }
 
-    /// The same probe for a process that may say that it works. `is_expected`: its program has done so before.
+    /// The same probe for a process that may announce its readiness. `is_expected` means that its program has done so before.
     pub(super) const fn believing(mut self, is_expected: bool) -> Self {
         self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
         self
@@ -135,7 +135,7 @@ impl Probe {
         }
     }
 
-    /// Reads a frame [`READY`], and makes the next step due if it need not wait any more.
+    /// Reads a [`READY`] frame, and makes the next step due if there is nothing more to wait for.
     fn listen(mut self, now: Moment) -> Self {
         let Some(connection) = self.awaited() else { return self };
         let mut head = [0; READY.len()];
@@ -150,7 +150,7 @@ impl Probe {
                     }
                 }
             }
-            // An earlier end may be a crash. By the next check, the worker knows that.
+            // An early close may be a crash, which the worker will have noticed by the next check.
             _ => {
                 self.listens = false;
                 if matches!(self.step, Step::Closing(_)) {
@@ -166,13 +166,13 @@ impl Probe {
         self.check_at
     }
 
-    /// For how long the server has not done what it must do next, and whether it must close the connection.
+    /// How long the probe has been waiting for the server's next step, and whether that step is closing the connection.
     pub(super) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
         (now.since(self.began_at), matches!(self.step, Step::Closing(_)))
     }
 
-    /// Continues the probe, or ends it with a finding. `address` is the server's address if it is not a process, and
-    /// `has_waiting` says whether connections wait for the process. Waits for an address at most for `wait_max`.
+    /// Continues the probe, or ends it with a finding. `address` is set if the server is not a process of this worker, and `has_waiting`
+    /// says whether connections are queued for the process. Blocks on an address for up to `wait_max`.
     pub(super) fn check(
         self,
         now: Moment,
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(probe.next_deadline(), Moment::ZERO + KEPT_FOR);
     }
 
-    /// Otherwise a server that needs long to start would be blamed for not closing a connection that it has just taken.
+    /// Otherwise a server that is slow to start would be blamed for not closing a connection that it has only just accepted.
     #[test]
     fn the_time_to_close_a_connection_begins_when_the_worker_ends_it() {
         let (ours, _server) = UnixStream::pair().unwrap();

@@ -178,7 +178,7 @@ fn check(
         }
         Err(finding) => finding,
     };
-    // No Hit must get a process that is already too large. The next turn reports its exit.
+    // A Hit must never get a process that is already too large. The next turn reports its exit.
     if process.as_ref().is_some_and(|process| process.is_over_memory_limit()) {
         return Progress::Failed;
     }
@@ -242,7 +242,7 @@ pub(super) fn check_backlog(now: Moment, context: &Context, watched: &mut Watche
         });
     }
     *held_since = None;
-    // This avoids the look for a debugger below, which takes milliseconds.
+    // This avoids the check for a debugger below, which takes milliseconds.
     if waited < context.timing.patience {
         return None;
     }

@@ -26,7 +26,7 @@ use crate::worker::server::shared::info::ProcessInfo;
 pub(super) struct SupervisedProcess {
     pub(super) leader: Leader,
     pub(super) output: ServerOutput,
-    /// Number of lines that it has written during its only attempt to start; `None`: that is over, or it has more attempts.
+    /// The number of lines printed during a start with a single attempt; `None` after that start, or if more attempts are allowed.
     pub(super) start_lines: Option<usize>,
     /// For the report if it crashes.
     pub(super) program: Program,
@@ -34,31 +34,31 @@ pub(super) struct SupervisedProcess {
     /// Its resident memory at the last measurement.
     pub(super) memory_bytes: u64,
     pub(super) info: Arc<ProcessInfo>,
-    /// Whether it has exited in order to stop, and processes of its group still do so.
+    /// Set if it exited when asked to, but other processes in its group are still shutting down.
     pub(super) lingers: bool,
-    /// One of these processes, whose end is the next event.
+    /// One of those processes, whose exit is the next event.
     pub(super) last_member: Option<WatchedProcess>,
-    /// Since when a debugger has held it while Hits wait for it.
+    /// Since when a debugger has held it while Hits were waiting.
     pub(super) held_since: Option<Moment>,
     /// The private directory of its template, which must stay even if the template dies.
     pub(super) template_home: Option<Arc<Home>>,
 }
 
-/// What a new process gets.
+/// The resources and settings for a new process.
 pub(super) struct Equipment {
     /// The socket from which it accepts connections, and its path.
     pub(super) listener: OwnedFd,
     pub(super) path: PathBuf,
     /// The memory for [lending](crate::worker::server::hit::loan), and its file.
     pub(super) memory: Option<(Memory, OwnedFd)>,
-    /// Whether it speaks the protocol of zhit, so it may say that it works.
+    /// Whether it speaks zhit's protocol, and so may announce its readiness.
     pub(super) has_frames: bool,
     /// Where it writes its group (rule O2).
     pub(super) group_record: Words,
     /// The number of its position, and its slots.
     pub(super) number: u32,
     pub(super) slots: u32,
-    /// Whether its output stays unchanged.
+    /// Whether its output is forwarded unchanged.
     pub(super) has_plain_output: bool,
     pub(super) max_memory: Option<u64>,
     pub(super) kill_memory: Option<u64>,
@@ -66,9 +66,9 @@ pub(super) struct Equipment {
 
 /// Why a process cannot start.
 pub(super) struct StartError {
-    /// For people.
+    /// The message for the user.
     pub(super) why: String,
-    /// Whether another process still writes the program.
+    /// Whether another process is still writing the program.
     pub(super) is_being_written: bool,
 }
 
@@ -81,7 +81,7 @@ impl From<String> for StartError {
     }
 }
 
-/// The command of a server with its variables, and its sandbox.
+/// Builds a server's command, including its environment, and its sandbox.
 pub(super) fn command_of(
     context: &Context,
     program: &Handler,
@@ -113,7 +113,7 @@ pub(super) fn command_of(
         .as_ref()
         .is_some_and(|foreground| foreground.files.is_some())
     {
-        // Python would take its cache for current after a second edit within a second that keeps the size.
+        // Python would use stale bytecode if a file were edited twice within a second without changing size.
         command.env("PYTHONDONTWRITEBYTECODE", "1");
     }
     if equipment.has_frames {
@@ -209,7 +209,7 @@ impl SupervisedProcess {
         })
     }
 
-    /// It has passed a probe. Returns its resident memory.
+    /// The process has passed a probe. Returns its resident memory.
     pub(super) fn on_works(&mut self) -> u64 {
         self.info.debugger.on_works();
         self.start_lines = None;
@@ -222,7 +222,7 @@ impl SupervisedProcess {
         self.info.guard.as_ref().is_some_and(|guard| guard.look().is_none())
     }
 
-    /// Passes on its new output; if it `has_ended`, all of it.
+    /// Forwards its new output, or all that remains if it `has_ended`.
     pub(super) fn pass_on_output(&mut self, has_ended: bool, start_output: &mut StartOutput) {
         self.output.pass_on(has_ended, |line| {
             let is_new = (self.start_lines).is_none_or(|index| start_output.is_new_line(index, line));
@@ -232,7 +232,7 @@ impl SupervisedProcess {
         });
     }
 
-    /// How it has ended; `None`: it runs, or [lingers](Self::lingers).
+    /// How it exited; `None` if it is still running or [lingers](Self::lingers).
     pub(super) fn exit(&mut self) -> Option<Exit> {
         let exit = self.leader.exit();
         if let Some(excess) = exit.and_then(|exit| exit.excess(self.info.guard.as_deref())) {

@@ -1,9 +1,9 @@
-//! Reads what a server's thread writes about the requests that it has answered itself. The worker counts all others, so each request
-//! counts once.
+//! Reads what a server's thread records about the requests that it answered directly. The worker counts all others, so each request is
+//! counted once.
 //!
-//! The word of the loan says how many requests there were. The memory has the times, bytes and codes of the last [`LINES`] requests, and
-//! totals of bytes, failures and times. Rule C4: the server can write anything there. So a line counts only if it names this loan and a request
-//! that is new, and nothing can grow faster than a computer works.
+//! The loan's word gives the number of requests. The memory holds the times, sizes and codes of the last [`LINES`] requests, and totals of
+//! bytes, failures and times. Rule C4: the server can write anything there. A line therefore counts only if it names this loan and a new
+//! request, and no total may grow faster than is physically possible.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use zhit_core::protocol::message::MethodWork;
 use super::memory::{LINES, SlotMemory, TIME_WORDS};
 use crate::worker::server::hit::calls::Call;
 
-/// Most bytes that a thread can move in a microsecond: 100 GB a second.
+/// The maximum number of bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;
 
 /// The longest time between reading the clock and reading the memory.
@@ -32,36 +32,36 @@ pub struct AnsweredRequest {
     pub took: Duration,
     /// Bytes of the request, and of its reply.
     pub bytes: [u64; 2],
-    /// The code with which it failed; 0: it did not.
+    /// The failure code, or 0 on success.
     pub code: u32,
-    /// The start of the text with which it failed; `None`: it did not, or the memory has only the text of a later failure.
+    /// The start of the failure message; `None` on success, or if a later failure has overwritten it.
     pub reason: Option<String>,
     /// Its method and error.
     pub call: Call,
 }
 
-/// The requests that a server has answered itself since the last look.
+/// The requests that a server answered directly since the last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answered {
     /// Their number.
     pub requests: u64,
-    /// How many of them have failed.
+    /// How many of them failed.
     pub failed: u64,
     /// Bytes of the requests, and of their replies.
     pub bytes: [u64; 2],
-    /// How many of them belong to each step of the histogram, and the sum of their times in microseconds.
+    /// Their count in each histogram bucket, and their total time in microseconds.
     pub times: ([u64; REQUEST_TIMES], u64),
-    /// The last ones, in order. Of the others, nothing else is known.
+    /// The most recent requests, in order. No details are known about the others.
     pub lines: Vec<AnsweredRequest>,
     /// The totals by method. They can include the calls of other slots, which then do not count them.
     pub methods: Vec<MethodWork>,
 }
 
-/// What was read of a loan.
+/// Tracks how much of a loan has been read.
 #[derive(Debug)]
 pub(super) struct Reader {
     loan: u64,
-    /// The last request that has counted.
+    /// The last request that was counted.
     counted: u64,
     /// The totals in the memory, and when they were read.
     totals: [u64; 3],
@@ -83,14 +83,14 @@ impl Reader {
         }
     }
 
-    /// The requests since the last call. The thread has answered all up to this one. `is_over`: the loan has ended.
+    /// The requests since the last call, up to request number `answered`. `is_over` means that the loan has ended.
     pub(super) fn read(&mut self, now: Moment, page: &SlotMemory, mut answered: u64, is_over: bool) -> Answered {
         if answered <= self.counted {
             return Answered::default();
         }
         let mut lines = self.lines(now, page, answered);
         if !is_over && lines.last().is_none_or(|last| last.seq < answered) {
-            // The thread is just writing the last line.
+            // The thread is still writing the last line.
             answered -= 1;
         }
         let micros = now.since(std::mem::replace(&mut self.read_at, now)).as_micros() as u64 + 1;
@@ -108,11 +108,11 @@ impl Reader {
         }
     }
 
-    /// What the histogram has gained since the last call; nothing if that does not fit into the loan.
+    /// What the histogram has gained since the last call, or nothing if that is impossible for the loan's duration.
     fn times(&mut self, now: Moment, page: &SlotMemory) -> ([u64; REQUEST_TIMES], u64) {
         let before = std::mem::replace(&mut self.histogram, page.histogram());
         let gained = |index: usize| self.histogram[index].wrapping_sub(before[index]);
-        // The thread goes on while the slot looks.
+        // The thread keeps running while the slot reads.
         let micros_max = (now.since(self.lent_at) + LOOK_MAX).as_micros() as u64;
         if (0..TIME_WORDS).any(|index| gained(index) > micros_max) {
             return Default::default();
@@ -120,7 +120,7 @@ impl Reader {
         (std::array::from_fn(gained), gained(REQUEST_TIMES))
     }
 
-    /// The lines of new requests up to this one, in order.
+    /// The lines of new requests up to `answered`, in order.
     fn lines(&self, now: Moment, page: &SlotMemory, answered: u64) -> Vec<AnsweredRequest> {
         let is_new = |Word { loan, request, phase }| {
             loan == self.loan && phase == Phase::Idle && request > self.counted && request <= answered
@@ -147,7 +147,7 @@ impl Reader {
     }
 }
 
-/// The number of bytes, or 0 if no thread can move so many in this time.
+/// Returns `bytes`, or 0 if no thread could move that many in this time.
 const fn possible(bytes: u64, micros: u64) -> u64 {
     if bytes / BYTES_PER_MICRO_MAX <= micros {
         bytes

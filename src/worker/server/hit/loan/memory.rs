@@ -18,11 +18,11 @@ use crate::worker::server::hit::calls::Calls;
 
 const PAGE_WORDS: usize = FAILURE + 64;
 
-/// The first page: a mark by which the server knows the memory, and the version of loans that the server takes. Servers in
-/// Python take none, and write all ones.
+/// The first page: a magic number by which the server recognizes the memory, and the version of loans that the server supports. Python
+/// servers take no loans, and write all ones.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
-/// Not 0: the server asks to be replaced. Servers in Python write this word, too.
+/// Nonzero if the server asks to be replaced. Python servers write this word, too.
 const RETIRES: usize = 2;
 /// The number of bytes before the calls.
 const CALLS: usize = 3;
@@ -52,7 +52,7 @@ const TEXT: usize = 395;
 /// How often the thread has reported progress.
 const REPORTS: usize = 510;
 const THREAD: usize = 511;
-/// The times of all requests of the slot: their number in each step of the histogram, and then their sum in microseconds.
+/// The times of all the slot's requests: the count in each histogram bucket, followed by their sum in microseconds.
 const TIMES: usize = 512;
 pub(super) const TIME_WORDS: usize = REQUEST_TIMES + 1;
 /// The last failure: the word during its request, and then the start of its text.
@@ -74,7 +74,7 @@ impl Memory {
     /// Memory for this many slots, and the descriptor that the server inherits.
     ///
     /// # Errors
-    /// An error of the system.
+    /// If a system call fails.
     pub fn new(slots: u32) -> io::Result<(Self, OwnedFd)> {
         let file = rustix::fs::memfd_create("zhit-lend", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         let file = rustix::io::fcntl_dupfd_cloexec(&file, FD_MIN)?;
@@ -96,7 +96,7 @@ impl Memory {
         self.words.load(VERSION) == LOANS
     }
 
-    /// Whether the server has found this memory, so it uses a library of zhit.
+    /// Whether the server has found this memory, which shows that it uses one of zhit's libraries.
     pub fn is_known(&self) -> bool {
         self.words.load(VERSION) != 0
     }
@@ -111,7 +111,7 @@ impl Memory {
         self.words.load(VERSION) == UNSAFE_LOANS
     }
 
-    /// The last request of a slot whose connection is lent, and whether it runs.
+    /// The latest request of a slot whose connection is lent, and whether it is running.
     pub fn request_of(&self, slot: u32) -> (u64, bool) {
         let load = |index| self.words.load(slot as usize * PAGE_WORDS + index);
         let word = Word::from(load(WORD));
@@ -120,7 +120,7 @@ impl Memory {
         (word.request, word.phase > Phase::Idle || was_running)
     }
 
-    /// The thread that serves a slot, as gdb shows it; 0: unknown.
+    /// The thread that serves a slot, as gdb shows it; 0 if unknown.
     pub fn thread_of(&self, slot: u32) -> u64 {
         self.words.load(slot as usize * PAGE_WORDS + THREAD)
     }
@@ -148,7 +148,7 @@ impl SlotMemory {
         self.0.load(WORD).into()
     }
 
-    /// Changes the word, unless the thread was faster.
+    /// Replaces the word, unless the thread changed it first.
     pub(super) fn replace(&self, from: Word, to: Word) -> bool {
         self.0.replace(WORD, from.into(), to.into())
     }
@@ -177,8 +177,8 @@ impl SlotMemory {
         (bytes_in, bytes_out.wrapping_add(self.0.load(REPORTS)))
     }
 
-    /// Bytes of all requests of the slot and of their replies, and the number of failed requests. Only requests count that the thread
-    /// has answered itself.
+    /// The bytes of all the slot's requests and replies, and the number of failed requests. Only requests that the thread answered directly
+    /// are counted.
     pub(super) fn totals(&self) -> [u64; 3] {
         [0, 1, 2].map(|index| self.0.load(TOTALS + index))
     }
@@ -188,8 +188,8 @@ impl SlotMemory {
         std::array::from_fn(|index| self.0.load(TIMES + index))
     }
 
-    /// One of the last requests, if its word `is_wanted`: that word, when it began and ended, its bytes in and out, and its code. Also
-    /// `None` if the thread is just writing it.
+    /// One of the most recent requests, if its word `is_wanted`: that word, its start and end times, its bytes in and out, and its code.
+    /// Returns `None` if the thread is still writing it.
     pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
         let first = REQUESTS + place * LINE_WORDS;
         let word = Some(self.0.load(first)).filter(|word| is_wanted(Word::from(*word)))?;
@@ -208,7 +208,7 @@ impl SlotMemory {
         Some(Progress { done, total, note })
     }
 
-    /// The start of the text with which the request of this word has failed; `None`: a later failure has replaced it.
+    /// The start of the failure message for this word's request; `None` if a later failure has overwritten it.
     pub(super) fn failure(&self, word: Word) -> Option<String> {
         let stored = self.0.load(FAILURE);
         let Word { loan, request, .. } = stored.into();
@@ -222,7 +222,7 @@ impl SlotMemory {
 }
 
 impl Drop for SlotMemory {
-    /// Ends a loan that nobody has ended, because the slot's thread exits.
+    /// Ends a loan that is still open when the slot's thread exits.
     fn drop(&mut self) {
         let mut word = self.word();
         while !matches!(word.phase, Phase::Over | Phase::Back | Phase::Given)

@@ -9,11 +9,12 @@ use crate::os::{family, peers, program_name};
 use crate::worker::server::supervisor::channel::FILES_MAX;
 use crate::worker::server::supervisor::process::SupervisedProcess;
 
-/// The descriptor with the listening socket, and those for the output.
+/// The descriptors of the listening socket and of the output.
 const LISTENER: RawFd = 3;
 const OUTPUTS: [RawFd; 2] = [1, 2];
 
-/// Most descriptors that a copy replaces. An order also has the link, the memory for loans, the keeper and the sandbox.
+/// The maximum number of descriptors that a copy replaces. An order also carries the link, the memory for loans, the keeper and the
+/// sandbox.
 const REPLACED_MAX: usize = FILES_MAX - 4;
 
 /// The replacement of a template's descriptor in a copy.
@@ -21,7 +22,7 @@ const REPLACED_MAX: usize = FILES_MAX - 4;
 pub(super) enum Substitute {
     Listener,
     Output,
-    /// The same file, with its own position.
+    /// The same file, with its own offset.
     Reopened,
     /// The copy's private directory, in place of the template's.
     Home,
@@ -51,7 +52,7 @@ pub(super) fn descriptors(
             Usage::Stateless => continue,
             _ if target == pipe || (is_sandboxed && outputs.contains(&target)) => Substitute::Output,
             Usage::Reads => Substitute::Reopened,
-            // The program has chosen another place for its output.
+            // The program has redirected its output.
             _ if outputs.contains(&target) => continue,
             Usage::Appends if !is_sandboxed => continue,
             Usage::Appends | Usage::Other => return Err(refusal(pid, &one)),
@@ -85,7 +86,7 @@ fn refusal(pid: u32, one: &Descriptor) -> String {
 
 /// Refuses child processes and shared memory.
 pub(super) fn others(process: &SupervisedProcess, pid: u32) -> Result<(), String> {
-    // Below a wrapper, the wrapper's processes are not the template's.
+    // If the template runs under a wrapper, the wrapper's other processes do not count.
     let mut children = family::started_by(pid);
     if pid == process.info.pid {
         children.extend(process.leader.orphans());

@@ -14,11 +14,11 @@ pub(in crate::worker::server::supervisor) struct Template {
     pub(in crate::worker::server::supervisor) process: SupervisedProcess,
     /// The process that forks. The leader may be its wrapper.
     pub(in crate::worker::server::supervisor) pid: u32,
-    /// `None`: it must end.
+    /// `None` once it has been told to end.
     pub(super) channel: Option<Channel>,
     /// The descriptors that the worker replaces in each copy.
     pub(super) replaced: Vec<(Descriptor, Substitute)>,
-    /// The names of the threads that it has kept after its first fork; `None`: it has made no copy yet.
+    /// The names of the threads that it still had after its first fork; `None` until it has made a copy.
     threads: Option<Vec<String>>,
 }
 
@@ -37,14 +37,14 @@ impl Template {
         }
     }
 
-    /// Fails with the reason if its copies would disturb each other. It closes some descriptors itself.
+    /// Fails with the reason if its copies would interfere with each other. The template closes the `closed` descriptors itself.
     pub(in crate::worker::server::supervisor) fn check(&mut self, closed: &[RawFd]) -> Result<(), String> {
         checks::others(&self.process, self.pid)?;
         self.replaced = checks::descriptors(&self.process, self.pid, closed)?;
         Ok(())
     }
 
-    /// It has made a copy. Returns a warning if it has threads that the copy lacks. Libraries that expect a fork have ended theirs.
+    /// After a fork, returns a warning if the template has threads that the copy lacks. Fork-aware libraries have stopped theirs by then.
     pub(in crate::worker::server::supervisor) fn on_copy(&mut self) -> Option<String> {
         let mut names = self.threads.get_or_insert_with(|| other_threads(self.pid)).clone();
         names.sort();
@@ -62,12 +62,12 @@ impl Template {
         self.channel.is_some()
     }
 
-    /// Lets it exit with its exit handlers. These may remove files that its copies use, so it must have none.
+    /// Lets it exit normally. Its exit handlers may remove files that its copies use, so no copy may be left.
     pub(in crate::worker::server::supervisor) fn end(&mut self) {
         (self.process.ending, self.channel) = (Ending::Asked, None);
     }
 
-    /// Ends it at once. Its copies go on.
+    /// Kills it immediately. Its copies keep running.
     pub(in crate::worker::server::supervisor) fn kill(&mut self) {
         self.process.leader.signal(Signal::KILL);
         (self.process.ending, self.channel) = (Ending::Killed, None);

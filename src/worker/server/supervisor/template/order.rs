@@ -47,7 +47,7 @@ pub(in crate::worker::server::supervisor) struct ForkRequest {
 }
 
 impl ForkRequest {
-    /// Asks a template for a copy, which gets the same as a process that starts `program`.
+    /// Asks a template for a copy, which is equipped like a process that starts `program` directly.
     pub(in crate::worker::server::supervisor) fn send(
         context: &Context,
         template: &Template,
@@ -126,7 +126,7 @@ impl ForkRequest {
         })
     }
 
-    /// Reads the link. Returns the copy if it is a child of the worker by now.
+    /// Reads the link, and returns the copy once it has become the worker's child.
     pub(in crate::worker::server::supervisor) fn copy(&mut self) -> Result<Option<Pid>, String> {
         while self.copy.is_none() || !self.is_adopted {
             match self.link.receive() {
@@ -139,7 +139,7 @@ impl ForkRequest {
         Ok(self.copy)
     }
 
-    /// Makes a server of the [copy](Self::copy).
+    /// Turns the [copy](Self::copy) into a server.
     pub(in crate::worker::server::supervisor) fn finish(
         self,
         context: &Context,
