@@ -201,7 +201,7 @@ fn replace(phase: Phase, listener: &mut Listener<'_>) -> Phase {
                     again: false,
                 },
                 Err(error) => {
-                    error!("cannot start the next process: {error}; this one goes on");
+                    error!("cannot start the next process: {error}; this one keeps serving");
                     Phase::Serving
                 }
             }
@@ -230,7 +230,7 @@ impl Phase {
                     Self::Replaced(successor)
                 }
                 Err(why) => {
-                    error!("cannot start the next process: {why}; this one goes on");
+                    error!("cannot start the next process: {why}; this one keeps serving");
                     Self::Serving
                 }
             },

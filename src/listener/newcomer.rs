@@ -127,7 +127,7 @@ impl Newcomer {
             }
             Greeted::NotYet if until.is_some_and(|until| until <= now) => {
                 let silence = format_duration(SILENCE_MAX);
-                let text = format!("you have sent no request for {silence} after you connected; nothing ran");
+                let text = format!("you sent no request within {silence} of connecting; nothing ran");
                 Admission::Refused(Over::new(Exit::Deadline, text))
             }
             Greeted::NotYet => {
@@ -261,7 +261,7 @@ impl Newcomer {
                 let ttl = format_duration(ttl);
                 let hours = TTL_MAX.as_secs() / 3600;
                 warn!(
-                    "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a page; set ttl={hours}h or less"
+                    "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a caller; set ttl={hours}h or less"
                 );
             }
             // The Hit outlives this process, too.
@@ -271,7 +271,10 @@ impl Newcomer {
         }
         if let Some(HitName { host, .. }) = requested.hit.map(|hit| *hit) {
             if host != shared.options.place.host && !shared.brokers.knows(&host) {
-                return Err((Exit::Usage, format!("this listener knows no host {host}; nothing ran")));
+                return Err((
+                    Exit::Usage,
+                    format!("this listener does not know host {host}; nothing ran"),
+                ));
             }
             config.hosts.only = Some(host);
             config.process = None;

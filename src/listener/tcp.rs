@@ -190,7 +190,7 @@ impl Bridges {
                 let rest = self.table.len();
                 if rest > 0 {
                     warn!(
-                        "disconnected {}, because the listener exits",
+                        "disconnected {} because the listener is exiting",
                         count(rest as u64, "TCP client")
                     );
                 }

@@ -94,7 +94,7 @@ impl Leaving {
         let silence = STALLED_AFTER.as_secs();
         let missing = self.unread_bytes();
         warn!(
-            "disconnected a client that has read nothing for {silence} s, to make room for others; its reply lacks {missing} bytes"
+            "disconnected a client that has read nothing for {silence} s, to make room for others; it lost {missing} bytes of its reply"
         );
     }
 

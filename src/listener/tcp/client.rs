@@ -165,7 +165,7 @@ impl Greeting {
                 } else {
                     (
                         "it does not use TLS",
-                        "this address needs TLS, and you have sent something else",
+                        "this address needs TLS, but you sent something else",
                     )
                 };
                 log(now, &format!("refused {}: {logged}", self.from));
@@ -180,7 +180,7 @@ impl Greeting {
                 Err(error) => {
                     log(
                         now,
-                        &format!("{}: the TLS handshake has failed: {}", self.from, explain(&error)),
+                        &format!("{}: the TLS handshake failed: {}", self.from, explain(&error)),
                     );
                     return (leave(now, self.stream, None), None);
                 }

@@ -145,7 +145,7 @@ impl Encryption {
                 Ok(0) => break,
                 Ok(_) => {}
                 // The buffer filled up without containing a complete record.
-                Err(_) => return Err(Error::General("the client has sent something else than TLS".to_owned())),
+                Err(_) => return Err(Error::General("the client sent something other than TLS".to_owned())),
             }
             let state = self.connection.process_new_packets()?;
             self.has_ended = state.peer_has_closed();

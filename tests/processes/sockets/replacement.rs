@@ -296,7 +296,7 @@ fn the_next_process_refuses_another_address_than_that_of_its_socket() {
     write("new");
     listener.signal(Signal::HUP);
     listener.wait_for_stderr("/new: the running listener has another address");
-    listener.wait_for_stderr("this one goes on");
+    listener.wait_for_stderr("this one keeps serving");
     assert!(text(Client::connect(&host.room().join("old")).ask(b"t")).ends_with("request 1"));
     listener.end_by(Signal::TERM).code(0);
     assert!(!host.room().join("old").exists() && !host.room().join("new").exists());

@@ -93,7 +93,7 @@ impl Current {
         // The handshake advertises the supported key types, and a client with any other type sends no certificate.
         let (own, others) = chain.split_first().ok_or_else(|| {
             format!(
-                "you have sent no certificate, or its key has an unsupported type: connect with one that this listener's CA has signed, \
+                "you sent no certificate, or its key has an unsupported type: connect with one that this listener's CA has signed, \
                 and whose key is {KEY_TYPES}"
             )
         })?;
@@ -160,7 +160,7 @@ fn text_of(path: &Path) -> Result<String, String> {
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     decode(bytes).map_err(|_| {
         let path = path.display();
-        format!("{path} is not a text: convert it to PEM form, with openssl x509 or openssl pkey, and -inform DER")
+        format!("{path} is not a text file: convert it to PEM form, with openssl x509 or openssl pkey, and -inform DER")
     })
 }
 
