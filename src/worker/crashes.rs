@@ -208,7 +208,8 @@ impl CrashReports {
         ending: Ending,
         cause: Option<&str>,
     ) -> Option<PathBuf> {
-        let (pid, is_crash) = (process.pid, is_crash(exit.status));
+        let pid = process.pid;
+        let is_crash = is_crash(exit.status);
         let mut hits = self.hits_of(process);
         let asked = matches!(ending, Ending::Asked | Ending::Killed);
         if !exit.status.is_ok() {
@@ -222,7 +223,11 @@ impl CrashReports {
         if !is_crash && (asked || hits.is_empty()) {
             return None;
         }
-        let end = Some(exit.status).filter(|_| ending != Ending::Aborted);
+        let end = if ending == Ending::Aborted {
+            None
+        } else {
+            Some(exit.status)
+        };
         let excess = match ending {
             Ending::TooLarge(excess) => Some(excess),
             _ => None,
@@ -303,7 +308,8 @@ impl CrashReports {
     /// Remembers a Hit that its slot abandoned before the process ended it, for a later report. Returns the Hit's id.
     pub(crate) fn on_left(&self, process: &ProcessInfo, slot: u32) -> Option<HitId> {
         let hit = with_thread(process, slot, self.file.slot(slot).newest()?);
-        let (id, mut left) = (hit.hit, process.left());
+        let id = hit.hit;
+        let mut left = process.left();
         if !is_listed(&left, id) {
             left.push((slot, hit));
         }
@@ -341,7 +347,9 @@ impl CrashReports {
         add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
     ) -> Option<PathBuf> {
         let pid = process.pid;
-        let (reports, info, name) = (Arc::clone(self), Arc::clone(process), self.name_of(pid));
+        let reports = Arc::clone(self);
+        let info = Arc::clone(process);
+        let name = self.name_of(pid);
         let write = move || {
             let head = head();
             let begun = reports.archive.append(&name).and_then(|mut report| {

@@ -94,7 +94,7 @@ pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> 
         Some((below, name)) => (dir.join(if below.is_empty() { "/" } else { below }), name),
         None => (dir.to_owned(), pattern),
     };
-    let found = newest(&dir, name, pid).filter(|_| is_written);
+    let found = if is_written { newest(&dir, name, pid) } else { None };
     let found = found.ok_or_else(|| {
         let path = dir.join(name);
         if is_taken(&path) {

@@ -108,7 +108,9 @@ pub(super) fn describe(
             text += culprit::SUSPECT;
         }
         // With --record-failed, a Hit that already ended is not recorded.
-        if let Some(records) = records.filter(|_| hit.stage != HitStage::Ended) {
+        if let Some(records) = records
+            && hit.stage != HitStage::Ended
+        {
             let line = replay(
                 records,
                 &recorder::name_of(*slot, hit.hit),

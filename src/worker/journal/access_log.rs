@@ -193,7 +193,8 @@ impl LogWriter {
             };
             self.missing += self.unqueued.swap(0, Ordering::Relaxed);
             let (now, time) = (clock::now(), clock::system_time());
-            let (mut text, mut lines) = (Vec::new(), 0);
+            let mut text = Vec::new();
+            let mut lines = 0;
             for entry in entries {
                 // After a failure, the next lines would fail, too.
                 if now < self.try_at {

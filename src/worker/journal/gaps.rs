@@ -45,7 +45,9 @@ impl Gaps {
     pub(super) fn set(&self, name: &str, gap: Option<Gap>) {
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(known, gap)| *gap != Gap::Arriving || known != name);
-        if let Some(gap) = gap.filter(|_| find(&all, name).is_none()) {
+        if let Some(gap) = gap
+            && find(&all, name).is_none()
+        {
             all.truncate(GAPS_MAX - 1);
             all.push_front((name.to_owned(), gap));
         }

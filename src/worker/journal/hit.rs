@@ -126,14 +126,17 @@ impl Journal {
             client.label.clone_from(&hit.lease().label);
             client.trace = hit.lease().trace;
             if !hit.has_holder() {
-                (client.origin, client.pid, client.process) = Default::default();
+                client.origin = String::new();
+                client.pid = 0;
+                client.process = ClientProcess::default();
             }
         }
     }
 
     /// A request begins.
     pub(in crate::worker) fn on_request(&mut self) {
-        (self.logged, self.is_running) = (self.logged.max(Logged::Requests), true);
+        self.logged = self.logged.max(Logged::Requests);
+        self.is_running = true;
     }
 
     /// The handler received this part of the request.
@@ -168,7 +171,8 @@ impl Journal {
         let Some((seq, started_at, bytes)) = hit.running() else {
             return;
         };
-        let (took, status) = (now.since(started_at), end.reply.as_ref().map(|(status, _)| *status));
+        let took = now.since(started_at);
+        let status = end.reply.as_ref().map(|(status, _)| *status);
         let is_ok = status == Some(Status::Ok);
         let mut work = self.journals.work();
         work.add(1, u64::from(!is_ok), bytes);

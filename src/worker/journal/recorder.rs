@@ -77,7 +77,8 @@ impl Recorder {
         let Some(record) = &options.record else {
             return Ok(None);
         };
-        let (archive, gaps) = (archive(record), Arc::<Gaps>::default());
+        let archive = archive(record);
+        let gaps = Arc::<Gaps>::default();
         let refuse = |error| {
             format!(
                 "cannot record Hits in {}: {error}; choose another directory",
@@ -156,7 +157,8 @@ impl Writer {
         loop {
             let now = clock::now();
             if self.unpruned >= PRUNE_AFTER_BYTES || now >= self.prune_at {
-                (self.unpruned, self.prune_at) = (0, now + PRUNE_EVERY);
+                self.unpruned = 0;
+                self.prune_at = now + PRUNE_EVERY;
                 let open: BTreeSet<_> = self
                     .files
                     .values()
@@ -174,8 +176,8 @@ impl Writer {
                         self.write(slot, name, &frames);
                     }
                     Job::End { slot, keep } => {
-                        let ended = self.files.remove(&slot).filter(|_| !keep);
-                        if let Some((name, Some(_))) = ended {
+                        let ended = self.files.remove(&slot);
+                        if !keep && let Some((name, Some(_))) = ended {
                             let _ = fs::remove_file(self.archive.path_of(&name));
                         }
                     }

@@ -69,7 +69,8 @@ impl Tape {
     /// The handler received this part of the request.
     pub(super) fn on_request(&mut self, bytes: &[u8], is_end: bool) {
         let Request { body, length, is_whole } = &mut self.request;
-        (*length, *is_whole) = (*length + bytes.len() as u64, is_end);
+        *length += bytes.len() as u64;
+        *is_whole = is_end;
         let limits = &self.recorder.options;
         let size = self.size + (body.bytes.len() + bytes.len()) as u64;
         if body.missing > 0 || *length > limits.request_bytes() || size > limits.hit_bytes() {

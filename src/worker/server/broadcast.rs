@@ -172,7 +172,8 @@ impl ServerBroadcast {
             self.refuse_forged_answers();
             self.refuse_longest_answers();
         }
-        let (mut worst, mut notes) = (Status::Ok, Vec::new());
+        let mut worst = Status::Ok;
+        let mut notes = Vec::new();
         if self.asked.is_empty() && !self.has_sleepers {
             let trouble = self.question.servers.readiness().trouble;
             let trouble = Some(trouble).filter(|trouble| !trouble.is_empty());
@@ -297,7 +298,9 @@ impl Asked {
                 return self.late(claim.is_held(false), why, patience);
             }
         };
-        (self.name, self.info, self.active_at) = (claim.name(), claim.info.clone(), now);
+        self.name = claim.name();
+        self.info.clone_from(&claim.info);
+        self.active_at = now;
         self.pid = claim.process().0;
         self.endpoint = Some(target.endpoint);
         // The broadcast times out before the connection would report a hang, which would replace the server.
@@ -312,7 +315,8 @@ impl Asked {
         let mut done = TurnResult::default();
         connection.turn(now, BROADCAST_BYTES_MAX, &mut done);
         if !done.output.is_empty() || connection.progress() != self.progress.as_ref() {
-            (self.progress, self.active_at) = (connection.progress().cloned(), now);
+            self.progress = connection.progress().cloned();
+            self.active_at = now;
         }
         for (_, bytes) in done.output {
             self.reply.extend_from_slice(&bytes);
@@ -417,6 +421,9 @@ impl RunningHandler for ServerBroadcast {
         });
         // If one process hangs and a debugger holds another one, the hang counts.
         let worst = late.min_by_key(|state| *state == WorkState::Held);
-        worst.filter(|_| self.is_over()).unwrap_or(WorkState::Running)
+        match worst {
+            Some(state) if self.is_over() => state,
+            _ => WorkState::Running,
+        }
     }
 }

@@ -68,7 +68,9 @@ impl Target {
         // Only this thread waits for a slow reader.
         rustix::io::ioctl_fionbio(&file, false)?;
         let place = PlacedFile::new(self.path.clone(), &file.metadata()?);
-        (self.file, self.is_torn, self.is_outdated) = (Some((file, place)), false, false);
+        self.file = Some((file, place));
+        self.is_torn = false;
+        self.is_outdated = false;
         Ok(())
     }
 

@@ -114,7 +114,11 @@ impl SlotCalls {
             raised: name(&self.0.until_zero(at + 1 + METHOD_WORDS, RAISED_WORDS)),
         });
         // A later call may have overwritten it meanwhile.
-        call.filter(|_| self.0.load(at) == stamp)
+        if call.is_some() && self.0.load(at) == stamp {
+            call
+        } else {
+            None
+        }
     }
 }
 

@@ -267,9 +267,10 @@ impl Claim {
     pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
         // With `raw`, a server at an address may keep its connections without a reason.
         let is_limited = self.is_of_process() || self.server.framing == SocketFraming::Zhit;
-        let Some(servers) = self.of_hit().filter(|_| is_limited && self.how_ended().is_none()) else {
+        let Some(servers) = self.of_hit() else { return };
+        if !is_limited || self.how_ended().is_some() {
             return;
-        };
+        }
         // These fail if the server has closed the connection.
         let _ = rustix::net::shutdown(&connection, Shutdown::Write);
         if let Some(process) = &self.info {
@@ -376,7 +377,10 @@ impl Claim {
 
     /// Kills the process because it did not end a stopped request. This is not a failure, so its successor starts immediately.
     pub fn kill(&self) {
-        if let Some((servers, process)) = self.of_hit().zip(self.info.as_ref()).filter(|_| !self.has_ended()) {
+        if let Some(servers) = self.of_hit()
+            && let Some(process) = &self.info
+            && !self.has_ended()
+        {
             process.is_killed_for_client.store(true, Ordering::Release);
             servers.on_killed_for_client(self.id);
             signal_process(process.pid, process.start_ticks, Signal::KILL);

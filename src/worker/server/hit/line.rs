@@ -116,7 +116,8 @@ impl SocketLine {
     /// The server sent output at this time, either here or directly to the caller.
     pub(crate) fn on_output(&mut self, at: Moment) {
         self.claim.report_output(at, self.heard < Heard::Output);
-        (self.heard, self.first) = (self.heard.max(Heard::Output), FirstRequest::Taken);
+        self.heard = self.heard.max(Heard::Output);
+        self.first = FirstRequest::Taken;
         if self.framing == SocketFraming::Raw {
             // Raw bytes do not reveal whether they report an error.
             self.on_success();
@@ -135,7 +136,8 @@ impl SocketLine {
 
     /// The server has taken a loan or a request, so the Hit belongs to it.
     pub(crate) fn on_taken(&mut self) {
-        (self.heard, self.first) = (self.heard.max(Heard::Taken), FirstRequest::Taken);
+        self.heard = self.heard.max(Heard::Taken);
+        self.first = FirstRequest::Taken;
     }
 
     /// Whether both directions are open and no bytes are buffered here.
@@ -147,7 +149,11 @@ impl SocketLine {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         let retry_at = self.inquiry.map(|inquiry| inquiry.at).or(self.first.search_at());
         let has_more = (self.reads_left == 0).then_some(Moment::ZERO);
-        earliest(has_more, retry_at.filter(|_| self.stream.has_ended()))
+        if self.stream.has_ended() {
+            earliest(has_more, retry_at)
+        } else {
+            has_more
+        }
     }
 }
 
@@ -235,7 +241,9 @@ impl Line for SocketLine {
         self.claim.report_lost();
         if let Some((stream, claim)) = self.claim.connect_again(self.framing) {
             self.stream = stream;
-            (self.claim, self.heard, self.has_moved) = (claim, Heard::Nothing, true);
+            self.claim = claim;
+            self.heard = Heard::Nothing;
+            self.has_moved = true;
             self.first.on_found();
             for bytes in self.first.sent() {
                 self.stream.write(bytes.clone());

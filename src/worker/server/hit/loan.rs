@@ -50,9 +50,9 @@ impl Loan {
         terms: Terms<'_>,
     ) -> Result<Self, (Box<ServerConnection>, OwnedFd)> {
         let line = &server.line;
-        let begun = match line.claim.memory().filter(|_| server.takes_loan()) {
-            Some(memory) => LentConnection::begin(now, &line.stream, memory, connection, terms),
-            None => Err(connection),
+        let begun = match line.claim.memory() {
+            Some(memory) if server.takes_loan() => LentConnection::begin(now, &line.stream, memory, connection, terms),
+            _ => Err(connection),
         };
         match begun {
             Ok(lent) => {
@@ -283,7 +283,8 @@ impl LentConnection {
             let is_just_lent = word.phase == Phase::Lent;
             let unread = count_unread(&self.connection);
             let compare = || frame::compare_with_request(&copy_first_bytes(&self.connection), unread);
-            let (has_unread, first_request) = (unread > 0, is_just_lent.then(compare));
+            let has_unread = unread > 0;
+            let first_request = is_just_lent.then(compare);
             let view = View {
                 word,
                 times: self.memory.times(),
@@ -440,7 +441,11 @@ impl LentConnection {
 
     /// The client's connection, if only the slot would notice promptly that it closed. Between requests, the thread notices.
     pub fn watched(&self) -> Option<&OwnedFd> {
-        Some(&self.connection).filter(|_| self.is_running() && !self.has_left)
+        if self.is_running() && !self.has_left {
+            Some(&self.connection)
+        } else {
+            None
+        }
     }
 
     /// The client's connection.
@@ -464,7 +469,9 @@ impl LentConnection {
             state.elapsed_ms = now.since(began).as_millis() as u64;
             state.idle_ms = None;
             state.progress = self.memory.progress(word);
-        } else if let Some(since) = self.lender.stuck_since().filter(|_| count_unread(&self.connection) > 0) {
+        } else if let Some(since) = self.lender.stuck_since()
+            && count_unread(&self.connection) > 0
+        {
             // The server is not reading this request.
             state.seq += 1;
             state.state = does;

@@ -69,7 +69,8 @@ impl History {
 
     fn set_last(&mut self, now: Moment, how: String, report: Option<&Path>) {
         let report = report.map(|path| path.display().to_string()).unwrap_or_default();
-        (self.last_at, self.totals.last) = (now, Some(Crash { ago_ms: 0, how, report }));
+        self.last_at = now;
+        self.totals.last = Some(Crash { ago_ms: 0, how, report });
     }
 
     pub(super) fn describe(&self, now: Moment) -> ServerHistory {

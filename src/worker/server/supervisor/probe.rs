@@ -146,7 +146,8 @@ impl Probe {
                 if matches!(self.ready, Ready::Possible | Ready::Expected) {
                     self.ready = Ready::Heard;
                     if let Step::Queued(connection) | Step::Taken(connection) = self.step {
-                        (self.step, self.began_at) = (close(connection), now);
+                        self.step = close(connection);
+                        self.began_at = now;
                     }
                 }
             }

@@ -238,12 +238,16 @@ impl SupervisedProcess {
         if let Some(excess) = exit.and_then(|exit| exit.excess(self.info.guard.as_deref())) {
             self.ending = self.ending.then(Ending::TooLarge(excess));
         }
-        let member = exit
-            .filter(|_| self.ending == Ending::Asked)
-            .and_then(|_| family::member_of(self.leader.pid()));
+        let member = if exit.is_some() && self.ending == Ending::Asked {
+            family::member_of(self.leader.pid())
+        } else {
+            None
+        };
         self.lingers = member.is_some();
         self.last_member = member.and_then(|pid| WatchedProcess::open(pid).ok());
-        let exit = exit.filter(|_| !self.lingers);
+        if self.lingers {
+            return None;
+        }
         if exit.is_some() && self.info.is_sandboxed {
             // No child may change the private directory while zhit looks for the core file there.
             self.leader.signal(Signal::KILL);

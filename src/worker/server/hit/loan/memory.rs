@@ -212,8 +212,11 @@ impl SlotMemory {
     pub(super) fn failure(&self, word: Word) -> Option<String> {
         let stored = self.0.load(FAILURE);
         let Word { loan, request, .. } = stored.into();
-        let text = ((loan, request) == (word.loan, word.request)).then(|| self.text(FAILURE + 1..PAGE_WORDS));
-        text.filter(|_| self.0.load(FAILURE) == stored)
+        if loan != word.loan || request != word.request {
+            return None;
+        }
+        let text = self.text(FAILURE + 1..PAGE_WORDS);
+        (self.0.load(FAILURE) == stored).then_some(text)
     }
 
     fn text(&self, words: Range<usize>) -> String {

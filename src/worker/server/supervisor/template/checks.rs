@@ -43,7 +43,8 @@ pub(super) fn descriptors(
     let (listener, outputs) = (target_of(LISTENER), OUTPUTS.map(target_of));
     let pipe = process.output.outlet.fd().and_then(|pipe| rustix::fs::fstat(pipe).ok());
     let pipe = pipe.map(|pipe| PathBuf::from(format!("pipe:[{}]", pipe.st_ino)));
-    let (is_sandboxed, mut replaced) = (process.info.is_sandboxed, Vec::new());
+    let is_sandboxed = process.info.is_sandboxed;
+    let mut replaced = Vec::new();
     for one in all.into_iter().filter(|one| !ignored.contains(&one.number)) {
         let target = Some(one.target.clone());
         let substitute = match one.usage {

@@ -64,12 +64,14 @@ impl Template {
 
     /// Lets it exit normally. Its exit handlers may remove files that its copies use, so no copy may be left.
     pub(in crate::worker::server::supervisor) fn end(&mut self) {
-        (self.process.ending, self.channel) = (Ending::Asked, None);
+        self.process.ending = Ending::Asked;
+        self.channel = None;
     }
 
     /// Kills it immediately. Its copies keep running.
     pub(in crate::worker::server::supervisor) fn kill(&mut self) {
         self.process.leader.signal(Signal::KILL);
-        (self.process.ending, self.channel) = (Ending::Killed, None);
+        self.process.ending = Ending::Killed;
+        self.channel = None;
     }
 }

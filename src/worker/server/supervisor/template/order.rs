@@ -101,7 +101,9 @@ impl ForkRequest {
         ];
         let mut message = Vec::new();
         for (name, value) in command.get_envs() {
-            if let Some(value) = value.filter(|_| named.iter().all(|(other, _)| name != *other)) {
+            if let Some(value) = value
+                && named.iter().all(|(other, _)| name != *other)
+            {
                 message.extend([name.as_encoded_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat());
             }
         }
