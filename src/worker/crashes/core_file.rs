@@ -130,7 +130,7 @@ fn keeper(program: &str, pid: u32) -> String {
     if program.ends_with("systemd-coredump") {
         format!("systemd keeps the core file; run: coredumpctl debug {pid}")
     } else {
-        format!("{program} has got the core file, as {PATTERN} says")
+        format!("{program} received the core file, as {PATTERN} says")
     }
 }
 

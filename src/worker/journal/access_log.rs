@@ -142,7 +142,7 @@ impl AccessLog {
     pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: Member, pool: &str) {
         let add = |at, client, event| self.add(at, &Arc::new(client), event);
         if let Err(error) = lost::find(dir, own, pool, &add) {
-            warn!("the access log lacks the Hits of workers that have died: {error}");
+            warn!("the access log lacks the Hits of workers that died: {error}");
         }
     }
 
@@ -261,7 +261,7 @@ impl LogWriter {
             self.warn_at = now + WARN_EVERY;
             let path = self.target.path().to_string_lossy();
             warn!(
-                "cannot write the access log {}: {error}; requests go on, and the log will say how many are missing",
+                "cannot write the access log {}: {error}; requests are still served, and the log will say how many are missing",
                 one_line(&path)
             );
         }

@@ -24,10 +24,10 @@ impl Gap {
     /// The cause and the fix, as shown to the user.
     pub(in crate::worker) fn advice(self) -> &'static str {
         match self {
-            Self::Arriving | Self::Unsent => "the page had not sent all of its request",
-            Self::TooLarge if is_kept() => "the page has sent too much; call the class yourself with the page's data",
+            Self::Arriving | Self::Unsent => "the caller had not sent all of its request",
+            Self::TooLarge if is_kept() => "the caller sent too much data; call the class yourself with the same data",
             Self::Disk if is_kept() => "the disk was full or too slow; choose another directory for record_failed",
-            Self::TooLarge => "the page has sent too much; raise --record-max",
+            Self::TooLarge => "the caller sent too much data; raise --record-max",
             Self::Disk => "the disk was full or too slow; choose another directory for --record-failed",
         }
     }

@@ -208,7 +208,7 @@ impl Writer {
         self.gaps.set(name, Some(Gap::Disk));
         if flood::may_log_line(clock::now()) {
             warn!(
-                "cannot record a Hit in {}: {error}; the Hit goes on",
+                "cannot record a Hit in {}: {error}; the Hit continues",
                 self.archive.path_of("*").display()
             );
         }

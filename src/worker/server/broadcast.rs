@@ -206,8 +206,7 @@ impl ServerBroadcast {
     fn refuse_forged_answers(&mut self) {
         for asked in self.asked.iter_mut().filter(|asked| asked.has_succeeded()) {
             if !is_answer_of(asked.pid, &asked.reply) {
-                let note =
-                    "its answer is not one line with its own process ID; an upload may have taken over this server";
+                let note = "its answer is not one line with its own process ID; this server may be compromised";
                 asked.phase = Phase::Over((Status::Refused, note.to_owned()));
             }
         }

@@ -250,8 +250,8 @@ impl State {
             && took > wait
         {
             let text = format!(
-                "the server needs {} to start, and clients wait only {}, so the first page for a sleeping pool gets no slot; raise --wait, \
-                 or use --min-processes 1",
+                "the server needs {} to start, and clients wait only {}, so the first caller of a sleeping pool gets no slot; raise \
+                 --wait, or use --min-processes 1",
                 span(took),
                 span(wait)
             );

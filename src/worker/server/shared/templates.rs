@@ -35,7 +35,7 @@ impl State {
         if self.context.sandbox.is_some() && policy.max_hits == Some(1) && !policy.belongs_to_hit {
             let text = kept::wording(
                 "a process can get several Hits despite --max-hits 1, so the sandbox does not separate them; give --processes, and no --slots",
-                "a process can get several pages despite max_hits=1, so the sandbox does not separate them; remove the argument slots",
+                "a process can get several Hits despite max_hits=1, so the sandbox does not separate them; remove the argument slots",
             );
             self.advise_once(Advice::SharedSandbox, text.to_owned());
         }
