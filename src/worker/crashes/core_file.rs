@@ -227,6 +227,6 @@ mod tests {
         let systemd = keeper("/usr/lib/systemd/systemd-coredump %P %u", 12);
         assert!(systemd.ends_with("run: coredumpctl debug 12"), "{systemd}");
         let other = keeper("/usr/share/apport/apport -p%p", 12);
-        assert!(other.starts_with("/usr/share/apport/apport has got"), "{other}");
+        assert!(other.starts_with("/usr/share/apport/apport received"), "{other}");
     }
 }
