@@ -61,7 +61,7 @@ enum Work {
     Source(Range<u64>),
     /// Nothing is left to do except send the pending bytes.
     #[default]
-    TurnResult,
+    Done,
 }
 
 impl BuiltinRun {
@@ -159,7 +159,7 @@ impl RunningHandler for BuiltinRun {
                 text.extend(bytes.iter().take(room));
             }
             Work::Sink(hash) => hash.update(&bytes),
-            Work::Answer(_) | Work::Sleep(_) | Work::Source(_) | Work::TurnResult => {}
+            Work::Answer(_) | Work::Sleep(_) | Work::Source(_) | Work::Done => {}
         }
         self.is_complete = end;
     }
