@@ -139,6 +139,12 @@ const CASES: &[Case] = &[
         "42, says",
     ),
     serves(
+        "zhit serve --listen app.sock --slots 2 --reuse --framing lines -- ./filter",
+        r#"printf '#!/bin/sh\nwhile read -r line; do echo "got $line"; done\n' > filter; chmod +x filter"#,
+        CALL_APP,
+        "got 22",
+    ),
+    serves(
         "zhit serve --pool pdf",
         "export ZHIT_LAYOUT=new.yaml",
         CALL_PDF,
