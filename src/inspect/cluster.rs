@@ -79,10 +79,9 @@ impl Prober<'_> {
     /// Why a host refuses to tell this command's key who is using its slots. `None` if no host that answered refuses.
     pub(super) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
         let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
-        if !is_missing {
-            return None;
-        }
-        self.brokers.refusals().first().cloned()
+        // This also records the current connection's refusal for later calls.
+        let refusals = self.brokers.refusals();
+        if is_missing { refusals.first().cloned() } else { None }
     }
 }
 
