@@ -17,7 +17,7 @@ use super::any_certificate::AnyCertificate;
 use crate::listener::options::TlsFiles;
 use crate::os::read_limited;
 
-/// The maximum size of a PEM file. A bundle of all public CAs is under 1 MiB.
+/// The maximum size of a PEM file, in MiB. A bundle of all public CAs is under 1 MiB.
 const PEM_MIB_MAX: usize = 4;
 
 /// The keys that ring supports.
