@@ -75,8 +75,8 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
         return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS), last]
 
     yield paragraph(
-        f"Both the client and the server use `zhit.h`. A page connects, makes {c.CALLS} calls and disconnects. Each side has its own "
-        "core unless the row says otherwise, while zhit and HAProxy may use both. A call uses an open connection, but a large body "
+        f"Both the client and the server use `zhit.h`. A web request connects, makes {c.CALLS} calls and disconnects. Each side has its "
+        "own core unless the row says otherwise, while zhit and HAProxy may use both. A call uses an open connection, but a large body "
         f"opens its own. HAProxy runs in `mode tcp`. The ratio compares `{c.PROCESSES}` with HAProxy; lower is better."
     )
     lines = [line(name, figures, duration, ratio(figures[c.PROCESSES], figures[c.HAPROXY])) for name, figures in results.times.items()]
@@ -84,7 +84,7 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
     for fault, recoveries in results.recoveries.items():
         lines.append(line(f"recovery from a {fault}", {name: one.seconds for name, one in recoveries.items()}, duration))
         lost = {name: one.lost for name, one in recoveries.items()}
-        lines.append(line(f"other pages lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
+        lines.append(line(f"other Hits lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
     yield table([*(NAMES.get(subject, subject) for subject in c.SUBJECTS), "ratio"], lines)
     yield paragraph(
         "The memory rows add up the resident memory of zhit's or HAProxy's processes, not counting your server. "
@@ -92,27 +92,26 @@ def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
         f"{megabytes(results.idle_with_many_slots)}."
     )
     yield paragraph(
-        "Recovery is measured with all other slots occupied. While one process hangs, a page on another process takes "
+        "Recovery is measured with all other slots occupied. While one process hangs, a web request on another process takes "
         f"{ratio(results.beside_hang['beside'], results.beside_hang['without'])} times as long as usual."
     )
 
 
 def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     def speed(peer: str) -> list[str]:
-        times = (duration(results.speed[name][peer]) for name in ("call", "page", "reply", "large"))
+        times = (duration(results.speed[name][peer]) for name in ("call", "web request", "reply", "large"))
         return [NAMES.get(peer, peer), *times, f"{results.speed['pdfium'][peer]:.0f}"]
 
     yield paragraph(
-        f"A page creates an object, makes {CALLS} calls and closes it. Each pool has {PROCESSES} processes. pebble and "
-        "ProcessPoolExecutor run the whole page as a single job, and a lone call as a job without an object. "
-        "*Pinned pebble* gives the same guarantee as zhit: a page reserves a "
-        "process, keeps its object there, and sends each step as a job. `multiprocessing.managers` and Pyro5 use one process with a "
-        "lock, and RPyC forks for each page. *A lock* means that the class runs inside the web server. Pyro5 uses its `marshal` "
-        "serializer. The times are for one calling thread."
+        f"A web request creates an object, makes {CALLS} calls and closes it. Each pool has {PROCESSES} processes. pebble and "
+        "ProcessPoolExecutor run the whole web request as one job, and a single call as a job without an object. *Pinned pebble* gives "
+        "the same guarantee as zhit: a web request reserves a process, keeps its object there, and sends each step as a job. "
+        "`multiprocessing.managers` and Pyro5 use one process with a lock, and RPyC forks for each web request. *A lock* means that the "
+        "class runs inside the web server. Pyro5 uses its `marshal` serializer. The times are for one calling thread."
     )
     columns = {
         "call": "call",
-        "page": "page",
+        "web request": "web request",
         "reply": f"reply of {MEDIUM_BYTES // 1000} KB",
         "large": "large body",
         "pdfium": "PDF requests a second",
@@ -132,12 +131,12 @@ def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
     lines.append([" / ".join(pool.PAIR), *(ratio(*(results.fetches[kind][peer] for peer in pool.PAIR)) for kind in kinds)])
     yield table(kinds.values(), lines)
     yield paragraph(
-        "Each of these pages fetches one precomputed result: a list of dicts with four keys, a DataFrame with four columns, or one "
+        "Here, each web request fetches one precomputed result: a list of dicts with four keys, a DataFrame with four columns, or one "
         "large dict."
     )
     peaks = ([NAMES.get(peer, peer), megabytes(max(results.memory[peer].values()))] for peer in pool.PEERS)
     yield table(["memory for a large body"], peaks)
-    yield paragraph("The table shows the largest increase in any one process's peak memory. The caller counts too, with its argument.")
+    yield paragraph("The table shows the largest increase in any one process's peak memory. That includes the caller and its argument.")
 
 
 def recovery_section(results: recovery.Results, sizes: Sizes) -> Iterator[str]:
@@ -190,12 +189,12 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
         return [duration(turn.cpu_seconds), f"{turn.switches:.1f}"]
 
     yield paragraph(
-        f"Throughput is in pages per second, so higher is better. The pool has {PROCESSES} processes with one slot each, and every "
+        f"Throughput is in web requests per second, so higher is better. The pool has {PROCESSES} processes with one slot each, and every "
         "call uses the stated amount of CPU time. No program is pinned to a core."
     )
     yield "In C, against HAProxy with one thread, a queue and `maxconn 1`:"
     yield table(("zhit", "HAProxy", "ratio"), ([str(load), *rates(one["zhit"].rate, one[c.HAPROXY].rate)] for load, one in in_c.items()))
-    yield "The overhead per page, not counting the client and the server:"
+    yield "The overhead per web request, not counting the client and the server:"
     yield table(
         ("zhit, CPU time", "context switches", "HAProxy, CPU time", "context switches"),
         ([str(load), *costs(one["zhit"]), *costs(one[c.HAPROXY])] for load, one in in_c.items() if not load.milliseconds),
@@ -234,7 +233,7 @@ def starts_section(rows: dict[starts.Row, Figures], in_c: Figures, sizes: Sizes)
         "cannot replace its processes. spawn and forkserver use `multiprocessing.Pool` in these rows, and `ProcessPoolExecutor` in "
         "the others."
     )
-    yield "Pages per second for a C server that does no work, with `--max-hits 1`:"
+    yield "Web requests per second for a C server that does no work, with `--max-hits 1`:"
     yield table(
         (f"beside {sizes.sleepers:,} sleeping processes", "without them", "ratio"),
         [[f"zhit `--processes {PROCESSES}`", *rates(in_c[starts.BESIDE], in_c[starts.ALONE])]],
@@ -367,21 +366,21 @@ def rpc_section(results: rpc.Results) -> Iterator[str]:
             yield from (duration(times[peer]), ratio(times["zhit"], times[peer]))
 
     yield paragraph(
-        f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each page [reserves one of "
-        "them](../benches/rpc/cpp/slots.hpp). All three servers keep their threads between pages; zhit's does so because it [sets "
-        "`setup`](c.md#reuse-threads), which is not the default. A call passes three small arguments. A page creates an object, makes "
-        f"{rpc.CALLS} calls and closes it. The row with {rpc.PAGES} pages at a time shows wall time per page. "
-        "The records only travel to the caller, while the doubles go both ways. Lower is better."
+        f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each web request [reserves one of "
+        "them](../benches/rpc/cpp/slots.hpp). All three servers keep their threads between web requests; zhit's server does so because it "
+        "[sets `setup`](c.md#reuse-threads), which is not the default. A call passes three small arguments. A web request creates an "
+        f"object, makes {rpc.CALLS} calls and closes it. The row with {rpc.PAGES} at a time shows wall time per web request. The records "
+        "travel only to the caller, while the doubles go both ways. Lower is better."
     )
     yield f"![{chart.TITLE}]({chart.FILE})"
     yield f"From {rpc.PYTHON}:"
     head = ["zhit", *(title for peer in rpc.PEERS for title in (peer, "ratio"))]
     yield table(head, ([name, *cells(times)] for name, times in results[rpc.PYTHON].items()))
     yield paragraph(
-        "zhit and Python's gRPC client use Unix sockets, and the others use loopback TCP. With Ice and gRPC, all pages share one "
-        "connection. The gRPC server is synchronous. Ice has no streams, so it sends overlapping 1 MB calls instead. Debian packages "
-        "neither of them for .NET. The allocator runs with its default settings, so glibc may release the memory for the doubles "
-        "after every call; raising `MALLOC_TRIM_THRESHOLD_` and `MALLOC_MMAP_THRESHOLD_` prevents that."
+        "zhit and Python's gRPC client use Unix sockets, and the others use loopback TCP. With Ice and gRPC, all web requests share one "
+        "connection. The gRPC server is synchronous. Ice has no streams, so it sends overlapping 1 MB calls instead. Debian has no .NET "
+        "packages for Ice or gRPC. The allocator runs with its default settings, so glibc may release the memory for the doubles after "
+        "every call; raising `MALLOC_TRIM_THRESHOLD_` and `MALLOC_MMAP_THRESHOLD_` prevents that."
     )
 
 
@@ -412,15 +411,15 @@ class Page:
             f"noise within one run, at slightly less than {100 * CONFIDENCE:.0f} % confidence."
         )
         yield paragraph(
-            f"A [page](start.md#terms) stands for one web request, and uses one Hit. A *call* echoes {SMALL_BYTES} bytes, and a *large "
-            f"body* echoes {self.large}. *Recovery* is the time from a call that crashes or hangs until a replacement has served a new "
-            f"request, with a {TIMEOUT_SECONDS} s deadline and core files disabled."
+            f"Each *web request* is simulated and uses one [Hit](start.md#terms). A *call* echoes {SMALL_BYTES} bytes, and a *large body* "
+            f"echoes {self.large}. *Recovery* is the time from a call that crashes or hangs until a replacement has served a new request, "
+            f"with a {TIMEOUT_SECONDS} s deadline and core files disabled."
         )
         yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.headings if heading in self.bodies)
         yield "## Why zhit is slower for short calls"
         yield paragraph(
-            "Every page passes through two of zhit's threads and opens two connections, and every call is a round trip. HAProxy needs "
-            "only one thread, and a process pool receives the whole page in a single message."
+            "Every web request passes through two of zhit's threads and opens two connections, and every call is a round trip. HAProxy "
+            "needs only one thread, and a process pool receives the whole web request in a single message."
         )
 
     def text(self) -> str:

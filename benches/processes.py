@@ -82,7 +82,7 @@ class Peaks:
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 (process / "clear_refs").write_text("5")  # Resets the peak.
                 is_python = program(process).startswith("python")
-                role = "page" if int(process.name) == os.getpid() else "server" if is_python else "zhit"
+                role = "caller" if int(process.name) == os.getpid() else "server" if is_python else "zhit"
                 self.before[process] = role, memory(process, "VmHWM")
 
     def growth(self) -> dict[str, int]:

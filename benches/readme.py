@@ -26,8 +26,8 @@ class Row:
 ROWS = [
     Row("time per call, C to C", "A server in C", "call", "zhit `--processes 4`"),
     Row("time per call, Python to C++", "Ice and gRPC", "call", "zhit"),
-    Row("time per web request with five calls, Python to C++ with `setup`", "Ice and gRPC", "page", "zhit"),
-    Row("time per web request with three trivial calls, Python", "A class in Python", "page", POOL),
+    Row("time per web request with five calls, Python to C++ with `setup`", "Ice and gRPC", "web request", "zhit"),
+    Row("time per web request with three trivial calls, Python", "A class in Python", "web request", POOL),
     Row("time per web request that fills a small openpyxl workbook", "Real libraries", "openpyxl, 160 rows", POOL, "`gc.freeze()`"),
     Row("PDF web requests per second, Python", "A class in Python", "PDF requests a second", POOL),
     Row("`Executor` jobs per second at 2 ms each, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),

@@ -76,7 +76,7 @@ def report_c(plan: Plan) -> Report:
     aims = [
         *(
             aim(f"{row}, processes / threads", Ratio.of(times[row][c.PROCESSES], times[row][c.THREADS]), "at most", 1.1)
-            for row in ("page", "page on one core")
+            for row in ("web request", "web request on one core")
         ),
         aim(
             "seconds from a hang's deadline to the next reply",
@@ -84,8 +84,8 @@ def report_c(plan: Plan) -> Report:
             "at most",
             1,
         ),
-        aim("page beside a hang / without", Ratio.of(results.beside_hang["beside"], results.beside_hang["without"]), "at most", 1.1),
-        f"the longest page took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
+        aim("web request beside a hang / without", Ratio.of(results.beside_hang["beside"], results.beside_hang["without"]), "at most", 1.1),
+        f"the longest web request took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
     ]
     return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results, plan.sizes), aims)
 
@@ -97,7 +97,7 @@ def report_python(plan: Plan) -> Report:
     aims = [
         aim(f"{row}, zhit / {peer}", Ratio.of(speed[row]["zhit"], speed[row][peer]), relation, limit)
         for row, peer, relation, limit in [
-            ("page", "Pyro5", "below", 1),
+            ("web request", "Pyro5", "below", 1),
             ("call", "Pyro5", "at most", 1.2),
             ("large", min(page.rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
             ("call", "managers", "at most", 1),
@@ -171,12 +171,12 @@ def report_starts(plan: Plan) -> Report:
         for row, times in rows.items()
         if row.aim
     ]
-    aims.append(aim("C, --max-hits 1, pages a second", in_c[starts.ALONE], "at least", 600))
+    aims.append(aim("C, --max-hits 1, web requests per second", in_c[starts.ALONE], "at least", 600))
     aims.append(aim("the same beside sleeping processes / alone", Ratio.of(in_c[starts.BESIDE], in_c[starts.ALONE]), "at least", 0.8))
     job, crash, memory = preloaded = starts.measure_preload(plan, python)
     aims.append(aim("preload, jobs a second, zhit / forkserver", Ratio.of(job["forkserver"], job["zhit"]), "above", 1))
     aims.append(aim("preload, jobs a second, zhit / fork", Ratio.of(job["fork"], job["zhit"]), "at least", 0.8))
-    aims.append(aim("preload, ms more for the page after a crash", crash["zhit"] * 1000, "below", 20))
+    aims.append(aim("preload, extra ms for the first request after a crash", crash["zhit"] * 1000, "below", 20))
     aims.append(aim("preload, MB of eight servers", memory["zhit"] / 1e6, "below", 800))
     blocks = [*page.starts_section(rows, in_c, plan.sizes), *page.preload_section(preloaded, plan.sizes)]
     return Report(python_peers(python, "loky", "Pebble"), blocks, aims)

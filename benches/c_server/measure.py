@@ -50,8 +50,8 @@ class Load:
 SMALL_LOADS = {
     "call": Load(SMALL_BYTES, 0, 2),
     "call on one core": Load(SMALL_BYTES, 0, 1),
-    "page": Load(SMALL_BYTES, CALLS, 2),
-    "page on one core": Load(SMALL_BYTES, CALLS, 1),
+    "web request": Load(SMALL_BYTES, CALLS, 2),
+    "web request on one core": Load(SMALL_BYTES, CALLS, 1),
 }
 
 
@@ -122,7 +122,7 @@ class Site:
         while not answers(page := self.connect()):
             page.close()
             if time.monotonic() > end:
-                raise SystemExit(f"cannot measure: pages fail\n{(self.folder / 'log').read_text()}")
+                raise SystemExit(f"cannot measure: web requests keep failing\n{(self.folder / 'log').read_text()}")
         return page
 
     def provoke(self, fault: str) -> None:
@@ -143,7 +143,7 @@ class Site:
 
     def play_beside_hang(self, seconds: float, hangs: bool) -> list[float]:
         with ThreadPoolExecutor() as threads:
-            pages = threads.submit(self.play, SMALL_LOADS["page"], seconds)
+            pages = threads.submit(self.play, SMALL_LOADS["web request"], seconds)
             if hangs:
                 self.provoke("hang")
             return pages.result()
@@ -202,12 +202,12 @@ def measure(plan: Plan) -> Results:
                 return median(sites[subject].play(load, TURN_SECONDS * plan.scale))
 
             for subject in sites:
-                turn(SMALL_LOADS["page"], subject)  # Warms up.
+                turn(SMALL_LOADS["web request"], subject)  # Warms up.
             loads = {**SMALL_LOADS, "large body": Load(plan.sizes.large_bytes, 1, 2)}
             times = {name: plan.medians(f"a {name} in C", sites, partial(turn, load), PAIRS) for name, load in loads.items()}
             peak = {subject: site.memory("VmHWM") for subject, site in proxies.items()}
             play = partial(sites[PROCESSES].play_beside_hang, plan.sizes.beside_seconds)
-            beside = plan.in_turns("pages beside a hang", ("without", "beside"), lambda name: play(name == "beside"))
+            beside = plan.in_turns("web requests beside a hang", ("without", "beside"), lambda name: play(name == "beside"))
             usual = {name: Figure.of([*map(median, turns)]) for name, turns in beside.items()}
             longest = {name: max(map(max, turns)) for name, turns in beside.items()}
         with started(plan.program, programs, f"--slots {plan.sizes.many_slots}") as site:

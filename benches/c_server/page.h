@@ -8,7 +8,7 @@ static double microseconds(void) {
 }
 
 static void fail(const char *reason) {
-    fprintf(stderr, "a page has failed: %s\n", reason);
+    fprintf(stderr, "a web request failed: %s\n", reason);
     exit(1);
 }
 

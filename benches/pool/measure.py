@@ -27,7 +27,7 @@ REQUIREMENTS = HERE / "requirements.txt"
 PACKAGES = HERE.parents[1] / "python"
 PINNED = "pinned pebble"
 PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
-TURN_SECONDS = {"call": 0.15, "page": 0.2, "reply": 0.15, "large": 0.2, "pdfium": 0.8}
+TURN_SECONDS = {"call": 0.15, "web request": 0.2, "reply": 0.15, "large": 0.2, "pdfium": 0.8}
 PAIR = ("zhit", "pebble")  # Only these get large results.
 FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
 RESULT_SECONDS = 0.3
@@ -74,7 +74,7 @@ class Pages:
             if time.monotonic() > end:
                 raise SystemExit(f"cannot measure: a peer has not answered for {PATIENCE_SECONDS} s\n{self.log.read_text()}")
         if self.process.poll() is not None or not (line := self.process.stdout.readline()):
-            raise Exited(f"cannot measure: the pages of a peer have exited\n{self.log.read_text()}")
+            raise Exited(f"cannot measure: a peer's caller exited\n{self.log.read_text()}")
         return json.loads(line)
 
 
@@ -116,7 +116,7 @@ def measure(plan: Plan, python: Path) -> Results:
     """Large values get processes of their own. After such a value, glibc keeps more memory, which speeds up the other rows."""
     with contextlib.ExitStack() as stack:
         everyone = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in PEERS}
-        arguments = {"call": [], "page": [], "pdfium": [plan.sizes.pdf_lines, plan.sizes.pdf_curves], "reply": [MEDIUM_BYTES]}
+        arguments = {"call": [], "web request": [], "pdfium": [plan.sizes.pdf_lines, plan.sizes.pdf_curves], "reply": [MEDIUM_BYTES]}
         speed = {row: measure_speed(plan, everyone, row, *words) for row, words in arguments.items()}
     with contextlib.ExitStack() as stack:
         everyone = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in PEERS}

@@ -134,7 +134,7 @@ def main() -> None:
     peer.page(b"", SMALL_CALLS)
     functions: dict[str, Callable[..., Any]] = {
         "call": call,
-        "page": page,
+        "web request": page,
         "reply": reply,
         "large": large,
         "memory": memory,

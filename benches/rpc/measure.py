@@ -42,8 +42,8 @@ def loads(sizes: Sizes) -> dict[str, Load]:
     stream = f"{sizes.stream_bytes / 1e9:g} GB"
     return {
         "call": Load("call", 0, 3),
-        "page": Load("pages", 1, 2),
-        f"page, {PAGES} at a time": Load("pages", PAGES),
+        "web request": Load("pages", 1, 2),
+        f"web request, {PAGES} at a time": Load("pages", PAGES),
         f"{RECORDS:,} records": Load("records", RECORDS, 1.5),
         f"{DOUBLES:,} doubles": Load("doubles", DOUBLES, 1),
         f"echo of {sizes.large_bytes / 1e6:g} MB": Load("echo", sizes.large_bytes),

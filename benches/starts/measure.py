@@ -123,7 +123,9 @@ def measure(plan: Plan, python: Path) -> dict[Row, Figures]:
 def measure_preload(plan: Plan, python: Path) -> Preloaded:
     sizes = plan.sizes
     job = Row("a copy for each job", "job", 100, "fork", peers=FORKING, modules=sizes.heavy_modules, program="preloaded.py")
-    crash = job._replace(title="the first page after a crash", measure="crash", jobs=2, peers=("zhit", WITHOUT), modules=sizes.slow_modules)
+    crash = job._replace(
+        title="the first web request after a crash", measure="crash", jobs=2, peers=("zhit", WITHOUT), modules=sizes.slow_modules
+    )
     memory = crash._replace(title="servers with an array", measure="memory", jobs=sizes.model_bytes)
     with installed(plan.program) as packages:
         play = partial(turn, plan, python, packages)
@@ -147,4 +149,4 @@ def measure_c(plan: Plan) -> Figures:
                 ends = site.output("./pages", socket, TURN_SECONDS * plan.scale * 1000, LEAST_PAGES, PROCESSES, "0".ljust(SMALL_BYTES))
             return rate(float(end) / 1e6 for end in ends.split())
 
-        return plan.medians("a new process for each page in C", (ALONE, BESIDE), play, [(BESIDE, ALONE)])
+        return plan.medians("a new process for each web request in C", (ALONE, BESIDE), play, [(BESIDE, ALONE)])
