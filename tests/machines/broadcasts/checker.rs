@@ -186,10 +186,10 @@ impl Checker {
     fn check_worker_verdict(&self, worker: &Worker, member: &Member, what: &str) {
         match member.verdict.as_ref().expect("the worker has no result") {
             BroadcastVerdict::Failed(Status::Cancelled, _) => {
-                assert!(worker.is_cancelled && !worker.is_running(), "{what}")
+                assert!(worker.is_cancelled && !worker.is_running(), "{what}");
             }
             BroadcastVerdict::Failed(Status::Deadline, _) | BroadcastVerdict::Skipped => {
-                assert_eq!(worker.runs, 0, "{what}")
+                assert_eq!(worker.runs, 0, "{what}");
             }
             // `user.rs` checks the reply.
             BroadcastVerdict::Ok | BroadcastVerdict::Failed(..) => assert_eq!(worker.runs, 1, "{what}"),

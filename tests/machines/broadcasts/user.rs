@@ -72,7 +72,7 @@ impl User {
                 match &member.verdict {
                     Some(BroadcastVerdict::Failed(_, note)) if note.contains("dropped") => {}
                     Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..)) => {
-                        assert!(is_complete, "B9: {name} hides a gap")
+                        assert!(is_complete, "B9: {name} hides a gap");
                     }
                     _ => {}
                 }
