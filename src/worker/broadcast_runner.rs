@@ -31,7 +31,7 @@ const SIGKILL: u8 = 9;
 
 /// The warning that a worker sends when it answers a request other than `stats` with statistics.
 const NOT_HANDLED: &str =
-    "did not run the request, and sent statistics: the worker has neither --on-broadcast nor --broadcast-to-server";
+    "sent statistics instead of running the request: the worker has neither --on-broadcast nor --broadcast-to-server";
 
 /// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured, the builtin `stats`
 /// answers.
@@ -259,7 +259,7 @@ fn conclude(
             "it was dropped"
         };
         let note =
-            format!("the reply is longer than {reply_max} bytes, the limit of a broadcast, so {effect}; {advice}");
+            format!("the reply is longer than {reply_max} bytes, the limit for broadcasts, so {effect}; {advice}");
         return (Status::Refused, note, Bytes::new());
     }
     let note = match status {

@@ -255,7 +255,7 @@ impl CrashReports {
             // In a sandbox, the core file is deleted along with the private directory.
             if sandbox.is_none() {
                 let (program, file) = (shell::quote(&program), shell::quote(&file));
-                let _ = writeln!(report, "Core file, until the next crash: gdb {program} {file}\n");
+                let _ = writeln!(report, "Core file (kept until the next crash): gdb {program} {file}\n");
             }
             stacks::read(&Subject::Core { program, file }, sandbox.as_ref(), report)
         })
@@ -283,7 +283,7 @@ impl CrashReports {
             if is_sandboxed {
                 let _ = writeln!(
                     report,
-                    "The server runs in a sandbox, so its stacks follow when zhit ends it.\n"
+                    "The server runs in a sandbox, so its stacks will be added when zhit terminates it.\n"
                 );
                 return Ok(());
             }

@@ -131,7 +131,7 @@ impl WorkerOptions {
                 self.pool
             );
         } else if self.handler == Handler::default() {
-            info!("no program given: each reply is World, from the builtin hello; to use a program, add -- CMD");
+            info!("no program given: the builtin hello answers every request with World; to use a program, add -- CMD");
         }
     }
 
@@ -141,7 +141,7 @@ impl WorkerOptions {
         let name = format!("--kill-memory ({})", size(limit));
         if let Some(all) = memory::available_bytes().filter(|all| *all <= limit).map(size) {
             warn!(
-                "{name} is not below the memory of this host or container ({all}), so the kernel may kill first; lower it"
+                "{name} is not below the memory of this host or container ({all}), so the OOM killer may act first; lower it"
             );
         }
         let max_memory = self

@@ -58,7 +58,7 @@ impl Reloads {
                 );
                 self.waiting = None;
                 self.layout
-                    .need_restart("the sandbox, and until then no other change applies except keys".to_owned());
+                    .need_restart("the sandbox (until the restart, only changes to keys take effect)".to_owned());
             }
             Ok(options) => {
                 let changes = changes_after_restart(&self.worker.options, &options);

@@ -99,7 +99,7 @@ pub fn serve(
                 brokers = entry.control.stop_watching_broker();
                 earlier_entries.push(scope.spawn(move || {
                     if let Err(error) = entry.leave(stop, true) {
-                        error!("cannot finish the Hits of the worker's earlier entry: {error}");
+                        error!("cannot clean up the Hits left by the worker's previous registration: {error}");
                     }
                 }));
             }
@@ -322,7 +322,7 @@ impl Entry {
             });
             let thread = thread.map_err(|error| {
                 let remedy = kept::wording("lower --slots or raise the limit", "raise the limit");
-                format!("cannot start a slot's thread: {error}; {remedy} of processes (ulimit -u)")
+                format!("cannot start a slot's thread: {error}; {remedy} on processes (ulimit -u)")
             })?;
             control.slots.push((waker, thread));
         }

@@ -86,7 +86,7 @@ pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> 
     }
     if is_default(&limit) && has_many_names(pattern) {
         return Err(format!(
-            "the kernel gives each core file another name ({PATTERN}), so zhit allows none; to get them, and delete them yourself, \
+            "core files have unpredictable names ({PATTERN}), so zhit disables them; if you will delete them yourself, \
              set a limit: ulimit -c unlimited, or LimitCORE=infinity in the unit"
         ));
     }
@@ -130,7 +130,7 @@ fn keeper(program: &str, pid: u32) -> String {
     if program.ends_with("systemd-coredump") {
         format!("systemd keeps the core file; run: coredumpctl debug {pid}")
     } else {
-        format!("{program} received the core file, as {PATTERN} says")
+        format!("{program} received the core file, as configured in {PATTERN}")
     }
 }
 

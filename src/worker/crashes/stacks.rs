@@ -42,8 +42,8 @@ pub(super) fn read(
 ) -> Result<(), String> {
     if let Subject::Process { pid, .. } = subject {
         match Stat::of(*pid).map(|stat| stat.state) {
-            Some('T') => return Err(format!("a signal has stopped it; to continue it: kill -CONT {pid}")),
-            Some('t') => return Err("a debugger holds it".to_owned()),
+            Some('T') => return Err(format!("it was suspended by a signal; resume it with kill -CONT {pid}")),
+            Some('t') => return Err("a debugger is attached to it".to_owned()),
             _ => {}
         }
     }

@@ -166,7 +166,7 @@ fn warn_of_old_kernel() {
         return;
     }
     let text = format!(
-        "{} misses children and shared memory: this kernel does not show their share, so only the largest process counts; use \
+        "{} misses children and shared memory: this kernel does not report their usage, so only the largest process counts; use \
          Linux 5.3 or later, or also limit the service or container",
         name_of_limit()
     );

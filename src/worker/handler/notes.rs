@@ -114,16 +114,16 @@ pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
     let has_path = program.as_encoded_bytes().contains(&b'/');
     let why = match error.kind() {
         io::ErrorKind::NotFound if has_path && has_dos_lines(program) => {
-            "its lines end with CR and LF, as on Windows; save it with Unix line endings (sed -i 's/\\r$//' FILE)"
+            "it has Windows (CRLF) line endings; save it with Unix line endings (sed -i 's/\\r$//' FILE)"
                 .to_owned()
         }
         io::ErrorKind::NotFound if is_whole_command(program) => {
-            "no such program, because the whole text counts as its name; remove the quotes around the command, or in a layout's list, \
+            "no such program, because the whole text is taken as its name; remove the quotes around the command, or in a layout's list, \
              separate its words with commas"
                 .to_owned()
         }
         io::ErrorKind::NotFound if has_path => {
-            "no such file, or the interpreter that its first line names is missing; check the path".to_owned()
+            "no such file, or the interpreter in its #! line is missing; check the path".to_owned()
         }
         io::ErrorKind::NotFound if Path::new(program).is_file() => {
             format!("no such command on PATH; to run the file in the working directory, write ./{quoted}")
@@ -209,7 +209,7 @@ mod tests {
         ] {
             std::fs::write(&script, text).unwrap();
             let why = start_error(script.as_os_str(), "alpha", &io::ErrorKind::NotFound.into());
-            assert_eq!(why.contains("CR and LF"), expected, "{why}");
+            assert_eq!(why.contains("CRLF"), expected, "{why}");
         }
     }
 }

@@ -137,11 +137,11 @@ impl SentRequest {
         let what = match self.reader {
             Reader::Framed(_) if self.has_begun => return None,
             Reader::Framed(_) => format!(
-                "has read request {seq}, has not replied, and waits for more input: each request needs a reply, unless the worker uses \
+                "read request {seq} but waits for more input instead of replying: each request needs a reply, unless the worker uses \
                  --request-end"
             ),
             Reader::Marked(_) => format!(
-                "has read request {seq}, has not ended its reply, and waits for more input: an open quote or a command that reads stdin, \
+                "read request {seq} but waits for more input instead of finishing its reply: an open quote or a command that reads stdin, \
                  such as cat, may have swallowed the end command (--request-end)"
             ),
         };

@@ -142,7 +142,7 @@ impl AccessLog {
     pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: Member, pool: &str) {
         let add = |at, client, event| self.add(at, &Arc::new(client), event);
         if let Err(error) = lost::find(dir, own, pool, &add) {
-            warn!("the access log lacks the Hits of workers that died: {error}");
+            warn!("cannot add the Hits of dead workers to the access log: {error}");
         }
     }
 

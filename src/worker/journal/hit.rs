@@ -269,7 +269,9 @@ impl Journal {
         {
             let status = if code == 0 { Status::Ok } else { Status::of_code(code) };
             if code != 0 {
-                let reason = reason.as_deref().unwrap_or("only its client has the text");
+                let reason = reason
+                    .as_deref()
+                    .unwrap_or("the error text was sent only to the client");
                 self.warn(now, seq, &format!("code {code}: {reason}"));
             }
             let status = Some(status);

@@ -177,7 +177,7 @@ impl ServerBroadcast {
         if self.asked.is_empty() && !self.has_sleepers {
             let trouble = self.question.servers.readiness().trouble;
             let trouble = Some(trouble).filter(|trouble| !trouble.is_empty());
-            notes.push(trouble.unwrap_or_else(|| "the worker's server does not run".to_owned()));
+            notes.push(trouble.unwrap_or_else(|| "the worker's server is not running".to_owned()));
             worst = Status::NotStarted;
         }
         let has_several = self.asked.len() > 1;
@@ -224,7 +224,7 @@ impl ServerBroadcast {
             total += asked.reply.len() + "\n".len();
             if total > BROADCAST_BYTES_MAX {
                 let note = format!(
-                    "the reply is longer than {BROADCAST_BYTES_MAX} bytes with this answer, the limit for all servers together; \
+                    "this answer makes the reply longer than {BROADCAST_BYTES_MAX} bytes, the limit for all servers together; \
                      return less"
                 );
                 asked.phase = Phase::Over((Status::Refused, note));

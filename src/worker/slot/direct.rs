@@ -165,7 +165,7 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
             // A client's connection counts as broken after being silent for this long.
             match router.bind_to(address, &remote.keys, interval * liveness) {
                 Ok(()) => is_bound = true,
-                Err(error) => debug!(%slot, %address, %error, "cannot listen at this port"),
+                Err(error) => debug!(%slot, %address, %error, "cannot listen on this port"),
             }
         }
         if is_bound {

@@ -24,7 +24,7 @@ impl Remains {
         let Some(remains) = ended.remains() else { return };
         warn!(
             %slot,
-            "cannot kill processes that a handler has started: {remains}; the slot stays busy until they have ended. If they run as \
+            "cannot kill processes that a handler has started: {remains}; the slot stays busy until they exit. If they run as \
              another user, start the worker with control groups of its own (systemd: Delegate=yes)"
         );
         self.handlers.push(ended);

@@ -216,11 +216,11 @@ impl HiddenRequests {
         let what = match current.purpose {
             // A program may wait with poll(2), which looks like work. But once it has read the end command, the answer is quick.
             Purpose::Greeting if process.stdin.unread() == Some(0) => {
-                "has not answered the end command at start-up, although it has read it: --request-end must make it print --reply-end and \
+                "read the end command at start-up but did not answer it: --request-end must make it print --reply-end and \
                  a newline to stdout"
             }
             Purpose::Init if process.waits_for_input() => {
-                "has read --init, has not ended its reply, and waits for more input: --init must be a complete request"
+                "read --init but waits for more input instead of finishing its reply: --init must be a complete request"
             }
             _ => return None,
         };

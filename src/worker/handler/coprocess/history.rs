@@ -58,7 +58,7 @@ impl fmt::Display for Reason {
             Self::NotReused => f.write_str("the pool has no --reuse"),
             Self::Deadline => f.write_str("a request passed its deadline"),
             Self::Cancelled => f.write_str("a request was cancelled"),
-            Self::ClientLeft => f.write_str("a client left during its request"),
+            Self::ClientLeft => f.write_str("a client disconnected during its request"),
             Self::SeveralLines => {
                 f.write_str("it may still be answering a request of several lines; add --request-end to delimit them")
             }

@@ -183,7 +183,7 @@ impl Coprocess {
             let grace = format_duration(self.process.grace);
             self.kill(
                 now,
-                format!("{name} replied before it had read the whole request, and read no more of it for {grace}"),
+                format!("{name} replied before reading the whole request, then stopped reading for {grace}"),
             );
         }
     }

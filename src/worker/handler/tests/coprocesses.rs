@@ -112,7 +112,7 @@ fn a_coprocess_that_replies_and_does_not_read_on_is_killed() {
         let End { reply: end, next } = hit.ask(vec![b'x'; LONG]).end;
         assert_eq!(end, Some((reply.0, reply.1.to_owned())), "the client has the reply");
         assert!(
-            matches!(&next, Next::Nothing(why) if why.contains("read no more of it for 200ms")),
+            matches!(&next, Next::Nothing(why) if why.contains("stopped reading for 200ms")),
             "{next:?}"
         );
     }

@@ -83,7 +83,7 @@ impl Target {
         }
         if !std::mem::replace(&mut self.is_outdated, true) {
             warn!(
-                "cannot open the new access log {}: {error}; lines go to the old file until this user may write the new one",
+                "cannot open the new access log {}: {error}; lines go to the old file until the new one is writable",
                 one_line(&self.path.to_string_lossy())
             );
         }

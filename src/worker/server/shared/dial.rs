@@ -56,7 +56,7 @@ pub(crate) fn timed_out(is_found: bool) -> io::Error {
 pub(crate) fn connect_to_path(path: &Path) -> io::Result<OwnedFd> {
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, NONBLOCKING, None)?;
     match rustix::net::connect(&socket, &SocketAddrUnix::new(path)?) {
-        Err(Errno::AGAIN) => Err(io::Error::other("its queue of connections is full")),
+        Err(Errno::AGAIN) => Err(io::Error::other("its listen backlog is full")),
         connected => Ok(connected.map(|()| socket)?),
     }
 }

@@ -217,7 +217,7 @@ impl State {
         }
         if has_old_header {
             let text = format!(
-                "{name} was compiled with the zhit.h of release 0.2.0, so its requests pass the worker; to make it faster, \
+                "{name} was compiled with the zhit.h of release 0.2.0, so the worker has to relay its requests; to make it faster, \
                  compile it again with the zhit.h of this release"
             );
             self.advise_once(Advice::OldHeader, text);

@@ -34,8 +34,8 @@ impl State {
         let policy = self.fleet().policy();
         if self.context.sandbox.is_some() && policy.max_hits == Some(1) && !policy.belongs_to_hit {
             let text = kept::wording(
-                "a process can get several Hits despite --max-hits 1, so the sandbox does not separate them; give --processes, and no --slots",
-                "a process can get several Hits despite max_hits=1, so the sandbox does not separate them; remove the argument slots",
+                "a process can get several Hits despite --max-hits 1, so the sandbox does not separate them; use --processes, not --slots",
+                "a process can get several Hits despite max_hits=1, so the sandbox does not separate them; remove the slots argument",
             );
             self.advise_once(Advice::SharedSandbox, text.to_owned());
         }
@@ -81,7 +81,7 @@ impl State {
         for id in loss.failed {
             self.fail_preload(
                 id,
-                "the template has ended before its first copy; its output is in the log",
+                "the template has ended without forking any server; its output is in the log",
             );
         }
     }

@@ -84,7 +84,7 @@ impl Servers {
                 return;
             }
             if !std::mem::replace(&mut state.attempt.is_announced, true) {
-                let text = format!("{} has changed; starting the server again", change.path.display());
+                let text = format!("{} has changed; restarting the server", change.path.display());
                 state.log(LogLine::Foreground(text));
             }
             state.attempt.is_awaited = self.context.was_ready();

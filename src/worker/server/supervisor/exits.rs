@@ -35,7 +35,7 @@ pub(super) fn abort(process: &mut SupervisedProcess, servers: &Servers) {
 pub(super) fn kill(process: &mut SupervisedProcess) {
     if process.ending != Ending::Aborted {
         let pid = process.leader.pid();
-        warn!("the server (pid {pid}) did not end within the grace: killed");
+        warn!("the server (pid {pid}) did not exit within the grace period and was killed");
     }
     process.ending = process.ending.then(Ending::Killed);
     process.leader.signal(Signal::KILL);

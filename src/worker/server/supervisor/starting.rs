@@ -133,5 +133,5 @@ fn announce(launch: &Launch, process: &mut SupervisedProcess, probe: &mut Probe,
 }
 
 fn socket_error(error: &io::Error) -> String {
-    format!("cannot create the socket of the server: {error}")
+    format!("cannot create the server's socket: {error}")
 }

@@ -64,8 +64,9 @@ impl ForkRequest {
             &equipment,
             home.map_or(Role::Alone, |home| Role::CopyOf(home)),
         );
-        let (command, cell) = made.map_err(|why| format!("got no order: {why}"))?;
-        Self::send_with(template, command, cell, equipment).map_err(|error| format!("got no order: {error}"))
+        let (command, cell) = made.map_err(|why| format!("did not receive the fork request: {why}"))?;
+        Self::send_with(template, command, cell, equipment)
+            .map_err(|error| format!("did not receive the fork request: {error}"))
     }
 
     fn send_with(
@@ -160,7 +161,7 @@ impl ForkRequest {
             Ok(process)
         };
         adopt().map_err(|error: io::Error| {
-            format!("has forked a process that the worker cannot adopt, as under QEMU or in another namespace: {error}")
+            format!("has forked a process that the worker cannot adopt, which can happen under QEMU or in another namespace: {error}")
         })
     }
 }
