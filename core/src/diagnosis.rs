@@ -187,9 +187,9 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             let is_second = position.serves_without(facts.id) || fleet.has_fallback(facts.id);
             if is_second && !position.has_had_hit(facts.id) {
                 text += if has_keeper {
-                    "; if it cannot run twice at the same time (a lock, a port, a licence), use a Pool with stop_first=True"
+                    "; if two copies cannot run at the same time (because of a lock, a port or a licence), use a Pool with stop_first=True"
                 } else {
-                    "; if it cannot run twice at the same time (a lock, a port, a licence), use --stop-first"
+                    "; if two copies cannot run at the same time (because of a lock, a port or a licence), use --stop-first"
                 };
             }
             Remedy::if_news(Event::Failed, FAILED, text)
@@ -242,7 +242,8 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             held_for,
             is_tool: false,
         } if !facts.has_no_deadlines && held_for >= interval * HELD_INTERVALS => {
-            let text = format!("a debugger holds {name}; new Hits will go to another server as soon as one is ready");
+            let text =
+                format!("a debugger has paused {name}; new Hits will go to another server as soon as one is ready");
             Remedy::if_news(Event::Held, Level::Warning, text)
         }
         symptom @ (Symptom::HitNotEnded { .. } | Symptom::HitNotClosed | Symptom::Late { .. }) => {
@@ -253,7 +254,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             Remedy::if_news(Event::WornOut, Level::Info, text)
         }
         Symptom::Retires => {
-            let text = format!("{name} asks to be replaced; starting another one");
+            let text = format!("{name} asked to be replaced; starting another one");
             Remedy::if_news(Event::Retired, Level::Info, text)
         }
         Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),
@@ -285,7 +286,7 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
             verdict.with_stacks(facts)
         }
         Symptom::HitNotClosed => {
-            let text = format!("{name} has not closed the connection of a Hit that is over; starting another one");
+            let text = format!("{name} has not closed the connection although its Hit has ended; starting another one");
             Remedy::if_news(Event::StuckHit, Level::Warning, text)
         }
         // One slow request proves nothing while the server answers others.
@@ -307,8 +308,10 @@ fn slow_start(facts: &Facts, must_close: bool, is_held: bool, has_keeper: bool) 
     };
     let span = format_duration(facts.timing.patience);
     match facts.pid {
-        pid if is_held => format!("a debugger holds the server (pid {pid}), so it gets no Hits yet; let it continue"),
-        0 => format!("the server has {what} for {span}; check its log, or start it again"),
+        pid if is_held => format!(
+            "a debugger has paused the server (pid {pid}), so it receives no Hits yet; resume it in the debugger"
+        ),
+        0 => format!("the server has {what} for {span}; check its log, or restart it"),
         pid if facts.has_library && !must_close => {
             format!(
                 "the server (pid {pid}) is still in its setup after {span}; it will receive Hits once the setup finishes"
@@ -317,7 +320,7 @@ fn slow_start(facts: &Facts, must_close: bool, is_held: bool, has_keeper: bool) 
         pid if has_keeper => format!("the server has {what} for {span} (pid {pid}); it may still be starting"),
         pid => format!(
             "the server has {what} for {span} (pid {pid}); unless it is still starting, it must accept connections on file \
-             descriptor 3, and close each one that ends; without zhit.h or zhit.serve, a script must start it with exec"
+             descriptor 3, and close each one at end of file; without zhit.h or zhit.serve, a script must start it with exec"
         ),
     }
 }

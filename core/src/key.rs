@@ -37,12 +37,12 @@ pub enum BadKey {
     #[error("this key has a typing error or is incomplete; copy it again from the output of zhit keygen -y")]
     Damaged,
     #[error(
-        "this file has no secret key, which begins with zhit-secret-1; name the right file, copy the whole key, or make a new one \
+        "this file contains no secret key (secret keys begin with zhit-secret-1); check the path, copy the whole key, or make a new one \
          with zhit keygen --out FILE"
     )]
     NoSecret,
     #[error(
-        "this secret key has a typing error or is incomplete; copy it again, or make a new key with zhit keygen --out FILE and \
+        "this secret key is mistyped or incomplete; copy it again, or make a new key with zhit keygen --out FILE and \
          update the layouts"
     )]
     DamagedSecret,

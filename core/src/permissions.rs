@@ -33,7 +33,7 @@ pub const TABLE: [(Command, AccessRole, &str); 17] = [
         AccessRole::Client,
         "send requests, and acknowledge replies",
     ),
-    (Command::KeepAlive, AccessRole::Client, "keep an idle Hit"),
+    (Command::KeepAlive, AccessRole::Client, "keep an idle Hit alive"),
     (Command::Close, AccessRole::Client, "end a Hit"),
     (
         Command::Relay,
@@ -43,23 +43,23 @@ pub const TABLE: [(Command, AccessRole, &str); 17] = [
     (
         Command::Backlog,
         AccessRole::Client,
-        "count the callers that wait in a listener, as WITHDRAW can",
+        "report how many callers are waiting in a listener (WITHDRAW can also do this)",
     ),
     (Command::Ping, AccessRole::Client, "list hosts, pools and workers"),
     (
         Command::Probe,
         AccessRole::Operator,
-        "see what slots do, for which clients, and who waits",
+        "see what each slot is doing for which client, and who is waiting",
     ),
     (
         Command::EndHit,
         AccessRole::Client,
-        "end one of its own Hits, and as an operator any Hit",
+        "end its own Hits (operators can end any Hit)",
     ),
     (
         Command::Roll,
         AccessRole::Operator,
-        "broadcast: list the workers, or the broadcasts that run or wait",
+        "broadcast: list the workers, or the running and queued broadcasts",
     ),
     (
         Command::Ask,

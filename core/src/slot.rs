@@ -420,7 +420,11 @@ impl Slot {
     /// Ends the Hit, because the exiting worker's grace period is over.
     pub fn abandon(&mut self, now: Moment, out: &mut Vec<Action>) {
         if let Some(hit) = &mut self.hit {
-            hit.end(ClosedReason::WorkerLeft, "the worker's grace is over".to_owned(), out);
+            hit.end(
+                ClosedReason::WorkerLeft,
+                "the worker's grace period expired".to_owned(),
+                out,
+            );
         }
         self.flush(now, out);
     }

@@ -176,7 +176,7 @@ impl Broadcasts {
         };
         let outcome = match entry.state {
             State::Running if asks_servers => {
-                refusal("still running in the worker's server, which is not killed for this")
+                refusal("still running in the worker's server, which zhit does not kill to cancel a broadcast")
             }
             State::Running => {
                 if let Some(stream) = &mut entry.stream {

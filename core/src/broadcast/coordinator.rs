@@ -291,7 +291,7 @@ impl Coordinator {
             Some(Fate::Died) => Some(BroadcastVerdict::Dead(format!("its process died {ago} ago{ran}"))),
             Some(Fate::Left) => Some(BroadcastVerdict::Left(format!("it exited {ago} ago{ran}"))),
             Some(Fate::Unknown) => Some(BroadcastVerdict::Dead(
-                "the broker of its host no longer knows it".to_owned(),
+                "it is no longer registered with its host's broker".to_owned(),
             )),
             None => {
                 let member = &mut self.members[place];

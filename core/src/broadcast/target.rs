@@ -142,7 +142,8 @@ impl Glob {
                 worker,
             })
         };
-        glob().ok_or_else(|| format!("invalid pattern {text:?}; write it like alpha/*, */w1 or alpha/w[1-8,12]"))
+        glob()
+            .ok_or_else(|| format!("invalid pattern {text:?}; use a pattern such as alpha/*, */w1 or alpha/w[1-8,12]"))
     }
 
     /// Whether the pattern matches this name. The running time is proportional to the product of the two lengths, never exponential.

@@ -101,7 +101,7 @@ impl Leasing {
         };
         let pool = self.queue.pools().into_iter().find(is_unserved)?;
         Some(format!(
-            "clients wait for pool {pool}, which has no worker; start one: zhit worker --pool {pool}"
+            "clients are waiting for pool {pool}, which has no worker; start one: zhit worker --pool {pool}"
         ))
     }
 

@@ -55,7 +55,7 @@ impl Totals {
     pub(super) fn trouble(&self) -> Option<String> {
         let pool = &self.iter().find(|totals| totals.is_dead)?.pool;
         Some(format!(
-            "the last worker of pool {pool} has died; see its log, and start it again"
+            "the last worker of pool {pool} has died; check its log and restart it"
         ))
     }
 

@@ -201,7 +201,7 @@ fn a_slow_start_is_a_warning_and_after_a_minute_an_error() {
         probe(minute, false, true),
         None,
         STARTING,
-        "a debugger holds the server (pid 7)",
+        "a debugger has paused the server (pid 7)",
     );
     bench
         .without_deadlines()
@@ -210,7 +210,7 @@ fn a_slow_start_is_a_warning_and_after_a_minute_an_error() {
         probe(minute, true, false),
         Some(Event::Stalled),
         FAILED,
-        "or start it again",
+        "or restart it",
     );
     Bench::serving().ignores(probe(minute, false, false));
 }
@@ -347,7 +347,7 @@ fn hits_that_wait_for_a_held_server_get_another_one() {
         held(long, false),
         Some(Event::Held),
         Level::Warning,
-        "a debugger holds the server (pid 7); new",
+        "a debugger has paused the server (pid 7); new",
     );
     assert_eq!(bench.show(held(long, false)), (Some(Event::Held), None));
     let mut bench = Bench::serving();

@@ -75,7 +75,7 @@ impl Fleet {
     pub fn trouble(&self) -> Option<String> {
         let trial = self.trial?;
         let Some(harm) = trial.harm() else {
-            let text = "the last version has served no Hit, and the new one has not served one yet";
+            let text = "neither the previous version nor the new one has served a Hit yet";
             return trial.follows_failure.then(|| text.to_owned());
         };
         let next = match self.standing() {

@@ -163,7 +163,7 @@ impl Detector {
         }
         self.tick_at = now + self.timing.interval / 4;
         if self.broker.as_ref().map(|broker| broker.last_turn.pid) != last_turn.map(|last_turn| last_turn.pid) {
-            self.withdraw("that seemed to hang has exited", out);
+            self.withdraw("that appeared to be hung has exited", out);
             self.broker = None;
         }
         let Some(last_turn) = last_turn else { return };
@@ -182,7 +182,7 @@ impl Detector {
             if broker.ping_sent_at.is_none() {
                 broker.ping_at = broker.silent_since + ping_after;
             }
-            return self.on_sign_of_life("does not hang: its loop is running", out);
+            return self.on_sign_of_life("is not hung: its event loop is running", out);
         }
         if broker.ping_at <= now {
             broker.ping_sent_at.get_or_insert(now);
@@ -205,7 +205,7 @@ impl Detector {
         if let Some(broker) = &mut self.broker {
             broker.ping_sent_at = None;
             broker.ping_at = ping_at;
-            self.on_sign_of_life("does not hang: it has answered", out);
+            self.on_sign_of_life("is not hung: it answered", out);
         }
     }
 

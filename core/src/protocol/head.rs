@@ -39,7 +39,7 @@ pub enum MessageError {
     TooLarge(usize),
     #[error("the message begins with {0:02x?}, not with ZH")]
     Magic([u8; 2]),
-    #[error("protocol version {0}; this release has version {PROTOCOL_VERSION}")]
+    #[error("protocol version {0}; this release uses version {PROTOCOL_VERSION}")]
     Version(u8),
     /// A newer release may know this command.
     #[error("unknown command {0:#04x}")]

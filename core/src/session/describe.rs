@@ -32,7 +32,7 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
     }
     Some(match session.outcome()? {
         Outcome::Done => return None,
-        Outcome::Abandoned => (Exit::Lost, "the client gave up the Hit".to_owned()),
+        Outcome::Abandoned => (Exit::Lost, "the client abandoned the Hit".to_owned()),
         Outcome::NoBroker => (Exit::NoBroker, no_broker(session, socket, advice, zhit)),
         Outcome::NoSlot(why @ NoSlot::Refused(RefusalReason::Forbidden)) => {
             (Exit::Refused, no_slot(why, session, advice, zhit))
@@ -64,7 +64,7 @@ pub fn interruption(session: &Session) -> Option<String> {
 pub fn silent_worker(session: &Session) -> Option<String> {
     let worker = session.silent_worker()?;
     Some(format!(
-        "worker {worker} has the Hit, but is stopped or hangs (to continue it: kill -CONT)"
+        "worker {worker} has the Hit, but is suspended or hung (resume a suspended worker with kill -CONT)"
     ))
 }
 
@@ -152,7 +152,7 @@ fn no_broker(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str)
             "no broker reached {within}, neither on this host at {socket}, nor on another host of the layout; wait longer (--wait 1m), \
              or {advice}"
         ),
-        Some(host) => format!("no broker reached on {host} {within}; to see the reason, run {zhit} ping {host}"),
+        Some(host) => format!("no broker reached on {host} {within}; to find out why, run {zhit} ping {host}"),
         None => format!("no broker reached at {socket} {within}; {advice}"),
     }
 }
@@ -160,7 +160,7 @@ fn no_broker(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str)
 fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) -> String {
     let pool = &session.config.pool;
     let place = match session.host() {
-        _ if session.selector.has_others() => "any host that was reached",
+        _ if session.selector.has_others() => "any reachable host",
         Some(host) => host,
         None => "this host",
     };
@@ -207,7 +207,7 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
         }
         NoSlot::Refused(RefusalReason::Leaving) if session.host().is_some() => {
             format!(
-                "no slot was found {}, and the broker of a host does not answer; run {zhit} ping",
+                "no slot was found {}, and one host's broker is not answering; run {zhit} ping",
                 within(session)
             )
         }
@@ -225,11 +225,13 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
         }
         NoSlot::Refused(RefusalReason::Limit) => format!(
             "your key has reached its limit of Hits on {place}, and none of them ended within --wait; wait longer, or raise hits \
-             under access in its layout"
+             under access in that host's layout"
         ),
-        NoSlot::Occupied => "another client uses this Hit, and did not leave it within --wait; wait longer".to_owned(),
+        NoSlot::Occupied => {
+            "another client is using this Hit and did not release it within --wait; wait longer".to_owned()
+        }
         NoSlot::Refused(_) => "no slot became free within --wait".to_owned(),
-        NoSlot::Unknown => format!("no slot answered within --wait; {zhit} ping shows workers that hang"),
+        NoSlot::Unknown => format!("no slot answered within --wait; {zhit} ping shows hung workers"),
     }
 }
 
@@ -284,12 +286,12 @@ fn lost(why: &Lost, zhit: &str) -> String {
 const fn closed(reason: ClosedReason) -> &'static str {
     match reason {
         ClosedReason::Done => "another command closed it (zhit client --close), or your key may no longer use its pool",
-        ClosedReason::ClientSilent => "the slot received no message from this client for the ttl",
+        ClosedReason::ClientSilent => "the slot received no message from this client within the ttl",
         ClosedReason::WorkerLeft => "its worker was asked to end",
         ClosedReason::WorkerDied => "its worker died",
-        ClosedReason::HandlerEnded => "the program or server of its slot has ended it",
+        ClosedReason::HandlerEnded => "its slot's program or server ended it",
         ClosedReason::Violation => "this client sent invalid data to the slot",
-        ClosedReason::Unknown => "its broker has exited, and no slot knows it",
+        ClosedReason::Unknown => "its broker has exited, and no slot recognises the Hit",
         ClosedReason::Superseded => "another client took it over",
         ClosedReason::HolderGone => "its holder has exited",
     }

@@ -260,7 +260,7 @@ impl Session {
             }
             // This client was silent for too long, and another one has taken over the Hit (rule O8).
             _ if current > self.attach => {
-                let note = "another client uses the Hit".to_owned();
+                let note = "another client is using the Hit".to_owned();
                 self.lose(Lost::Closed(ClosedReason::Superseded, note));
             }
             _ => self.silent_since = now,

@@ -202,7 +202,7 @@ impl<I: Io> CallerConnection<I> {
     /// Prepares to end the Hit, because the exiting worker's grace period is over. A caller whose first request has not begun gets another
     /// slot.
     pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
-        let why = "its worker was asked to end (the worker's grace is over)";
+        let why = "its worker was asked to end (the worker's grace period expired)";
         self.turn_loan(now, Some(TakeBack::Because(why)), slot, io, out);
         self.hand_back(io);
     }
@@ -291,7 +291,7 @@ impl<I: Io> CallerConnection<I> {
 
 /// Ends a Hit whose caller was handed back to its listener.
 fn end_unbegun(now: Moment, hit: &mut Hit, out: &mut Vec<Action>) {
-    let next = Next::NotBegun("no server works".to_owned());
+    let next = Next::NotBegun("no working server is available".to_owned());
     hit.on_end(now, End { reply: None, next }, out);
 }
 

@@ -218,7 +218,7 @@ fn close_succeeds_if_its_first_answer_is_lost() {
 /// Rule N6.
 #[test]
 fn a_client_names_the_stopped_worker_of_its_hit_and_waits_until_its_deadline() {
-    const CAUSE: &str = "worker alpha/w1 has the Hit, but is stopped or hangs";
+    const CAUSE: &str = "worker alpha/w1 has the Hit, but is suspended or hung";
     let mut host = Host::new();
     host.start_broker(&SHORT_SILENCE);
     host.start_worker(&[&SHORT_SILENCE[..], &["--slots", "2", "--builtin", "echo"]].concat());

@@ -273,7 +273,7 @@ fn a_server_is_not_stopped_to_cancel_a_broadcast() {
     all.on_ask(at(1), cancel(1), &mut out);
     assert_eq!(
         actions(&mut out),
-        ["outcome: still running in the worker's server, which is not killed for this"]
+        ["outcome: still running in the worker's server, which zhit does not kill to cancel a broadcast"]
     );
 }
 

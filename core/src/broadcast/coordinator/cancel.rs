@@ -6,7 +6,7 @@ use crate::protocol::message::Ask;
 use crate::protocol::{Message, Moment, Status, ids};
 
 const TOO_OLD: &str =
-    "too old to cancel: the worker or its broker has zhit 0.8.0 or older, so the command may still run";
+    "too old to cancel: the worker or its broker runs zhit 0.8.0 or older, so the command may still run";
 
 impl Coordinator {
     /// Whether the broadcast is being cancelled.

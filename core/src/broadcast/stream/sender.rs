@@ -95,7 +95,7 @@ impl Sender {
             if self.stderr.write(bytes, self.stderr_room()) {
                 let note = match self.limits {
                     Some(_) => format!(
-                        "more than {STREAM_UNREAD_BYTES_MAX} bytes of stderr were unread; some are dropped here"
+                        "more than {STREAM_UNREAD_BYTES_MAX} bytes of stderr were waiting to be read, so some were dropped here"
                     ),
                     None => format!("stderr is longer than {BROADCAST_BYTES_MAX} bytes; the rest is dropped"),
                 };

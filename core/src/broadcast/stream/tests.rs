@@ -83,7 +83,7 @@ fn only_unread_stderr_is_dropped() {
         sender.write(Channel::Stderr, &full);
     }
     assert_eq!(sender.room(at(0)), Some(STREAM_UNREAD_BYTES_MAX));
-    let note = b"zhit: more than 1048576 bytes of stderr were unread; some are dropped here\n";
+    let note = b"zhit: more than 1048576 bytes of stderr were waiting to be read, so some were dropped here\n";
     assert!(read(0, &mut sender, &mut receiver)[1] == [&full[..], note].concat());
     sender.write(Channel::Stderr, b"back\n");
     assert_eq!(read(0, &mut sender, &mut receiver)[1], b"back\n");

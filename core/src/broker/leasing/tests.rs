@@ -606,7 +606,7 @@ fn ping_names_a_pool_that_clients_wait_for_and_that_has_no_worker() {
     bench.open("client", Open { pool, ..open(1, 1) });
     assert_eq!(
         trouble(&mut bench),
-        "clients wait for pool pages, which has no worker; start one: zhit worker --pool pages"
+        "clients are waiting for pool pages, which has no worker; start one: zhit worker --pool pages"
     );
     // These clients wait for a busy slot.
     bench.open("client", open(2, 1));

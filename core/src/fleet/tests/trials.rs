@@ -265,7 +265,7 @@ fn one_hit_for_each_process_holds_also_while_a_version_is_refused() {
     assert!(bench.run_hit(30_002, CRASHES) > 3);
     assert!(bench.trouble().contains("lost 4 Hits and served none, and no old"));
     bench.renews(40_000, with_max_hits(1));
-    assert!(bench.trouble().starts_with("the last version has served no Hit"));
+    assert!(bench.trouble().starts_with("neither the previous version nor"));
     assert!(bench.fleet.is_failing(), "a reload proves nothing");
     bench.starts(40_000);
     bench.run_hit(40_001, SUCCEEDS);

@@ -424,7 +424,7 @@ impl Hit {
                 ("client", ClosedReason::ClientSilent)
             };
             let note = match self.silence_max() {
-                ttl if ttl == self.ttl() => format!("its {who} was silent for its ttl of {ttl:?}"),
+                ttl if ttl == self.ttl() => format!("its {who} was silent for longer than its ttl of {ttl:?}"),
                 within => format!("its listener did not pass the connection within {within:?}"),
             };
             self.end(reason, note, out);
