@@ -162,10 +162,10 @@ struct PlaceArgs {
 enum CommandArgs {
     /// Route requests between the clients and workers of this host
     ///
-    /// You rarely need this command: workers start a broker if their host has none, and it exits after the last worker
-    /// and client. If a broker dies or hangs, the workers start the next one, and running Hits continue.
+    /// You rarely need this command: workers start a broker if their host has none, and it exits when the last worker
+    /// and client disconnect. If a broker dies or hangs, the workers replace it, and running Hits continue.
     ///
-    /// A broker that you start replaces one started by a worker and runs until you stop it.
+    /// A manually started broker replaces an automatic one and runs until you stop it.
     Broker(broker::BrokerArgs),
     /// Serve requests with a program, a server or a builtin
     ///
@@ -177,7 +177,7 @@ enum CommandArgs {
     Worker(Box<worker::WorkerArgs>),
     /// Send requests to a slot and print the replies
     ///
-    /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the next ones still run. By
+    /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the rest still run. By
     /// default, the worker runs its program once per request. With --request-end, --framing or --server, one process serves the
     /// whole Hit.
     ///
@@ -187,8 +187,8 @@ enum CommandArgs {
     /// Send a request to every worker of a pool
     ///
     /// Each worker runs its --on-broadcast command once, with the request on stdin, even if all its slots are busy. With
-    /// --broadcast-to-server, its server answers instead. A worker without these flags answers with statistics, and
-    /// with a warning unless the request is stats. The end of each command's stderr appears on stderr.
+    /// --broadcast-to-server, its server answers instead. A worker with neither flag returns statistics, and adds
+    /// a warning unless the request is "stats". zhit prints the last part of each command's stderr.
     ///
     /// zhit waits until each worker answers, exits, hangs or becomes unreachable, then explains any missing answers and prints the totals.
     Broadcast(broadcast::BroadcastArgs),
@@ -205,7 +205,7 @@ enum CommandArgs {
     /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
     /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
     ///
-    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is instead an unchanged program that reads requests from
+    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is instead an unmodified program that reads requests from
     /// stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that copy for later callers.
     ///
     /// This command combines a worker and a listener. Outside a terminal, SIGHUP replaces the server without downtime.
@@ -234,7 +234,7 @@ enum CommandArgs {
     /// exits, no running Hit is interrupted, and private pools stay as they are.
     ///
     /// zhit prints each process's outcome; see docs/maintain.md#trials for how new servers take over. The exit code is 3 if a process
-    /// refuses or exceeds --wait, which stops the rollout, or if it runs an older release.
+    /// refuses the reload, exceeds --wait or runs an older release. The first two stop the rollout.
     Reload(orders::ReloadArgs),
     /// Stop sending new Hits to a host and wait for running ones
     ///

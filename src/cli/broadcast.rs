@@ -26,7 +26,7 @@ use crate::term::Progress;
 pub(super) struct BroadcastArgs {
     /// Text to send, without a final newline [default: all of stdin]
     ///
-    /// The shell's read command needs that newline. If the workers' command uses it, start them with --add-newline.
+    /// If the workers' command uses the shell's read, which needs that newline, start them with --add-newline.
     #[arg(value_name = "REQUEST")]
     request: Option<OsString>,
     /// Pool whose workers to ask [default: the layout's, or default]
@@ -37,7 +37,7 @@ pub(super) struct BroadcastArgs {
     all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
-    /// @TAG means the hosts and pools that have this tag in the layout. The flag is repeatable. If you give both names and tags, a
+    /// @TAG selects the hosts and pools that have this tag in the layout. The flag is repeatable. If you give both names and tags, a
     /// worker must match one of each.
     ///
     /// A range ignores leading zeros, so 'node[01-03]' selects node1 as well as node01. zhit warns if that happens.
@@ -45,7 +45,7 @@ pub(super) struct BroadcastArgs {
     to: Vec<String>,
     /// Leave out these workers; takes the same patterns and tags as --to
     ///
-    /// A worker is left out if it matches any name or tag. A host that is left out as a whole is not asked, so it may be down.
+    /// Matching any name or tag excludes a worker. zhit doesn't contact an excluded host, so you can exclude one that is down.
     #[arg(long, value_name = "WORKERS")]
     except: Vec<String>,
     /// List the workers that would be asked, and run nothing
@@ -57,7 +57,7 @@ pub(super) struct BroadcastArgs {
     /// Run nothing and exit with code 3 if fewer than N workers match
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with = "allow_none")]
     expect: Option<u32>,
-    /// Print each line as it is written, with no limit on output; Ctrl-C then cancels the broadcast
+    /// Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast
     #[arg(long)]
     stream: bool,
     /// Cancel the broadcast with this id, which zhit ping shows

@@ -28,7 +28,7 @@ pub(super) struct BrokerArgs {
     /// Workers start their broker with this flag
     #[arg(long, hide = true, conflicts_with = "takeover")]
     pub(super) elected: bool,
-    /// Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]
+    /// Time for running Hits to finish after SIGTERM, if no worker can start a new broker [default: 10s]
     #[arg(long, value_name = "TIME", default_value = "10s", hide_default_value = true, value_parser = SpanOrZero::read)]
     grace: Duration,
     #[command(flatten)]

@@ -43,7 +43,7 @@ const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
 pub(super) struct ClientArgs {
     /// Literal requests, not file names; each is sent without a final newline [default: all of stdin, as one request]
     ///
-    /// The shell's read command needs that newline. If the pool's script uses it, start its workers with --add-newline.
+    /// If the pool's script uses the shell's read, which needs that newline, start its workers with --add-newline.
     #[arg(value_name = "REQUEST")]
     requests: Vec<OsString>,
     /// Send each line of stdin as a request, without its newline
@@ -51,7 +51,7 @@ pub(super) struct ClientArgs {
     lines: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
-    /// The exit code is 1 if a reply differs, or if the record is incomplete. The requests run again, so use a --pool without real traffic.
+    /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a --pool without real traffic.
     #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
@@ -61,8 +61,8 @@ pub(super) struct ClientArgs {
     pool: Option<String>,
     /// Run the Hit on this host [default: any host with a free slot]
     ///
-    /// The client waits for a slot there, even if other hosts are idle. A drained host still serves its own user, other hosts
-    /// and guests with `operator: true`.
+    /// The client waits for a slot there, even if other hosts are idle. A drained host still accepts --on from the user who
+    /// runs it, other hosts, and guests with `operator: true`.
     #[arg(hide_short_help = true, long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
     on: Option<String>,
     #[command(flatten)]
@@ -77,7 +77,7 @@ pub(super) struct ClientArgs {
     json: JsonArgs,
     /// When to show a progress bar on stderr [default: auto]
     ///
-    /// The bar counts the answered requests, or shows the percentage and remaining time of a file on stdin. With auto, there is no bar
+    /// The bar counts the answered requests, or shows the percentage and remaining time for a file on stdin. With auto, there is no bar
     /// while you type requests, or if stdout is a pipe.
     #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
@@ -93,7 +93,7 @@ pub(super) struct ClientArgs {
     /// Start the --handler once for the whole Hit; HOW separates its requests and replies
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::pipe_framing(), help_heading = LOCAL)]
     framing: Option<AnyFraming>,
-    /// Kill the --handler at once if it allocates more memory, such as 2GiB
+    /// Kill the --handler at once if it allocates more than this, such as 2GiB
     ///
     /// Its request fails. Memory is measured as for zhit worker --kill-memory and includes the handler's children.
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]

@@ -39,11 +39,11 @@ pub(super) struct PingArgs {
     wait: Duration,
     /// Before the first ping, wait up to this long until a worker is ready
     ///
-    /// The worker must be on the host of TARGET, or else on this host. On a machine outside the cluster that has no broker, a worker of
-    /// any host counts: at once with --pool or --workers, and otherwise once the wait expires.
+    /// The worker must be on TARGET's host (by default, this one). On a machine outside the cluster that has no broker, workers on any
+    /// host count, but without --pool or --workers, zhit waits the full time first.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     pub(super) wait_ready: Option<Duration>,
-    /// With --wait-ready: wait for N workers, on all hosts together or on TARGET
+    /// With --wait-ready: wait for N workers, across all hosts or on TARGET
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, requires = "wait_ready", conflicts_with_all = ["hits", "vote", "hops"])]
     workers: Option<u32>,
     /// List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom

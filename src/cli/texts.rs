@@ -43,7 +43,7 @@ Restart the server whenever you save app.py
 zhit serve --listen app.sock --reload -- python3 app.py
 Serve eight callers at a time, on the threads of one process
 zhit serve --listen app.sock --slots 8 -- python3 app.py
-Share two copies of an unchanged program between all callers
+Share two copies of an unmodified program between all callers
 zhit serve --listen app.sock --slots 2 --reuse --framing lines -- ./filter
 Take the server, the socket and all flags from the layout
 zhit serve --pool pdf
@@ -135,7 +135,7 @@ Show the statistics of each worker
 zhit broadcast stats
 Reload four workers at a time, and stop after two failures
 zhit broadcast --pool web --batch 4 --stop-after 2 reload
-Find workers with another version, which their --on-broadcast prints
+Compare versions, if each worker's --on-broadcast prints one
 zhit broadcast --fold version
 Print only the replies
 zhit broadcast --format jsonl stats | jq -r .reply

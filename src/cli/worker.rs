@@ -32,7 +32,7 @@ pub(super) struct WorkerArgs {
     connect: Option<ServerAddress>,
     /// Serve with a builtin instead of a program
     ///
-    /// If you name neither, the worker takes the pool's handler from the layout. If the layout has no pools, it uses `hello`.
+    /// Given no program or builtin, the worker takes the pool's handler from the layout. If the layout has no pools, it uses `hello`.
     #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines", "warm"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     builtin: Option<Builtin>,
     /// Start CMD once for each Hit, with this framing

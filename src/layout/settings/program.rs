@@ -61,8 +61,8 @@ fn of_requests() -> Vec<Setting> {
             .help("Command after each request, such as 'echo {mark}'")
             .details(
                 "One program serves all requests of a Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a \
-                 newline. {mark} is a new random number of 15 digits each time. TEXT must make the program print the --reply-end. If that \
-                 has a {mark}, zhit also sends TEXT once at start-up, to skip a banner; otherwise, use --init. docs/programs.md lists the \
+                 newline. {mark} is a new random number of 15 digits each time. TEXT must make the program print the --reply-end. If the \
+                 latter contains {mark}, zhit also sends TEXT once at start-up, to skip a banner; otherwise, use --init. docs/programs.md lists the \
                  settings for sqlite3, bash, Python and others.\n\n\
                  Anyone who may send requests to an interpreter can run code as the worker's user, so consider --sandbox.",
             ),
@@ -85,7 +85,7 @@ fn of_lifecycle() -> Vec<Setting> {
     vec![
         GROUP
             .setting("init", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.init))
-            .help("Hidden request at each start, to set modes, load libraries or discard a banner")
+            .help("Hidden request at start-up, to set modes, load libraries or discard a banner")
             .details(
                 "zhit drops its output, and any banner before it. If the request fails, the program has failed to start. With --framing, \
                  zhit cannot tell a banner from a reply, so the program must not print one.",
@@ -100,7 +100,7 @@ fn of_lifecycle() -> Vec<Setting> {
                  later Hit's reply, and a compromised program sees later Hits.\n\n\
                  Each slot keeps its own program, which counts towards --warm and is used first. zhit replaces it after a deadline, a \
                  cancel, an interrupt, a client that left during a request, or any output between requests, but not after a request that \
-                 merely failed. --max-hits, --max-memory and --shrink-after limit its life. This flag needs --request-end, --reply-end or \
+                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. This flag needs --request-end, --reply-end or \
                  --framing lines, netstring or u32.",
             ),
         GROUP
@@ -123,7 +123,7 @@ fn of_lifecycle() -> Vec<Setting> {
             .help("How long the program may run after the end of its input [default: 1s]")
             .details(
                 "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \
-                 that ignores the end of its input, such as exiftool, and more for one that saves its work. A worker that is shutting \
+                 that ignores the end of its input, such as exiftool, or longer for one that saves its work. A worker that is shutting \
                  down waits no longer than --grace.",
             ),
     ]

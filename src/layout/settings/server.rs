@@ -49,8 +49,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::Short)
             .help("Keep N processes of CMD, which share the slots [default slots: N]")
             .details(
-                "Each process finds its number in $ZHIT_PROCESS, and its number of slots in $ZHIT_SLOTS. A process with one slot belongs \
-                 to its Hit: a crash or a hang costs only this Hit.",
+                "Each process gets its index in $ZHIT_PROCESS and its slot count in $ZHIT_SLOTS. With one slot per process, a \
+                 crash or hang affects only one Hit.",
             ),
         GROUP
             .setting("min_processes", Change::Reload, value::<Count<0, SLOTS_MAX>>("N", |all| &mut all.upkeep.min_processes))
@@ -78,7 +78,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .key(Key::PoolOrServer)
             .for_any_handler()
             .listing(Listing::Short)
-            .help("Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost")
+            .help("Kill a process at once if it allocates more than this, such as 2GiB; its Hits are lost")
             .details(
                 "This also works for programs that are not servers. A process's descendants count towards the limit and are killed with \
                  it. Named files do not count, and memory shared between forks counts once. A server that exceeds the limit during \
@@ -90,12 +90,12 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::Short)
             .help("Replace a process after N Hits, to contain leaks")
             .details(
-                "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless each of \
-                 --processes has one slot. With --reuse, the program ends with its Nth Hit.",
+                "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless each process \
+                 has one slot. With --reuse, the program ends with its Nth Hit.",
             ),
         GROUP
             .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.upkeep.kill_after))
-            .help("With one slot in each of --processes: kill a process this long after a deadline, losing its Hit [default: 500ms]"),
+            .help("If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]"),
         GROUP
             .setting("preload", Change::Reload, switch(|all| &mut all.upkeep.preloads))
             .listing(Listing::Short)
@@ -107,7 +107,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             ),
         GROUP
             .setting("stop_first", Change::Reload, switch(|all| &mut all.upkeep.stops_first))
-            .help("Stop the old server before starting a new one, for when two cannot run at the same time")
+            .help("Stop the old server before starting a new one, if two cannot run at the same time")
             .details(
                 "Use this if the server needs exclusive use of a lock, a port or a licence. New Hits wait in the meantime, or use another \
                  worker. Running Hits may finish within --grace.",
