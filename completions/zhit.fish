@@ -53,7 +53,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -d 'Name of
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start the next broker [default: 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start a new broker [default: 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
@@ -83,7 +83,7 @@ raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at start-up, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time [default: the layout\'s, or 1]' -r
@@ -93,9 +93,9 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep 
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-memory -d 'Kill a process at once if its memory exceeds this, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'With one slot in each of --processes: kill a process this long after a deadline, losing its Hit [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Log each request as a line of JSON; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
@@ -118,7 +118,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l add-newline -d 'End
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l preload -d 'Load the code once, and fork each process from it'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'Stop the old server before starting a new one, for when two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'Stop the old server before starting a new one, if two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-raised -d 'With --record-failed, also keep Hits in which a method raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l sandbox -d 'Run the program without your files, variables and network'
@@ -155,10 +155,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l handler -d 'With --
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l framing -d 'Start the --handler once for the whole Hit; HOW separates its requests and replies' -r -f -a "lines\t'each request and each reply is one line'
 netstring\t'netstrings, such as 5:hello,'
 u32\t'the length as 4 bytes (big endian), then the bytes'"
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if it allocates more memory, such as 2GiB' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if its memory exceeds this, such as 2GiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden request at start-up, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
@@ -208,7 +208,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Num
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print each line as it is written, with no limit on output; Ctrl-C then cancels the broadcast'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l fold -d 'Print each distinct reply or failure once, with the names of its workers'
@@ -223,7 +223,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l count -d 'Number of p
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l interval -d 'Time between pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l workers -d 'With --wait-ready: wait for N workers, on all hosts together or on TARGET' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l workers -d 'With --wait-ready: wait for N workers, across all hosts or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
@@ -243,7 +243,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l count -d 'Number of
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l interval -d 'Time between pings [default: 1s, or none with --hops]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long to wait for each answer, and with --hops for a slot [default: 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l workers -d 'With --wait-ready: wait for N workers, on all hosts together or on TARGET' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l workers -d 'With --wait-ready: wait for N workers, across all hosts or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
@@ -284,7 +284,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l init -d 'Hidden request at each start, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l init -d 'Hidden request at start-up, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent Hits, or programs [default: one per process]' -r
@@ -294,9 +294,9 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-memory -d 'Kill a process at once if it allocates more memory, such as 2GiB; its Hits are lost' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-memory -d 'Kill a process at once if its memory exceeds this, such as 2GiB; its Hits are lost' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace a process after N Hits, to contain leaks' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'With one slot in each of --processes: kill a process this long after a deadline, losing its Hit [default: 500ms]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l access-log -d 'Log each request as a line of JSON; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
@@ -322,7 +322,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l add-newline -d 'End 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l preload -d 'Load the code once, and fork each process from it'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'Stop the old server before starting a new one, for when two cannot run at the same time'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l stop-first -d 'Stop the old server before starting a new one, if two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l plain-output -d 'Pass the output of the server to stderr unchanged, for example lines of JSON'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-raised -d 'With --record-failed, also keep Hits in which a method raised an error'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l sandbox -d 'Run the program without your files, variables and network'

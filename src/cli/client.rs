@@ -51,7 +51,8 @@ pub(super) struct ClientArgs {
     lines: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
-    /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a --pool without real traffic.
+    /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a --pool without real
+    /// traffic.
     #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
@@ -93,7 +94,7 @@ pub(super) struct ClientArgs {
     /// Start the --handler once for the whole Hit; HOW separates its requests and replies
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::pipe_framing(), help_heading = LOCAL)]
     framing: Option<AnyFraming>,
-    /// Kill the --handler at once if it allocates more than this, such as 2GiB
+    /// Kill the --handler at once if its memory exceeds this, such as 2GiB
     ///
     /// Its request fails. Memory is measured as for zhit worker --kill-memory and includes the handler's children.
     #[arg(hide_short_help = true, long, value_name = "SIZE", value_parser = MemoryBytes::read, help_heading = LOCAL)]

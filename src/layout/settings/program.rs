@@ -62,8 +62,8 @@ fn of_requests() -> Vec<Setting> {
             .details(
                 "One program serves all requests of a Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a \
                  newline. {mark} is a new random number of 15 digits each time. TEXT must make the program print the --reply-end. If the \
-                 latter contains {mark}, zhit also sends TEXT once at start-up, to skip a banner; otherwise, use --init. docs/programs.md lists the \
-                 settings for sqlite3, bash, Python and others.\n\n\
+                 latter contains {mark}, zhit also sends TEXT once at start-up, to skip a banner; otherwise, use --init. \
+                 docs/programs.md lists the settings for sqlite3, bash, Python and others.\n\n\
                  Anyone who may send requests to an interpreter can run code as the worker's user, so consider --sandbox.",
             ),
         GROUP
@@ -100,8 +100,8 @@ fn of_lifecycle() -> Vec<Setting> {
                  later Hit's reply, and a compromised program sees later Hits.\n\n\
                  Each slot keeps its own program, which counts towards --warm and is used first. zhit replaces it after a deadline, a \
                  cancel, an interrupt, a client that left during a request, or any output between requests, but not after a request that \
-                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. This flag needs --request-end, --reply-end or \
-                 --framing lines, netstring or u32.",
+                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. This flag needs --request-end, \
+                 --reply-end or --framing lines, netstring or u32.",
             ),
         GROUP
             .setting("reset", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.reset))

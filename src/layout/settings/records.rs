@@ -69,8 +69,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .shown_default(size(Recording::DOCUMENT_BYTES))
             .help("Largest input that a recording keeps in full [default: 64MiB]")
             .details(
-                "Each request gets an extra 1 MiB for other arguments. A Hit may total twice this size plus 16 MiB. The 1 GiB limit grows if necessary \
-                 to fit four such Hits.",
+                "Each request gets an extra 1 MiB for other arguments. A Hit may total twice this size plus 16 MiB. The 1 GiB limit \
+                 grows if necessary to fit four such Hits.",
             ),
         GROUP
             .setting("crashes", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.crashes))

@@ -78,7 +78,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .key(Key::PoolOrServer)
             .for_any_handler()
             .listing(Listing::Short)
-            .help("Kill a process at once if it allocates more than this, such as 2GiB; its Hits are lost")
+            .help("Kill a process at once if its memory exceeds this, such as 2GiB; its Hits are lost")
             .details(
                 "This also works for programs that are not servers. A process's descendants count towards the limit and are killed with \
                  it. Named files do not count, and memory shared between forks counts once. A server that exceeds the limit during \
