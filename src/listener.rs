@@ -189,7 +189,7 @@ fn replace(phase: Phase, listener: &mut Listener<'_>) -> Phase {
     match phase {
         Phase::Serving => {
             if let Err(error) = listener.restore_socket() {
-                error!("cannot create the socket again: {error}; until then, clients cannot connect");
+                error!("cannot recreate the socket: {error}; until then, clients cannot connect");
                 return Phase::Serving;
             }
             let Some(socket) = listener.acceptor.socket() else {

@@ -56,7 +56,7 @@ fn idle_exception(glob: &Glob, all: &Coordinator, hosts: &[String]) -> Option<St
         return None;
     };
     Some(format!(
-        "--except {} matches no {what}, so it leaves nobody out",
+        "--except {} matches no {what}, so it excludes nothing",
         one_line(glob.text())
     ))
 }

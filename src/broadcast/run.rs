@@ -88,7 +88,7 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
 /// counts even without a broker. The cluster's brokers would mistake it for a host missing from their layout, and advise adding it.
 fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     (options.is_outside && host == options.place.host).then(|| {
-        let why = "this machine is not a host of the cluster, and has no broker that answers";
+        let why = "this machine is not a host of the cluster, and no local broker answered";
         let others = options.config.hosts.iter().filter(|other| *other != host);
         match others.cloned().collect::<Vec<_>>().as_slice() {
             [] => why.to_owned(),

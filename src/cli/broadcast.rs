@@ -131,7 +131,7 @@ pub(super) fn options(
 ) -> Result<BroadcastOptions, String> {
     if let Some(id) = std::env::var_os(BROADCAST_VARIABLE).filter(|id| !id.is_empty()) {
         return Err(format!(
-            "cannot start a broadcast from a command that answers one ($ZHIT_BROADCAST is {}): they could start each other forever",
+            "cannot start a broadcast while answering another ($ZHIT_BROADCAST is {}): they could start each other forever",
             id.to_string_lossy()
         ));
     }

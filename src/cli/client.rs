@@ -192,7 +192,7 @@ pub(super) fn options(
         );
     }
     if args.replay.is_some() && args.pool.is_none() && !args.local {
-        let text = "--replay needs --pool NAME: the requests run again, so choose a pool that no users need";
+        let text = "--replay needs --pool NAME: the requests run again, so choose a pool that is not in production";
         return Err(text.to_owned());
     }
     if let Some(HitToClose::Shown(host, id)) = args.hit_use.close.take_if(|hit| matches!(hit, HitToClose::Shown(..))) {

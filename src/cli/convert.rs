@@ -183,7 +183,7 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
     }
     match role {
         CommandArgs::Worker(args) if site.may_lack_layout() && !args.has_handler() => Err(format!(
-            "cannot choose a handler for pool {}: zhit may have missed its layout, as the lines above say; correct that, or name a \
+            "cannot choose a handler for pool {}: zhit may have missed its layout, as reported above; correct that, or name a \
              program with -- CMD",
             args.pool
         )),

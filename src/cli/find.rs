@@ -164,7 +164,7 @@ fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option
         cluster => Some(layout::choose(&name, layouts, cluster)?),
     };
     if layout.is_some() {
-        notes.extend(doubt.map(|doubt| format!("{doubt}. Until you correct it, it keeps its old meaning")));
+        notes.extend(doubt.map(|doubt| format!("{doubt}. The old meaning applies until you correct it")));
     }
     Ok(layout)
 }

@@ -236,7 +236,7 @@ impl Rules<'_> {
             Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             Task::Close(_) => {
                 let flags = ["pool", "timeout", "ttl", "label", "route", "format", "json", "progress"];
-                self.ignore(&flags, "with --close ID, which ends this Hit in any case");
+                self.ignore(&flags, "with --close ID, which ends this Hit unconditionally");
             }
             _ => {}
         }

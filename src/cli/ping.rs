@@ -75,7 +75,7 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
     let is_single = args.count.is_none() && args.interval.is_none() && args.wait_ready.is_none();
     let (format, task) = match args.json.choose(PingFormat::Json, args.format) {
         PingFormat::Prometheus if args.target.is_some() || args.vote || args.hops || args.hits || !is_single => {
-            let text = "--format prometheus describes this host once: the only other option for it is --wait";
+            let text = "--format prometheus prints one snapshot of this host and accepts no other option except --wait";
             return Err(text.to_owned());
         }
         PingFormat::Prometheus => (Format::Text, Task::Metrics),

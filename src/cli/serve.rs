@@ -201,7 +201,7 @@ fn handler_of_pool(pool: &str, layout: &Layout) -> Result<Handler, String> {
 /// Rejects the flags that only a server can use. The errors of `zhit worker` would suggest `--server`, which this command lacks.
 fn check_flags_of_program(args: &ServeArgs) -> Result<(), String> {
     let flags = &args.settings.values;
-    let cause = "it is for servers, and this is a program that reads requests from stdin";
+    let cause = "it applies only to servers, but this program reads requests from stdin";
     if args.reload || !args.watch.is_empty() {
         let flag = if args.reload { "--reload" } else { "--watch" };
         return Err(format!(
@@ -256,7 +256,7 @@ fn watched(server: &Handler, named: &[PathBuf], is_reload: bool) -> Result<Vec<P
         return Err(format!("cannot watch {}: {error}; correct --watch", path.display()));
     }
     if paths.is_empty() {
-        let text = "cannot watch the server's code: no word of its command is a file; name a file or directory with --watch PATH";
+        let text = "cannot watch the server's code: its command does not name a file; name a file or directory with --watch PATH";
         return Err(text.to_owned());
     }
     Ok(paths)

@@ -86,11 +86,11 @@ impl Replay {
         let how = match (self.is_unfinished(), is_unfinished(status.code())) {
             (true, true) => {
                 self.still_hangs = true;
-                Some("it has no reply before its deadline, as in the record".to_owned())
+                Some("it timed out, as it did in the record".to_owned())
             }
             (true, false) => {
                 self.is_repaired = true;
-                Some("it has a reply now, and had none in the record".to_owned())
+                Some("it got a reply this time, but none was recorded".to_owned())
             }
             (false, _) => {
                 let how = self.describe(status);
@@ -140,9 +140,9 @@ impl Replay {
     /// How the complete reply differs from the recorded one, if at all.
     fn describe(&self, status: Status) -> Option<String> {
         match (self.expected(), status) {
-            (None, _) => Some("it has a reply now; the record is incomplete".to_owned()),
+            (None, _) => Some("it got a reply this time; the record is incomplete".to_owned()),
             (Some(Reply::Answer(body)), Status::Ok) => difference(&self.reply, body),
-            (Some(Reply::Answer(_)), _) => Some("it has failed now, and succeeded in the record".to_owned()),
+            (Some(Reply::Answer(_)), _) => Some("it failed this time, but succeeded in the record".to_owned()),
             (Some(Reply::Failed(code, _)), status) if status.code() == *code => None,
             (Some(Reply::Failed(code, why)), status) => {
                 let now = if status.is_ok() {
@@ -151,7 +151,7 @@ impl Replay {
                     format!("failed with code {}", status.code())
                 };
                 Some(format!(
-                    "it has {now} now, and failed with code {code} in the record: {}",
+                    "it {now} this time, but failed with code {code} in the record: {}",
                     one_line(why)
                 ))
             }

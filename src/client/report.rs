@@ -92,7 +92,7 @@ pub(super) fn wait_reason(session: &Session) -> Option<String> {
         NoSlot::Unknown | NoSlot::Refused(RefusalReason::Leaving) => "waiting for a broker".to_owned(),
         why if why.is_without_worker() => format!("waiting for a worker of pool {pool}"),
         NoSlot::Queued { ahead, .. } => format!("waiting for a slot of pool {pool} ({ahead} ahead in the queue)"),
-        NoSlot::Occupied => "waiting for the Hit: another client uses it".to_owned(),
+        NoSlot::Occupied => "waiting for the Hit: another client is using it".to_owned(),
         NoSlot::Refused(_) => format!("waiting for a slot of pool {pool}"),
     })
 }

@@ -372,7 +372,7 @@ impl Client {
                     format!("{slot} has been silent for {} s{why}", silence.as_secs())
                 }
                 (None, WorkState::Held) => {
-                    format!("the handler on {slot} is held by a debugger, so the deadline waits")
+                    format!("the handler on {slot} is held by a debugger, so the deadline is paused")
                 }
                 (None, WorkState::Stalled) => {
                     let patience = humantime::format_duration(self.patience);

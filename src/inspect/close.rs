@@ -51,7 +51,7 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
             let why = silence.map_or_else(
                 || {
                     format!(
-                        "the Hit has ended for its client, but its program on {host} still runs, and keeps the slot; to see it: {} \
+                        "the Hit has ended for its client, but its program on {host} is still running and occupies the slot; to see it: {} \
                          ping --hits",
                         shell::zhit()
                     )

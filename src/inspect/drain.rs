@@ -117,7 +117,7 @@ fn drain_and_wait(
         if until.is_some_and(|until| until <= clock::now()) {
             let waited = span(clock::now().since(began_at));
             let why = format!(
-                "{name} stays drained, but after {waited} it still waits for {}; to see more, run {zhit} ping {name} --hits",
+                "{name} stays drained, but after {waited} it is still waiting for {}; to see more, run {zhit} ping {name} --hits",
                 running(&mut host)?
             );
             return Err(Ended::with(Exit::Incomplete, why));

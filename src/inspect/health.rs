@@ -141,7 +141,7 @@ pub(super) fn silent_broker(home: &RuntimePath) -> Result<String, Failure> {
     let dir = RuntimeDir::open_readable(home)?;
     let broker = match dir.map(|dir| BrokerState::read(&dir)).transpose()?.flatten() {
         Some(broker) => format!("pid {}, term {}", broker.pid, broker.term),
-        None => "just started, or of another user".to_owned(),
+        None => "just started, or owned by another user".to_owned(),
     };
     Ok(format!(
         "cannot get an answer from this host's broker ({broker}, in {}): it is stopped, hung or overloaded; \

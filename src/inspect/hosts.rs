@@ -76,7 +76,7 @@ pub(super) fn unstored_drain(state: &HostState) -> Option<String> {
         return None;
     }
     Some(format!(
-        "the drain will not survive a new broker until it can be stored: {}",
+        "cannot save the drain yet, so a broker restart would undo it: {}",
         one_line(why)
     ))
 }

@@ -165,7 +165,7 @@ impl<'a> Prober<'a> {
                     Ok(Message::Pong(pong)) if host == self.own_host => failed_starts::add_to(pong, self.home()),
                     // The cluster's brokers would advise adding this machine to their layout.
                     Err(why) if host == self.own_host && self.is_outside => {
-                        "this machine is not a host of the cluster, and has no broker that answers".clone_into(why);
+                        "this machine is not a host of the cluster, and no local broker answered".clone_into(why);
                     }
                     _ => {}
                 }

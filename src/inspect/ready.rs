@@ -50,7 +50,9 @@ pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
                 return Ok(());
             }
             if !std::mem::replace(&mut has_other, true) {
-                note(&"ping: waiting for a worker on this machine first; to take any host's at once, add --workers 1");
+                note(
+                    &"ping: waiting for a worker on this machine first; to accept a worker on any host, add --workers 1",
+                );
             }
         }
         last = found.or(last);

@@ -51,7 +51,7 @@ fn roll_out(
     if !too_old.is_empty() {
         let advice = if reload.is_layout_only {
             format!(
-                "the old processes there do not know --layout-only, so upgrade them, or reload their servers too: {} reload {}{}",
+                "the old processes there do not support --layout-only; upgrade them, or run a full reload: {} reload {}{}",
                 shell::zhit(),
                 too_old.join(" "),
                 options
@@ -181,7 +181,7 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
             return Ok(processes);
         }
         let trial = if open.outcome == Outcome::OnTrial {
-            "a request that succeeds on the new server of "
+            "a successful request on the new server of "
         } else {
             ""
         };

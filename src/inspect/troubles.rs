@@ -30,7 +30,7 @@ pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
         let slots = count(worker.hung.into(), "slot");
         (
             "hung",
-            format!("{slots} hung: thread or handler stopped, or no more progress"),
+            format!("{slots} hung: the thread or handler is stopped or making no progress"),
         )
     } else if worker.silent {
         let silence = span(Duration::from_millis(worker.silent_ms.into()));

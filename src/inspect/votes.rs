@@ -32,7 +32,7 @@ pub(super) fn run(options: &PingOptions, home: &RuntimePath) -> Result<Exit, Fai
     let silent = voters.iter().filter(|voter| is_silent(voter));
     let silent: Vec<String> = silent.map(|voter| voter.id.to_string()).collect();
     let sentence = if of == 0 {
-        "this host has no worker that can vote, so a broker that hangs is not replaced; start a worker".to_owned()
+        "this host has no worker that can vote, so a hung broker would not be replaced; start a worker".to_owned()
     } else {
         format!("{hung} of {of} workers say that the broker hangs; to kill it, {needed} must agree")
     };

@@ -75,7 +75,7 @@ impl Place {
             runtime::layout_of_broker(home).filter(|file| broker == self.host && self.layout.as_ref() != Some(file));
         let advice = match (theirs, &self.layout) {
             (Some(file), _) => format!("use --layout {}", shell::quote(file)),
-            (None, None) => "name this layout with --layout".to_owned(),
+            (None, None) => "pass that layout with --layout".to_owned(),
             (None, Some(ours)) => format!(
                 "add the hosts to {}, or reload this broker (zhit reload or SIGHUP) if its layout is outdated",
                 files::name_of(ours)

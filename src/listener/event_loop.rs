@@ -210,9 +210,7 @@ impl<'a> Listener<'a> {
             Ok(()) => warn!("the sockets of this listener in the runtime directory were deleted; created them again"),
             Err(_) if self.has_logged_deletion => {}
             Err(error) => {
-                warn!(
-                    "cannot create the deleted sockets in the runtime directory again: {error}; trying each interval"
-                );
+                warn!("cannot recreate the deleted sockets in the runtime directory: {error}; retrying every interval");
             }
         }
         self.has_logged_deletion = result.is_err();
@@ -319,7 +317,7 @@ impl<'a> Listener<'a> {
         let socket = open_socket(self.options, Vec::new())?;
         while self.accept_all() {}
         self.acceptor.change_socket(socket);
-        info!("the file of the socket was deleted; created it again");
+        info!("the socket file was deleted; recreated it");
         Ok(())
     }
 

@@ -21,7 +21,8 @@ use crate::sockets::stops;
 const PROXY_HEADERS: [&[u8; HEAD_BYTES]; 2] = [b"PROXY", b"\r\n\r\n\0"];
 
 /// The error for a connection with such a header.
-pub(super) const PROXY_REFUSAL: &str = "cannot read the connection: it begins with a header of the PROXY protocol; turn this protocol off in the load balancer";
+pub(super) const PROXY_REFUSAL: &str =
+    "cannot read the connection: it begins with a PROXY protocol header; turn this protocol off in the load balancer";
 
 /// Whether a load balancer has put its header before the client's first bytes.
 pub(super) fn is_proxy_header(first: &[u8]) -> bool {

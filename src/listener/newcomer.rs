@@ -184,9 +184,9 @@ impl Newcomer {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
         let is_counted = wanted.is_some_and(|key| shared.kept_hits.is_of(key, &self.guest));
         let (busy, why) = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
-            (Busy::Other, "another client uses this Hit")
+            (Busy::Other, "another client is using this Hit")
         } else if shared.is_full() {
-            (Busy::Full, "this listener has as many clients as its --limit")
+            (Busy::Full, "this listener has reached its --limit of clients")
         } else if shared.readers.is_full() {
             (
                 Busy::Other,
@@ -195,7 +195,7 @@ impl Newcomer {
         } else if self.guest.is_full() && !is_counted {
             (
                 Busy::Other,
-                "your certificate has as many Hits here as the layout allows (hits)",
+                "your certificate has reached the layout's limit on Hits at this listener (hits)",
             )
         } else {
             requested.wait = (until < now + Duration::MAX).then(|| until.since(now).max(WAIT_MIN));

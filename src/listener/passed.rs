@@ -81,7 +81,9 @@ impl Passed {
     /// Ends a Hit whose worker is not running. Returns the connection if the client can still be told why.
     pub(super) fn time_out(self, now: Moment, has_started: bool, host: &str) -> Option<Leaving> {
         let worker = self.machine.slot().worker;
-        let why = format!("worker {host}/{worker} does not run, so its requests cannot end: kill -CONT or restart it");
+        let why = format!(
+            "worker {host}/{worker} does not run, so its requests cannot finish: resume it with kill -CONT, or restart it"
+        );
         log_failure(now, Some(self.machine.key()), &self.config.label, &why);
         let connection = self.connection?;
         // The worker also holds the connection and may resume at any moment, so discard the input before checking the mark.

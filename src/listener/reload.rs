@@ -90,7 +90,7 @@ impl Reloads {
         let wanted = wanted
             .inspect_err(|cause| error!("cannot reload the layout: {cause}; the listener keeps its options"))
             .ok()?;
-        info!("the listener has read the hosts and guests of the layout again");
+        info!("the listener reloaded the layout's hosts and guests");
         let changes = changes_after_restart(now, &wanted);
         if !changes.is_empty() {
             warn!("restart the listener to apply: {changes}");

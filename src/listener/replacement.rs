@@ -26,7 +26,7 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 const NUMBER_BYTES: usize = size_of::<u32>();
 
 /// The reason reported when the successor exits early.
-const EXITED: &str = "it exited before it was ready, for the reason in the lines above";
+const EXITED: &str = "it exited before it was ready; see the lines above for the reason";
 
 /// The next process, as the previous one sees it.
 pub(super) struct Successor {
@@ -41,7 +41,8 @@ impl Successor {
     /// Starts this program again with the same path and arguments, which runs a new version if one was installed there.
     pub(super) fn start(now: Moment, socket: &Listening) -> io::Result<Self> {
         if process::id() == 1 {
-            let why = "this is process 1 of a container, which ends with it; restart the container";
+            let why =
+                "this is process 1 of a container, which would stop if this process exited; restart the container";
             return Err(io::Error::other(why));
         }
         let mut words = std::env::args_os();

@@ -275,7 +275,7 @@ fn a_host_with_a_full_disk_can_be_drained() {
     assert_eq!(site.round().len(), 1);
     let drained = site.alpha().zhit(&["drain"]).run().code(0);
     drained
-        .says("will not survive a new broker")
+        .says("a broker restart would undo it")
         .says("No space left on device");
     site.inside(&free);
     site.inside("until [ -s $ZHIT_RUNTIME_DIR/default/alpha/drained ]; do sleep 0.01; done");

@@ -189,9 +189,18 @@ fn errors_say_what_a_service_lacks() {
         ("serve --listen s", "<CMD>"),
         ("serve --pool sort", "its handler is not a server"),
         ("serve --pool calc --processes 2", "number of programs with --slots"),
-        ("serve --pool calc --preload", "cannot use --preload: it is for servers"),
-        ("serve --pool calc --no-deadlines", "--no-deadlines: it is for servers"),
-        ("serve --pool calc --watch src", "cannot use --watch: it is for servers"),
+        (
+            "serve --pool calc --preload",
+            "cannot use --preload: it applies only to servers",
+        ),
+        (
+            "serve --pool calc --no-deadlines",
+            "--no-deadlines: it applies only to servers",
+        ),
+        (
+            "serve --pool calc --watch src",
+            "cannot use --watch: it applies only to servers",
+        ),
         ("serve --pool calc --reply-end EOS", "need a CMD after --"),
         ("serve --listen s --reuse -- app", "add --request-end"),
         ("serve --listen s --framing lines --connect ./t", "choose zhit or raw"),

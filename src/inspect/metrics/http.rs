@@ -61,7 +61,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
         ("/healthz", []) if !query.split('&').any(is_like_pool) => HttpEndpoint::Health(None),
         ("/healthz", [pool]) if is_name(pool) => HttpEndpoint::Health(Some((*pool).to_owned())),
         ("/healthz", _) => {
-            let text = "cannot check this pool: it is not the name of one pool; ask for /healthz?pool=NAME";
+            let text = "cannot check this pool: the query must name exactly one pool; ask for /healthz?pool=NAME";
             return Some(Err(refusal("400 Bad Request", "", text)));
         }
         _ => {

@@ -117,7 +117,7 @@ fn a_hung_worker_is_shown_with_the_reason_and_makes_the_series_incomplete() {
         "{shown}"
     );
     assert!(
-        shown.contains("alpha/w2: 1 slot hung: thread or handler stopped, or no more progress\n"),
+        shown.contains("alpha/w2: 1 slot hung: the thread or handler is stopped or making no progress\n"),
         "{shown}"
     );
     assert!(report.is_incomplete());

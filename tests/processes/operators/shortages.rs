@@ -89,7 +89,7 @@ fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     let [alpha, beta] = site.hosts();
     let file = alpha.runtime_dir().join("drained");
     fs::create_dir(&file).unwrap();
-    let warning = "the drain will not survive a new broker";
+    let warning = "a broker restart would undo it";
     // The second command finds the host drained already.
     for _ in 0..2 {
         let drain = beta.zhit(&["drain", "alpha", "--format", "json"]).run().code(0);

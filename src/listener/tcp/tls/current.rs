@@ -59,7 +59,7 @@ impl Current {
         if let Some(Err(webpki::Error::UnsupportedCertVersion)) = own.first().map(EndEntityCert::try_from) {
             let path = files.certificate.display();
             return Err(format!(
-                "the certificate {path} has version 1: sign it again with openssl x509 -req -copy_extensions copy"
+                "the certificate {path} is X.509 version 1: reissue it with openssl x509 -req -copy_extensions copy"
             ));
         }
         let trouble = own.iter().find_map(trouble_with_time);
@@ -93,13 +93,13 @@ impl Current {
         // The handshake advertises the supported key types, and a client with any other type sends no certificate.
         let (own, others) = chain.split_first().ok_or_else(|| {
             format!(
-                "you sent no certificate, or its key has an unsupported type: connect with one that this listener's CA has signed, \
-                and whose key is {KEY_TYPES}"
+                "you sent no certificate, or its key has an unsupported type: use a certificate signed by this listener's CA, \
+                with a key of type {KEY_TYPES}"
             )
         })?;
         let certificate = EndEntityCert::try_from(own).map_err(|error| match error {
             webpki::Error::UnsupportedCertVersion => {
-                "your certificate has version 1: make one of version 3, for example with openssl x509 -req -copy_extensions copy"
+                "your certificate is X.509 version 1, but version 3 is required: reissue it with openssl x509 -req -copy_extensions copy"
                     .to_owned()
             }
             error => format!("cannot read your certificate: {error}"),
@@ -144,9 +144,9 @@ fn trouble_with_time(certificate: &CertificateDer<'_>) -> Option<&'static str> {
     // Without a CA this always fails, but it checks the validity period first.
     let checked = certificate.verify_for_usage(&[], &[], &[], UnixTime::now(), KeyUsage::server_auth(), None, None);
     match checked.err()? {
-        webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => {
-            Some("has expired, so clients refuse this listener; replace the file, and new connections use it at once")
-        }
+        webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => Some(
+            "has expired, so clients refuse this listener; replace the file, and new connections will use it immediately",
+        ),
         webpki::Error::CertNotValidYet { .. } => {
             Some("is not valid yet, so clients refuse this listener; check the clock of this machine")
         }
