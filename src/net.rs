@@ -55,7 +55,7 @@ pub enum NetError {
     #[error("cannot listen on {}: this file is not a socket; move it away", .0.display())]
     NotASocket(PathBuf),
     #[error(
-        "cannot use the socket path {}: it has {} bytes, and Linux allows {SOCKET_PATH_BYTES_MAX}; \
+        "cannot use the socket path {}: it is {} bytes long, but Linux allows only {SOCKET_PATH_BYTES_MAX}; \
          set ZHIT_RUNTIME_DIR to a shorter path", .0.display(), .0.as_os_str().len()
     )]
     PathTooLong(PathBuf),

@@ -57,7 +57,7 @@ pub enum RuntimeError {
     )]
     Name(&'static str, String),
     #[error(
-        "the path of the runtime directory {} is too long: it has {} bytes, and the limit is {DIR_BYTES_MAX}; \
+        "the path of the runtime directory {} is too long: it is {} bytes long, and the limit is {DIR_BYTES_MAX}; \
          set ZHIT_RUNTIME_DIR to a shorter path", .0.display(), .0.as_os_str().len()
     )]
     TooLong(PathBuf),
@@ -67,8 +67,8 @@ pub enum RuntimeError {
     #[error("the runtime directory {} is not a directory; move it away, or set ZHIT_RUNTIME_DIR to a directory of yours", .0.display())]
     NotADirectory(PathBuf),
     #[error(
-        "the runtime directory {path} belongs to uid {1}, not to you (uid {us}); to use the workers of that user, connect to a socket \
-         that the user creates: zhit listen PATH --mode 660 --group GROUP; for workers of your own, set ZHIT_RUNTIME_DIR to \
+        "the runtime directory {path} belongs to uid {1}, not to you (uid {us}); to use that user's workers, connect to a socket \
+         that they create with: zhit listen PATH --mode 660 --group GROUP; to run your own workers, set ZHIT_RUNTIME_DIR to \
          a directory of yours",
         path = .0.display(), us = rustix::process::geteuid().as_raw()
     )]
@@ -81,7 +81,7 @@ pub enum RuntimeError {
     #[error("cannot start another worker: all worker numbers in {} are taken; stop some workers", .0.display())]
     Full(PathBuf),
     #[error(
-        "cannot use the runtime directory {}: /proc hides the id of this boot (ProcSubset=pid), so files from before a reboot \
+        "cannot use the runtime directory {}: /proc hides the boot ID (ProcSubset=pid), so files from before a reboot \
          cannot be recognized; set ZHIT_RUNTIME_DIR to a directory in /run", .0.display()
     )]
     NoBootId(PathBuf),

@@ -102,7 +102,9 @@ impl Sandbox {
         let guards = guards.map_err(|why| format!("cannot use a sandbox: {why}"))?;
         let user_home = std::env::home_dir().filter(|dir| dir.is_absolute()).unwrap_or_default();
         if user_home.as_os_str().is_empty() && !allowed.home.is_empty() {
-            return Err("cannot let the sandbox read below your home directory: it is unknown; set HOME".to_owned());
+            return Err(
+                "cannot give the sandbox access to your home directory: its location is unknown; set HOME".to_owned(),
+            );
         }
         let in_home = allowed.names_in_home(&user_home)?;
         let is_on_disk = std::env::var_os("TMPDIR").is_none() && access(ON_DISK, Access::WRITE_OK).is_ok();
@@ -116,9 +118,7 @@ impl Sandbox {
             .and_then(|parent| Ok((TemporaryBase::for_sandboxes(&parent)?, parent)));
         let (base, parent) = base.map_err(|error| {
             let parent = parent.display();
-            format!(
-                "cannot create the directory of the sandbox in {parent}: {error}; set TMPDIR to a writable directory"
-            )
+            format!("cannot create the sandbox's directory in {parent}: {error}; set TMPDIR to a writable directory")
         })?;
         let base = Arc::new(base);
         let home_fd = if sqlite::may_redirect(allowed) {

@@ -120,7 +120,7 @@ impl Connections {
                 self.has_warned = false;
             }
             Err(error) if !self.has_warned => {
-                warn!("cannot connect to host {host}: {error}; the broker tries again");
+                warn!("cannot connect to host {host}: {error}; retrying");
                 self.has_warned = true;
             }
             Err(_) => {}

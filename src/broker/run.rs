@@ -163,14 +163,14 @@ impl Loop {
                     .set_drain(clock::now(), Some(drain.clone()), &mut self.actions);
             }
             Ok(None) => {}
-            Err(error) => warn!("{error}; this host does not count as drained"),
+            Err(error) => warn!("{error}; assuming that this host is not drained"),
         }
         let (leases, known_since) = self.file.leases();
         // Only dead workers that held a recent lease are needed right away. There may be thousands of others, so the cleanup reads those
         // later.
         let served_by = leases.iter().filter_map(|lease| Some(lease.slot?.0)).collect();
         let mut workers = Workers::read(&self.dir, &served_by).unwrap_or_else(|error| {
-            warn!(%error, "cannot read the state files of the workers; clients may learn less about Hits of dead ones");
+            warn!(%error, "cannot read the state files of the workers; if a worker dies, its clients may not learn which requests ran");
             Workers::default()
         });
         // Rule L21: treat a dead worker as alive until no process of its handlers is left. Its own process cannot be
@@ -230,8 +230,8 @@ impl Loop {
                 .filter(|host| host != me)
                 .collect();
             warn!(
-                "other hosts cannot find this one, because the name server does not list {me}: set ZHIT_HOST to the name of this host \
-                there, or correct the name server; it lists {}",
+                "other hosts cannot find this one, because the name server does not list {me}: set ZHIT_HOST to this host's name in \
+                the SRV records, or correct the records; it lists {}",
                 names.join(", ")
             );
         }
@@ -546,7 +546,9 @@ impl Loop {
         match &stored {
             Ok(()) if is_drain => info!("{by} has drained this host"),
             Ok(()) => info!("{by} has resumed this host"),
-            Err(why) if is_drain => warn!("{by} has drained this host, but a new broker would end the drain: {why}"),
+            Err(why) if is_drain => {
+                warn!("{by} has drained this host, but a broker restart would undo the drain: {why}")
+            }
             Err(_) => {}
         }
         self.machine
@@ -562,7 +564,7 @@ impl Loop {
         }
         self.store_drain_at = now + self.machine.config().interval;
         if store_drain(&self.dir, Some(&drain.by)).is_ok() {
-            info!("the drain is stored now, so it will survive a new broker");
+            info!("the drain is stored now, so it will survive a broker restart");
             let stored = Drain {
                 by: drain.by.clone(),
                 unstored: String::new(),

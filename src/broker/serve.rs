@@ -103,7 +103,7 @@ fn report_incident(dir: &RuntimeDir, file: &BrokerFile, term: Term) {
             file.keep_incident(&incident.to_json());
         }
         Ok(_) => {}
-        Err(error) => warn!(%error, "cannot read why the last broker ended"),
+        Err(error) => warn!(%error, "cannot read the report on the previous broker's failure"),
     }
 }
 
@@ -113,7 +113,7 @@ fn read_for(here: &Place, read: fn() -> Result<BrokerOptions, String>) -> Result
     let there = &options.place;
     if (&there.dir, &there.cluster) != (&here.dir, &here.cluster) {
         return Err(format!(
-            "it is for host {} of cluster {}, and this broker serves host {} of cluster {}; restart the broker to change this",
+            "it is for host {} of cluster {}, but this broker serves host {} of cluster {}; restart the broker to change this",
             there.host, there.cluster, here.host, here.cluster
         ));
     }
@@ -178,8 +178,8 @@ impl RunningBroker<'_> {
             if let Some(term) = self.broker.machine().later_term() {
                 self.broker.file().raise_term(term);
                 let what = format!(
-                    "cannot serve: the workers know a broker with a later term ({term}), because the runtime directory was removed and \
-                    the clock was set back; start the broker again"
+                    "cannot serve: the workers have seen a broker with a later term ({term}), because the runtime directory was removed \
+                    and the clock was set back; start the broker again"
                 );
                 return Err(what.into());
             }

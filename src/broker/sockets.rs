@@ -125,17 +125,14 @@ impl Listener {
         let (short, long) = if is_local {
             ("local only", "this broker serves only its own host, and tries again")
         } else {
-            (
-                "partly reachable",
-                "some hosts may be unable to connect; the broker tries again",
-            )
+            ("partly reachable", "some hosts may be unable to connect; retrying")
         };
         if let Some(why) = &trouble
             && self.tries == TRIES_BEFORE_WARNING
         {
             warn!("{why}; {long}");
         }
-        self.trouble = trouble.map(|why| format!("{short}: {why}; the broker tries again"));
+        self.trouble = trouble.map(|why| format!("{short}: {why}; retrying"));
     }
 
     /// Listens on exactly these addresses. A failure on one does not affect the others.

@@ -157,7 +157,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     while !process.ends_within(SIGNAL_CHECK_PAUSE) && stop.stage() == 0 {
         if clock::now() >= ends_at {
             let why = format!(
-                "the broker has not exited yet ({who}): it hangs, or waits for Hits; to kill it, run kill -KILL {pid}"
+                "the broker has not exited yet ({who}): it is hung or waiting for Hits to finish; to kill it, run kill -KILL {pid}"
             );
             return Err(Ended::with(Exit::Incomplete, why));
         }
@@ -174,14 +174,14 @@ fn open_broker(pid: u32) -> io::Result<WatchedProcess> {
 }
 
 fn cannot_end(who: &Broker, error: &io::Error) -> String {
-    format!("cannot end the broker ({who}): {error}; end it as its user, or in its container")
+    format!("cannot stop the broker ({who}): {error}; stop it as the user who runs it, or from inside its container")
 }
 
 /// Describes the current broker for use in messages.
 fn describe(dir: &RuntimeDir, lock: HostLock) -> Result<String, RuntimeError> {
     match lock.process_with(Role::BROKER)? {
         Some(pid) => Ok(Broker::of(pid, dir)?.to_string()),
-        None => Ok("it is just exiting".to_owned()),
+        None => Ok("it is already exiting".to_owned()),
     }
 }
 

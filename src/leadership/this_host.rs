@@ -190,7 +190,7 @@ impl Host for ThisHost {
                 let stopped = span(evidence.loop_stopped());
                 let unanswered = span(Duration::from_millis(evidence.unanswered_ms));
                 warn!(
-                    "the broker (pid {pid}) seems to hang: its loop has stopped for {stopped}, and a PING is unanswered \
+                    "the broker (pid {pid}) seems to hang: its loop has stopped for {stopped}, and a PING has gone unanswered \
                      for {unanswered}; voting to kill it"
                 );
             }
@@ -213,7 +213,7 @@ impl Host for ThisHost {
         let process = match &self.broker {
             Some(Ok(process)) => process,
             Some(Err(error)) => {
-                return error!("cannot kill the broker (pid {pid}), which hangs: {error}; kill it yourself");
+                return error!("cannot kill the hung broker (pid {pid}): {error}; kill it yourself");
             }
             None => return,
         };
@@ -226,7 +226,7 @@ impl Host for ThisHost {
         // Check this last, because this worker may have been stopped since it counted the votes.
         if !hangs(self) {
             file.keep_incident("");
-            return debug!("not killing the broker (pid {pid}): it works again");
+            return debug!("not killing the broker (pid {pid}): it has recovered");
         }
         match process.signal(Signal::KILL) {
             Ok(()) => {

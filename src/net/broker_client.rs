@@ -152,7 +152,7 @@ impl BrokerClient {
             Err(error) => format!("{host} accepts no new connections ({error})"),
             Ok(_) if loss::loses_large_packets(&loss::stuck_addresses(), address) => loss::explain(host),
             Ok(_) => format!(
-                "{host} accepts new connections, so the slot hangs, or large packets from {host} get lost on the way"
+                "{host} accepts new connections, so either the slot is hung or large packets from {host} are being dropped"
             ),
         })
     }

@@ -115,7 +115,7 @@ fn reply(socket: &Socket, keyring: &Keyring, question: &[Vec<u8>]) -> Result<(),
     let known = key.filter(|key| question.len() == QUESTION_FRAMES && keyring.admits(*key));
     if known.is_none() && flood::may_log_line(clock::now()) {
         let who = key.map_or_else(|| "a process without a key".to_owned(), |key| format!("the key {key}"));
-        warn!("{who} from {address} is refused: the layout does not list it under hosts or access");
+        warn!("{who} from {address} was refused: the layout does not list it under hosts or access");
     }
     let (status, user) = known.map_or((&b"400"[..], String::new()), |key| (b"200", key.to_string()));
     // The answer has an empty reason and no metadata.

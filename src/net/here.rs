@@ -107,12 +107,12 @@ impl Remote {
             // The address may be assigned later. Until then, trying to listen on it reports the error.
             Address::Ip(address) => Ok(at(vec![*address])),
             Address::Name { host, .. } if own.is_empty() => Err(format!(
-                "cannot listen for {host}: this machine does not have its address {texts}; put this machine's \
+                "cannot listen for {host}: its address {texts} does not belong to this machine; put this machine's \
                  IP address in the layout, or give each host a key (zhit keygen)"
             )),
             Address::Name { host, .. } => Ok(Places {
                 trouble: Some(format!(
-                    "other machines cannot connect: on this machine, {host} means {texts} (see /etc/hosts); put this \
+                    "other machines cannot connect: on this machine, {host} resolves to {texts} (see /etc/hosts); put this \
                      host's IP address in the layout, or give each host a key (zhit keygen)"
                 )),
                 ..at(own)
@@ -200,7 +200,9 @@ mod tests {
         );
         let why = places("beta:7420", &["203.0.113.5"], false).unwrap_err();
         assert!(
-            why.contains("does not have its address 203.0.113.5; put this machine's IP address in the layout"),
+            why.contains(
+                "its address 203.0.113.5 does not belong to this machine; put this machine's IP address in the layout"
+            ),
             "{why}"
         );
         let why = places("beta:7420", &[], false).unwrap_err();

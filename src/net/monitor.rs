@@ -42,7 +42,7 @@ impl Refusal {
             }
             Self::OtherKey => format!(
                 "{host} answers, but not with the key in your layout; compare it with the output of zhit keygen -y on {host}. If \
-                 they agree, the address leads to another host or to a tunnel with no broker behind it, or the layout on {host} has no keys"
+                 they match, the address leads to another host or to a tunnel with no broker behind it, or the layout on {host} has no keys"
             ),
             Self::WantsKey => {
                 format!("{host} wants a key, and your layout has none for it; copy the layout from {host}")

@@ -130,7 +130,13 @@ fn ask_all(servers: &[SocketAddr], name: &str) -> Result<Listed, String> {
     for server in servers.iter().cycle().take(servers.len() * ROUNDS) {
         match ask(*server, name) {
             Ok(listed) => return Ok(listed),
-            Err(error) => why = format!("cannot ask the name server {}: {}", server.ip(), without_number(&error)),
+            Err(error) => {
+                why = format!(
+                    "cannot query the name server {}: {}",
+                    server.ip(),
+                    without_number(&error)
+                )
+            }
         }
     }
     Err(why)
@@ -179,7 +185,7 @@ fn complete(server: SocketAddr, question: &[u8], answer: &[u8]) -> io::Result<Li
         Ok(whole) => Ok(whole),
         Err(_) if has_room => Ok(listed),
         Err(error) => Err(io::Error::other(format!(
-            "its answer over UDP may lack hosts, and TCP fails: {}; allow TCP to its port {}",
+            "its UDP answer may be incomplete, and the TCP query failed: {}; allow TCP to its port {}",
             without_number(&error),
             server.port()
         ))),
@@ -231,7 +237,7 @@ fn read(answer: &[u8]) -> io::Result<Listed> {
     let packet = Packet::parse(answer).map_err(io::Error::other)?;
     match packet.rcode() {
         RCODE::NoError | RCODE::NameError => {}
-        code => return Err(io::Error::other(format!("it answers {code:?}"))),
+        code => return Err(io::Error::other(format!("it returned {code:?}"))),
     }
     let targets = packet.answers.iter().filter_map(|record| match &record.rdata {
         RData::SRV(found) => Some((found.target.to_string(), found.port)),
@@ -247,8 +253,8 @@ fn read(answer: &[u8]) -> io::Result<Listed> {
         if let Some(first) = listed.get(&name) {
             SAME_NAME.call_once(|| {
                 warn!(
-                    "the name server lists {first} and {address}, and both are host {name}; zhit uses only {first}: make the first part of \
-                    each host's domain name unique"
+                    "the name server lists {first} and {address}, which both map to host {name}; zhit uses only {first}: make the first \
+                    part of each host's domain name unique"
                 );
             });
         } else {
@@ -332,7 +338,7 @@ mod tests {
         assert_eq!(count_hosts(3, Some(50)).unwrap(), 50);
         assert_eq!(count_hosts(full - 5, None).unwrap(), full - 5);
         let error = count_hosts(full, None).unwrap_err().to_string();
-        assert!(error.contains("may lack hosts"), "{error}");
+        assert!(error.contains("may be incomplete"), "{error}");
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub fn read_limited(path: &Path, mib_max: usize, what: &str) -> io::Result<Vec<u
     let bytes_max = mib_max * 1024 * 1024;
     File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
-        let why = format!("it has more than {mib_max} MiB, which is too much for {what}; check the path");
+        let why = format!("it is larger than {mib_max} MiB, which is too large for {what}; check the path");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
     Ok(bytes)
@@ -115,7 +115,10 @@ mod tests {
         assert_eq!(read(1 << 20).unwrap().len(), 1 << 20);
         for length in [(1 << 20) + 1, 1 << 30] {
             let why = read(length).unwrap_err().to_string();
-            assert!(why.contains("more than 1 MiB, which is too much for a test"), "{why}");
+            assert!(
+                why.contains("larger than 1 MiB, which is too large for a test"),
+                "{why}"
+            );
         }
     }
 }

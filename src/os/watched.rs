@@ -128,7 +128,7 @@ impl WatchedFiles {
 
 fn too_many(dir: &Path) -> String {
     format!(
-        "cannot watch {}: there are more than {WATCHED_FILES_MAX} files; name only the directories of your own code",
+        "cannot watch {}: there are more than {WATCHED_FILES_MAX} files; list only the directories that contain your own code",
         dir.display()
     )
 }

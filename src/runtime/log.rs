@@ -71,7 +71,7 @@ impl Write for HostLog {
             if !std::mem::replace(&mut self.has_warned, true) {
                 writeln!(
                     self.file,
-                    "cannot open a new {LOG}: {error}; lines go to this file until it is full"
+                    "cannot open a new {LOG}: {error}; logging to the current file until it is full"
                 )?;
             }
             if self.is_full() {

@@ -161,7 +161,7 @@ pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
         _ if WorkerFile::has_left(dir, member) => Life::Ended,
         Err(error) => Life::Unknown(error.to_string()),
         // A worker with this number is alive, but it may be a later one.
-        Ok(_) => Life::Unknown(format!("its directory in scratch cannot be opened: {error}")),
+        Ok(_) => Life::Unknown(format!("its scratch directory cannot be opened: {error}")),
     }
 }
 

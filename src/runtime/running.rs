@@ -30,7 +30,7 @@ impl fmt::Display for StartWorker {
         let zhit = shell::zhit();
         write!(
             f,
-            "start a worker on this host, and it starts a broker: {zhit} worker -- CMD"
+            "start a worker on this host, which also starts a broker: {zhit} worker -- CMD"
         )
     }
 }
@@ -181,13 +181,13 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
         how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, layout.as_deref(), owner, us)))
     };
     let commands: Vec<String> = usable.iter().take(SHOWN_MAX).map(command).collect();
-    let advice = "set ZHIT_RUNTIME_DIR to a RuntimeDirectory= of this service, there and here";
+    let advice = "set ZHIT_RUNTIME_DIR to a RuntimeDirectory= of this service, for both the service and this process";
     let text = if commands.is_empty() {
         let (hidden, _) = hidden.first()?;
         let base = hidden.base.display();
         return Some(format!(
-            "zhit runs here with the runtime directory {base}, but this process sees other files there, because the service has a /tmp of \
-             its own (PrivateTmp=yes) or is in a container; {advice}"
+            "zhit is running on this host with the runtime directory {base}, but this process sees different files there, because the \
+             service has a private /tmp (PrivateTmp=yes) or is in a container; {advice}"
         ));
     } else {
         format!(
@@ -197,7 +197,7 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     };
     let is_private = usable.iter().any(|(_, sight)| *sight == Sight::ThroughProcess);
     Some(if is_private {
-        format!("{text}; this service has a /tmp of its own (PrivateTmp=yes), so the path changes: {advice}")
+        format!("{text}; this service has a private /tmp (PrivateTmp=yes), so the path changes: {advice}")
     } else {
         text
     })

@@ -323,7 +323,7 @@ impl Caller {
             session.stop_request(self.stops.asked);
         } else if !self.is_over() {
             session.abandon(out);
-            self.end(&Over::new(Exit::Lost, "the client has stopped its job; nothing ran"));
+            self.end(&Over::new(Exit::Lost, "the client stopped its job; nothing ran"));
         }
     }
 

@@ -40,13 +40,13 @@ const OF_SERVICE_MANAGER: &str = "zhit-inherited";
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each variant has its message")]
 pub enum ListenError {
-    #[error("another process listens on {}; end it, or choose another path", .0.display())]
+    #[error("another process listens on {}; stop it, or choose another path", .0.display())]
     Taken(PathBuf),
     #[error("{} exists and is not a socket; move it away, or choose another path", .0.display())]
     NotASocket(PathBuf),
     #[error("cannot create the socket {}: user {user} may not write to its directory; choose a directory of this user", path.display())]
     NotWritable { path: PathBuf, user: String },
-    #[error("another program listens on {0}; end it, or choose another port")]
+    #[error("another program listens on {0}; stop it, or choose another port")]
     PortTaken(SocketAddr),
     #[error("cannot listen on {address}: {error}")]
     Port { address: SocketAddr, error: io::Error },

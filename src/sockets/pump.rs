@@ -139,7 +139,7 @@ impl Pump {
             if let Err(errno) = epoll::wait(&self.epoll, spare_capacity(&mut events), None)
                 && errno != Errno::INTR
             {
-                return warn!("cannot forward bytes on a thread of their own: {errno}");
+                return warn!("cannot forward data on a separate thread: {errno}");
             }
             let now = clock::now();
             for Event { flags, data } in events.iter().copied() {

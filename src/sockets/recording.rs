@@ -108,7 +108,7 @@ impl RecordedHit {
                         body.missing = body.missing.max(1);
                     }
                     Ok(missing) => body.missing = body.missing.saturating_add(missing),
-                    Err(_) => return Err("it has a frame T without a length".to_owned()),
+                    Err(_) => return Err("it contains a T frame without a length".to_owned()),
                 },
                 FAILED | OVER => match (frame::whole(kind, &payload)?, record.requests.last_mut()) {
                     (Frame::Failed { code, text }, Some((_, reply @ None))) => {
@@ -116,7 +116,7 @@ impl RecordedHit {
                         body = Body::default();
                     }
                     (Frame::Over(over), _) => record.over = Some(over),
-                    _ => return Err("it has a reply without a request".to_owned()),
+                    _ => return Err("it contains a reply without a request".to_owned()),
                 },
                 // A later release may have more types.
                 _ => {}

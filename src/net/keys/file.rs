@@ -29,22 +29,22 @@ pub enum KeyFileError {
     #[error("cannot {0} the key {path}: {2}", path = .1.display())]
     Io(&'static str, PathBuf, io::Error),
     #[error(
-        "cannot read the key {}: the file does not exist; name the right file with --key or $ZHIT_KEY, or make a key with zhit keygen",
+        "cannot read the key {}: the file does not exist; specify the right file with --key or $ZHIT_KEY, or create a key with zhit keygen",
         .0.display()
     )]
     Missing(PathBuf),
     #[error(
-        "cannot read the key {}: permission denied; let one of your groups read it (chgrp, chmod 640), or name another key with \
+        "cannot read the key {}: permission denied; let one of your groups read it (chgrp, chmod 640), or pass another key with \
          --key", .0.display()
     )]
     Denied(PathBuf),
     /// A directory, or a file such as a FIFO, which could block the reader.
-    #[error("cannot read the key {}: it is not a regular file; save the key in one, and name it with --key", .0.display())]
+    #[error("cannot read the key {}: it is not a regular file; save the key in a regular file and pass its path to --key", .0.display())]
     NoFile(PathBuf),
     /// The path is not shown, because the key can be secret.
     #[error(
-        "cannot use a key as the name of a file: $ZHIT_KEY and --key need the path of the file with the secret key; other programs \
-         can read options and variables, so make a new key with zhit keygen if this one was secret"
+        "cannot read the key: $ZHIT_KEY and --key take the path of a key file, not the key itself; if this was a secret key, \
+         other programs may have seen it, so replace it with zhit keygen"
     )]
     NotAPath,
     #[error("cannot write the key {path}: the file exists; to print its public key, run zhit keygen -y --key {word}", path = .0.display(), word = shell::quote(.0))]

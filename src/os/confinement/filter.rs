@@ -99,7 +99,7 @@ impl Filter {
     /// `guards_truncation` says whether Landlock restricts truncation, as it does from ABI 3 on.
     pub(super) fn new(allows_network: bool, ignores_chmod: bool, guards_truncation: bool) -> Result<Self, String> {
         let rest = compile(refusals(allows_network, guards_truncation));
-        let rest = rest.map_err(|error| format!("cannot build the filter of system calls: {error}"))?;
+        let rest = rest.map_err(|error| format!("cannot build the system call filter: {error}"))?;
         Ok(Self([other_answers(ignores_chmod), rest].concat()))
     }
 

@@ -300,7 +300,7 @@ impl WorkerFile {
     /// is logged. If the worker runs in another container, its process groups are left out.
     pub fn read(dir: &RuntimeDir, member: Member) -> Option<WorkerState> {
         let file = Self::open(dir, member).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read what {} has run", member.worker);
+            tracing::warn!(%error, "cannot read which requests {} has run", member.worker);
             None
         });
         let file = file?;
