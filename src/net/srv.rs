@@ -135,7 +135,7 @@ fn ask_all(servers: &[SocketAddr], name: &str) -> Result<Listed, String> {
                     "cannot query the name server {}: {}",
                     server.ip(),
                     without_number(&error)
-                )
+                );
             }
         }
     }
