@@ -547,7 +547,7 @@ impl Loop {
             Ok(()) if is_drain => info!("{by} has drained this host"),
             Ok(()) => info!("{by} has resumed this host"),
             Err(why) if is_drain => {
-                warn!("{by} has drained this host, but a broker restart would undo the drain: {why}")
+                warn!("{by} has drained this host, but a broker restart would undo the drain: {why}");
             }
             Err(_) => {}
         }
