@@ -127,8 +127,8 @@ impl BroadcastRunner {
         self.turn(now, room)
     }
 
-    /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited stream can accept now;
-    /// with `None`, the reply limit applies.
+    /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited stream can accept now.
+    /// If it is `None`, the size limit for replies applies instead.
     pub(super) fn turn(&mut self, now: Moment, room: Option<usize>) -> Option<Answer> {
         let ended = self
             .running
@@ -152,13 +152,13 @@ impl BroadcastRunner {
         let state = running.handler.state();
         let may_have_missed_request = running.handler.may_have_missed_request();
         let mut failed_servers = running.handler.failed_servers();
-        // A reply that is too long is a failure of the whole worker.
+        // An oversized reply counts as a failure of the whole worker, not of individual servers.
         failed_servers.retain(|_| running.reply.len() <= running.reply_max);
         // Rule O9: do not send the answer until all of the handler's processes have exited.
         drop(running.handler);
         self.worker.presence.file().end_broadcast();
         fault::at(Point::BroadcastOver);
-        // A note about the memory limit adds something to the status; other notes about a signal do not.
+        // Keep the note about a signal only if it may concern the memory limit. Other such notes merely repeat the status.
         let has_limit = self.worker.latest_options().kill_memory.is_some();
         let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
         let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
@@ -197,14 +197,14 @@ impl BroadcastRunner {
         }
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         self.running.as_ref()?.handler.next_deadline()
     }
 }
 
 impl Running {
-    /// How many bytes to read from the handler. Only a streamed command waits for its reader.
+    /// How many bytes to read from the handler. A slow reader holds back the command only if its output is streamed.
     const fn readable(&self, room: Option<usize>) -> usize {
         match room {
             Some(room) if self.is_streamed => room,
@@ -225,7 +225,7 @@ impl Running {
             match channel {
                 Channel::Body if self.reply.len() <= self.reply_max => self.reply.extend_from_slice(&bytes),
                 Channel::Stderr if !self.is_streamed => keep_tail(&mut self.stderr, &bytes, STDERR_SHOWN_BYTES),
-                // A reply beyond its limit is streamed or refused, so the rest is not needed.
+                // A reply that exceeds the limit is either streamed or refused, so there is no need to store the rest.
                 Channel::Body | Channel::Stderr | Channel::Note => {}
             }
         }
@@ -263,7 +263,7 @@ fn conclude(
         return (Status::Refused, note, Bytes::new());
     }
     let note = match status {
-        // The status already says `exit 3`.
+        // For these statuses, the note would only repeat the status, such as `exit 3`.
         Status::Ok | Status::Exit(_) | Status::Signal(_) | Status::Cancelled => stderr.to_owned(),
         _ if stderr.is_empty() => note,
         _ if note.is_empty() => stderr.to_owned(),

@@ -31,7 +31,7 @@ const DEREGISTER_WAIT: Duration = Duration::from_millis(250);
 
 /// Tracks when the worker must register next, and which broker answered.
 struct Heartbeats {
-    /// The worker's own values, until a broker sends others.
+    /// The worker uses its own interval and liveness until a broker sends different ones.
     interval: Duration,
     liveness: u32,
     /// The term of the broker that registered this worker, and the time of its last answer.
@@ -47,7 +47,7 @@ impl Heartbeats {
         self.broker.map(|(term, _)| term)
     }
 
-    /// Returns whether the broker is new, or did not know this worker.
+    /// Records the broker's answer. Returns whether the broker is new or did not know this worker.
     fn on_registered(&mut self, now: Moment, registered: &Registered) -> bool {
         let term = registered.term;
         self.interval = Duration::from_millis(u64::from(registered.interval_ms.max(1)));
@@ -103,9 +103,9 @@ pub(super) struct Control {
     heartbeats: Heartbeats,
     /// Number of turns so far.
     turns: u64,
-    /// Set once the log says whether the host has a broker.
+    /// Set once the worker has logged whether the host has a broker.
     has_logged_broker: bool,
-    /// `None`: this worker neither starts brokers nor votes on them.
+    /// `None` if this worker neither starts brokers nor votes on them.
     watch: Option<BrokerWatcher>,
     /// Whether the broker has answered DISCONNECT.
     is_disconnected: bool,
@@ -125,7 +125,7 @@ pub(super) struct Control {
 impl Control {
     /// Creates the control state for a worker whose slots have not started yet.
     pub(super) fn new(worker: Arc<Worker>, waker: Waker, watch: Option<BrokerWatcher>) -> Result<Self, NetError> {
-        // Without a program, a broadcast is answered immediately.
+        // The builtin `stats` runs no program, so it answers a broadcast immediately.
         let is_prompt = worker.options.on_broadcast == OnBroadcast::Stats;
         let Timing { interval, liveness, .. } = worker.options.timing;
         Ok(Self {
@@ -164,14 +164,14 @@ impl Control {
         self.receive()?;
         self.turn_broadcasts()?;
         if had_broadcasts && self.broadcasts.is_idle() && self.worker.has_order(ShutdownOrder::Drain) {
-            // An exiting worker waits for this, but checks it only after the wait below.
+            // An exiting worker is waiting for the broadcasts to finish, and would not notice until the wait below ends.
             self.waker.wake();
         }
         self.servers.turn();
         self.check_state();
         if let Some(watch) = &mut self.watch {
             let due = watch.turn();
-            // The broker may have answered over its socket before the watch notices it.
+            // The new broker may already have answered this worker by the time the watcher notices it.
             let known = self.heartbeats.term();
             if due.new_broker.is_some_and(|term| known != Some(term)) {
                 self.heartbeats.register_within(clock::now(), Duration::ZERO);
@@ -406,7 +406,7 @@ impl Control {
         self.turn_broadcasts()
     }
 
-    /// Gives an order to all slots.
+    /// Sends a shutdown order to all slots.
     pub(super) fn order(&self, order: ShutdownOrder) {
         self.worker.order.fetch_max(order as u8, Ordering::Release);
         self.slots.iter().for_each(|(waker, _)| waker.wake());

@@ -44,7 +44,7 @@ use crate::worker::journal::recorder::Recorder;
 use crate::worker::kept;
 use crate::worker::server::ProcessInfo;
 
-/// A server that crashes on every start must not fill the disk.
+/// These limits keep a server that crashes on every start from filling the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
     files: 100,
     bytes: 64 * 1024 * 1024,
@@ -54,7 +54,7 @@ const LIMITS: ArchiveLimits = ArchiveLimits {
 /// The maximum size of a report. A server with a thousand threads needs about 1 MiB.
 const REPORT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How long a hung server is kept alive for its report. The disk may hang, too.
+/// The maximum time that a hung server is kept alive while its report is written. The limit is needed because the disk may hang too.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// The minimum time between two reports about a hung server, so that it is not paused repeatedly for the same stacks.
@@ -77,7 +77,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// The program of a command that will start a server.
+    /// Describes the program that `command` will start as a server.
     pub(crate) fn of(command: &Command) -> Self {
         let dir = command.get_current_dir().unwrap_or(Path::new(".")).to_owned();
         Self {
@@ -94,10 +94,10 @@ impl Program {
         outfit.core_files = core_file::limit(&self.dir);
     }
 
-    /// A copy inherits its template's core file limit, but a user's file may since have taken the core file's name.
+    /// A copy inherits its template's core file limit, but a user's file may since have appeared at the path of the core file.
     pub(crate) fn protect_from_core_file(&self, copy: Pid) {
         if let Some(limit) = core_file::own_if_forbidden(&self.dir) {
-            // This fails if the copy has ended.
+            // This fails if the copy has already exited.
             let _ = prlimit(Some(copy), Resource::Core, limit);
         }
     }
@@ -121,7 +121,7 @@ impl Program {
     }
 }
 
-/// How far zhit has gone to end a process.
+/// The steps that zhit has taken so far to terminate a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     No,
@@ -145,7 +145,7 @@ impl Ending {
 pub struct CrashReports {
     archive: Archive,
     worker: WorkerId,
-    /// Names the Hits of each slot.
+    /// The worker's state file, which records the Hit of each slot.
     file: WorkerFile,
     /// Where Hits are recorded.
     records: Option<Arc<Recorder>>,
@@ -153,7 +153,7 @@ pub struct CrashReports {
     waker: Waker,
     /// Cloned while a core file is being read, so that a server that crashes on every start cannot occupy every CPU with debuggers.
     core_file: Arc<()>,
-    /// The number of reports whose head is not written yet, and a condition variable that signals each change.
+    /// The number of reports whose opening lines have not been written yet, and a condition variable that signals each change.
     headless: (Mutex<usize>, Condvar),
 }
 
@@ -163,7 +163,7 @@ pub(in crate::worker) fn archive(dir: PathBuf) -> Archive {
 }
 
 impl CrashReports {
-    /// Reports about the servers of this worker. `waker` wakes the thread that ends them.
+    /// Creates the report writer for this worker's servers. `waker` wakes the thread that terminates servers.
     pub(in crate::worker) fn new(
         archive: Archive,
         worker: WorkerId,
@@ -316,7 +316,7 @@ impl CrashReports {
         Some(id)
     }
 
-    /// The slot of a process that belongs to its Hit.
+    /// The slot of the Hit that a process is serving. Meant for processes that are dedicated to a single Hit.
     pub(crate) fn slot_of(&self, process: &ProcessInfo) -> Option<SlotId> {
         self.hits_of(process).first().map(|(slot, _)| *slot)
     }
@@ -339,7 +339,7 @@ impl CrashReports {
         }
     }
 
-    /// Writes a report on a new thread, and returns its path. `add_stacks` fails with the reason if no stacks are available.
+    /// Writes a report on a new thread, and returns its path. If no stacks are available, `add_stacks` returns the reason as an error.
     fn write(
         self: &Arc<Self>,
         process: &Arc<ProcessInfo>,
@@ -403,7 +403,8 @@ fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {
     hits.iter().any(|(_, hit)| hit.hit == id)
 }
 
-/// Adds what only the process knows about the Hit of a slot: its thread, its method, and the request on a lent connection.
+/// Adds the details of a slot's Hit that only the server process knows: the thread, the method, and the current request if the connection
+/// is lent.
 fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHit {
     let Some(memory) = &process.memory else { return hit };
     hit.thread = memory.thread_of(slot);

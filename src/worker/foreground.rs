@@ -13,8 +13,9 @@ use crate::os::watched::WatchedFiles;
 use crate::os::{clock, notify};
 use crate::term::log::FOREGROUND;
 
-/// A foreground worker is ready only once all its processes work, and fails if one of them cannot start before then. With a keeper, it can
-/// fail only until the first process works, and no grace period applies to running Hits, because the keeper limits their time.
+/// A foreground worker is ready only once all its processes work, and it fails if one of them cannot start before then. With a keeper, a
+/// failed start is fatal only until the first process works. Running Hits then have no grace period either, because the keeper enforces its
+/// own time limit.
 #[derive(Debug)]
 pub struct Foreground {
     /// The address that callers connect to, for display.
@@ -22,7 +23,7 @@ pub struct Foreground {
     pub(super) is_private: bool,
     /// The servers restart when one of these files changes.
     pub(super) files: Option<Mutex<WatchedFiles>>,
-    /// If there is a keeper, the message that tells it that a server works.
+    /// The message that tells the keeper, if there is one, that a server is working.
     for_keeper: Option<String>,
     is_serving: AtomicBool,
     is_ready: AtomicBool,
@@ -82,7 +83,7 @@ impl Foreground {
     }
 }
 
-/// What serves the callers, such as "4 processes". Programs start on demand, so their number is only a limit.
+/// Describes the handlers, for example as "4 processes". Programs start on demand, so their number is only an upper limit.
 fn handlers(options: &WorkerOptions) -> String {
     let Handler::Server(server) = &options.handler else {
         return match options.slots {

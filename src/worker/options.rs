@@ -60,7 +60,8 @@ pub struct WorkerOptions {
     pub timing: Timing,
     /// Name of its pool.
     pub pool: String,
-    /// Its flags, combined with the keys of its pool. Read a setting here unless a field below has its resolved value.
+    /// The worker's flags, merged with its pool's keys from the layout. Read settings from here unless a field below holds the resolved
+    /// value.
     pub settings: Settings,
     /// Number of slots, 1 to [`SLOTS_MAX`](crate::layout::SLOTS_MAX).
     pub slots: u32,

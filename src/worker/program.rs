@@ -29,8 +29,8 @@ struct State {
     missing: Option<String>,
     /// Why the last start failed although the file looked fine, and when to retry.
     failed: Option<(String, Moment)>,
-    /// Why a start failed for lack of a resource. Only a probe clears this, so the state changes at most twice per interval even if some
-    /// starts succeed.
+    /// The resource shortage that made a start fail. Only a probe clears it, which limits the state to two changes per interval when starts
+    /// fail intermittently.
     shortage: Option<String>,
 }
 
@@ -91,7 +91,7 @@ impl Program {
         self.lock().shortage.is_some()
     }
 
-    /// Records what a probe still lacks, if anything.
+    /// Records the result of a probe: the resource that is still lacking, if any.
     pub(super) fn on_probe(&self, shortage: Option<String>) {
         let mut state = self.lock();
         if shortage.is_none() {
@@ -114,7 +114,7 @@ impl Program {
         self.lock().cause(now).is_some()
     }
 
-    /// Describes the problem for the user. It remains until a start or a probe succeeds.
+    /// Describes the problem for the user. The problem is reported until a start or a probe succeeds.
     pub(super) fn trouble(&self) -> Option<String> {
         self.lock().cause(Moment::ZERO)
     }

@@ -46,7 +46,7 @@ impl Reloads {
             options => Ok(options),
         };
         let result = self.layout.read(read);
-        // Keys apply even if nothing else does, so that a revoked guest cannot reach the slots.
+        // Apply the keys even if the other changes are rejected, so that a revoked guest cannot reach the slots.
         if let Ok(options) = &result {
             self.worker.context.admit_only(options.guests.clone());
         }
@@ -84,7 +84,7 @@ impl Reloads {
         self.worker.probe_resources();
     }
 
-    /// Why the old handler must stay: the new one cannot start, and the old one can.
+    /// If the new handler cannot start but the old one can, returns the reason. The old handler then stays in use.
     fn obstacle(&self, options: &WorkerOptions) -> Option<String> {
         let cause = cannot_start_handler(options)?;
         let can_start_old = cannot_start_handler(&self.worker.latest_options()).is_none();

@@ -31,7 +31,7 @@ use crate::worker::{Foreground, WorkerOptions};
 /// How long a killed worker waits for its slots to kill their handlers; the whole process has only 200 ms.
 const KILL_WAIT: Duration = Duration::from_millis(100);
 
-/// The time that servers still have to exit after `zhit serve` has used up its grace period.
+/// How much extra time servers are given to exit after the grace period of `zhit serve` has expired.
 const SERVER_EXIT_MIN: Duration = Duration::from_millis(500);
 
 /// How long an exiting worker waits for the first lines of its crash reports. A disk can hang.
@@ -277,7 +277,7 @@ impl Entry {
                     return Ok(true);
                 }
                 if may_change_host && place.is_outdated(self.dir.place()) {
-                    // Try this once. If the reload changes nothing, only SIGHUP triggers another.
+                    // Reload only once for this reason. If that changes nothing, another reload requires SIGHUP.
                     may_change_host = false;
                     must_reload = true;
                 }
@@ -359,7 +359,7 @@ impl Entry {
             }
             let ended = control.ended_slots();
             if has_successor && ended > ended_before {
-                // The newer entry waits for the tickets of these slots.
+                // The newer entry is waiting for these slots to release their tickets.
                 stop.wake();
             }
             ended_before = ended;

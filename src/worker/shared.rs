@@ -48,7 +48,7 @@ pub(super) struct Worker {
     pub(super) journals: Arc<Journals>,
     /// The highest [`ShutdownOrder`] so far, or 0 for none. Each slot reads it in every turn of its loop.
     pub(super) order: AtomicU8,
-    /// How many times a broker has registered the control thread afresh. Each time, the slots must register again too.
+    /// How many times the control thread has been registered as new by a broker. Each time, the slots must register again too.
     pub(super) registrations: AtomicU64,
     /// The number of slots that exited with an error.
     pub(super) failed_slots: AtomicU32,

@@ -48,7 +48,7 @@ fn is_taken(path: &Path) -> bool {
             .take(ELF_TYPE_END)
             .read_to_end(&mut head)?;
         let is_core_file = head.starts_with(b"\x7fELF") && head.ends_with(&ELF_TYPE_CORE.to_ne_bytes());
-        // A core file is empty at first, and stays so on a full disk.
+        // A core file is empty when it is first created, and remains empty if the disk is full.
         Ok(!is_core_file && !head.is_empty())
     };
     path.symlink_metadata()
@@ -66,7 +66,7 @@ pub(super) fn limit(dir: &Path) -> Option<Rlimit> {
     may_raise.then_some(Rlimit { current, ..limit })
 }
 
-/// The limit of this process, if it forbids core files and a new server in `dir` would keep it.
+/// Returns this process's limit if that limit forbids core files and a new server in `dir` would inherit it unchanged.
 pub(super) fn own_if_forbidden(dir: &Path) -> Option<Rlimit> {
     Some(getrlimit(Resource::Core)).filter(|own| is_default(own) && limit(dir).is_none())
 }
@@ -112,7 +112,7 @@ pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> 
         return Ok(found);
     }
     if found.metadata().is_ok_and(|file| file.blocks() * 512 >= CORE_BYTES_MAX) {
-        // The kernel truncated it before the stacks.
+        // The kernel truncated the file at the size limit, before it reached the stacks.
         let _ = fs::remove_file(found);
         return Err(format!(
             "the server used more than {} MiB of memory; to get larger core files, set a limit: ulimit -c unlimited, or \
@@ -142,7 +142,7 @@ fn newest(dir: &Path, pattern: &str, pid: u32) -> Option<PathBuf> {
     let ours = names.filter(|entry| {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        // With `core_uses_pid`, the kernel adds the number to a pattern without %p.
+        // With `core_uses_pid`, the kernel appends the pid if the pattern has no %p.
         fits(pattern, &name, pid) || fits(&format!("{pattern}.%p"), &name, pid)
     });
     let dated = ours.filter_map(|entry| Some((changed(&entry.path()).ok()?, entry.path())));

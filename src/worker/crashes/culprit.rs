@@ -1,6 +1,6 @@
 //! Marks the Hit that crashed its server in a report. Pure.
 
-/// The line below a Hit whose request was the only running one. Another thread may still have crashed.
+/// The line added below a Hit if no other request was running. This is only a guess, because a different thread may have crashed.
 pub(super) const SUSPECT: &str = "    ^ probably crashed here: no other request was running\n";
 
 /// The line below the Hit whose thread crashed.
@@ -12,7 +12,7 @@ pub(super) fn mark(head: &str, stacks: &str) -> Option<String> {
     let (_, threads) = stacks.split_once("\nProgram terminated with signal ")?;
     let (thread, _) = threads.split_once("\nThread 1 (Thread ")?.1.split_once(' ')?;
     let is_its_hit = |line: &&str| {
-        // The client's label follows the colon.
+        // Cut off the client's label, which follows the colon.
         let facts = line.split([':', ',', '\n']).next().unwrap_or_default();
         facts.starts_with("Slot ") && facts.ends_with(&format!(" on thread {thread}"))
     };

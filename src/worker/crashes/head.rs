@@ -18,7 +18,7 @@ use crate::worker::handler::Excess;
 use crate::worker::journal::recorder::{self, Recorder};
 use crate::worker::kept;
 
-/// Signals by which the kernel or the library itself ends a program after an error (signal(7), "Core").
+/// The signals with which the kernel or a library terminates a program after an error (signal(7), "Core").
 const CRASHES: [u8; 10] = [3, 4, 5, 6, 7, 8, 11, 24, 25, 31];
 
 pub(super) fn is_crash(status: Status) -> bool {

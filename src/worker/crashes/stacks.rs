@@ -19,7 +19,7 @@ use crate::worker::handler::Leader;
 /// How long a tool may inspect a live process. The hung server's other callers wait meanwhile.
 const PROCESS_MAX: Duration = Duration::from_secs(10);
 
-/// How long it may read a core file. Only the report waits for that.
+/// How long a tool may spend reading a core file. This delays only the report.
 const CORE_FILE_MAX: Duration = Duration::from_secs(60);
 
 /// The maximum number of frames per thread. Infinite recursion produces a hundred thousand.
@@ -27,9 +27,9 @@ const FRAMES_MAX: &str = "50";
 
 /// The stacks to read.
 pub(super) enum Subject {
-    /// Of a running process.
+    /// The stacks of a running process.
     Process { pid: u32, start_ticks: u64 },
-    /// Of a crashed process.
+    /// The stacks in the core file of a crashed process.
     Core { program: PathBuf, file: PathBuf },
 }
 
@@ -78,7 +78,7 @@ fn run(command: &mut Command, cell: Option<Cell>, report: &File, longest: Durati
     command.env("DEBUGINFOD_URLS", "");
     let null = File::open("/dev/null")?;
     let files = [null.try_clone()?, report.try_clone()?, report.try_clone()?, null];
-    // Dropping it kills a tool that has not finished.
+    // If the tool has not finished, dropping this value kills it.
     let mut tool = Leader::start(command, Outfit::of(files.map(Into::into)), cell)?;
     tool.exclude_from_peak();
     let mut poll = Poll::new();

@@ -42,14 +42,14 @@ pub(super) struct BuiltinRun {
     timeout_at: Option<Moment>,
     /// The result of the request, which the next turn returns.
     result: Option<Reply>,
-    /// Whether the last turn stopped at its limit, although there was more room.
+    /// Whether the last turn stopped at the per-turn limit although there was room for more output.
     is_cut_short: bool,
 }
 
 /// The work of a builtin: first it reads the request, then it replies.
 #[derive(Default)]
 enum Work {
-    /// Ignores the request, and replies with this.
+    /// Ignores the request, and replies with these bytes.
     Answer(Bytes),
     Echo,
     /// Collects the argument of `sleep` or `source`.
@@ -169,7 +169,7 @@ impl RunningHandler for BuiltinRun {
             self.stop(now, Status::Deadline, Duration::ZERO);
         }
         let reply = self.result.take().or_else(|| self.reply(now, room, done));
-        // `echo` reads no more while it holds bytes that it has no room to output.
+        // `echo` stops reading input until there is room to output the bytes that it already holds.
         let is_pending = matches!(self.work, Work::Echo) && reply.is_none();
         let taken = self.fed - if is_pending { self.pending.len() as u64 } else { 0 };
         done.taken += taken - std::mem::replace(&mut self.taken, taken);
@@ -192,7 +192,7 @@ impl RunningHandler for BuiltinRun {
     }
 }
 
-/// One line that names the thread, which is the same for the whole Hit.
+/// Returns a line that identifies the slot's thread, which stays the same throughout a Hit.
 fn whoami(context: &RequestContext<'_>) -> Bytes {
     let thread = rustix::thread::gettid().as_raw_nonzero();
     Bytes::from(format!(

@@ -80,16 +80,16 @@ enum Phase {
     /// The request's result is known, but the co-process is still reading the rest of the request. It is killed if it reads nothing by the
     /// given time.
     ReadingRest(Reply, Moment),
-    /// It is no longer needed.
+    /// The process is no longer needed.
     Retiring {
         /// When to close its stdin.
         close_at: Option<Moment>,
         /// When to send SIGTERM if it is still running.
         stop_at: Moment,
     },
-    /// It is being killed for this reason. Its request, if any, then receives this reply.
+    /// The process is being killed for the given reason. If a request is running, it then receives the given reply.
     Dying(String, Option<Reply>),
-    /// It is being killed because `--init` failed.
+    /// The process is being killed because `--init` failed.
     NotStarted { cause: String, has_request: bool },
 }
 
@@ -105,7 +105,7 @@ struct PendingRequest {
 /// Records that a request was interrupted with SIGINT.
 #[derive(Clone, Copy)]
 struct Interruption {
-    /// The request's result, whatever the program replies.
+    /// The status that the request will end with, regardless of the program's reply.
     why: Status,
     /// When to stop the program if the reply has not ended.
     stop_at: Moment,
@@ -134,7 +134,7 @@ impl Coprocess {
         if let Some(init) = &lifecycle.init {
             hidden.push(Purpose::Init, SentRequest::hidden(framing, init)?, None);
         }
-        // The number and the deadline belong to single requests.
+        // A co-process serves many requests, so it starts without a request number or a deadline.
         let context = RequestContext {
             seq: 0,
             timeout: None,
@@ -173,7 +173,7 @@ impl Coprocess {
         }
     }
 
-    /// How many bytes to read from the process if the client has this much room.
+    /// How many bytes to read from the process, given that the client can accept `room` bytes.
     fn readable(&self, room: usize) -> usize {
         if self.hidden.is_muted() {
             return usize::MAX;
@@ -187,7 +187,7 @@ impl Coprocess {
         let is_between_requests = self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Kept);
         let mut pumped = TurnResult::default();
         self.process.pump(now, self.readable(room), &mut pumped);
-        // This comes first, because zhit's warning about an invalid line looks like the program's stderr.
+        // Check this before stderr, because zhit's own warning about an invalid control line looks like output from the program.
         if self.process.take_control_activity() && is_between_requests {
             self.history.on_stray_output("file descriptor 3", b"");
         }

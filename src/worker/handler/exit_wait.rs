@@ -6,7 +6,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use tracing::warn;
 
-/// Long enough for an interpreter to exit, and short enough that a program which never does frees its slot soon.
+/// Long enough for an interpreter to exit, but short enough that a program that never exits does not block its slot for long.
 pub(super) const DEFAULT: Duration = Duration::from_secs(1);
 
 static WARNING: OnceLock<String> = OnceLock::new();
@@ -23,7 +23,7 @@ pub(super) fn warn_once(name: &str) {
     }
 }
 
-/// That warning, if it was issued, for a command that has no log.
+/// The warning from `warn_once`, if it was issued. Commands that have no log print it themselves.
 pub fn exit_wait_warning() -> Option<&'static str> {
     WARNING.get().map(String::as_str)
 }

@@ -32,7 +32,7 @@ pub(super) enum StartError {
 pub(super) enum FailedStart {
     /// The program is not at fault, so the worker resumes after a successful probe.
     Shortage(String),
-    /// Only another start of this program can tell.
+    /// The program is at fault, and only starting it again can show whether the problem is fixed.
     Program(String),
 }
 
@@ -45,7 +45,7 @@ impl StartError {
                 let cause = notes::start_error(program, host, &error);
                 let errno = error.raw_os_error().map(Errno::from_raw);
                 let is_shortage = errno.is_some_and(|errno| SHORTAGES.contains(&errno));
-                // A deployment that overwrites the program takes only a moment, so the next probe should end this state.
+                // A deployment overwrites the program only briefly, so treat this as a shortage, which the next probe will clear.
                 let is_being_written = errno == Some(Errno::ETXTBSY);
                 if is_shortage || is_being_written {
                     FailedStart::Shortage(cause)

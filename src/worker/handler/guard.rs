@@ -16,10 +16,12 @@ use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
 use crate::worker::kept;
 
-/// The next measurement is due when a process could have used up its headroom at this rate, which takes several threads and huge pages.
+/// The assumed worst-case allocation rate, which requires several threads and huge pages. The guard measures again before a process could
+/// use up its headroom at this rate.
 const FILLED_BYTES_PER_SECOND: f64 = 24e9;
 
-/// The overshoot that is tolerated at that rate. Without it, a process just below its limit would be measured continuously.
+/// How far a process may exceed its limit at that rate. Without this allowance, a process just below its limit would be measured
+/// continuously.
 const SLACK_BYTES: u64 = 96 << 20;
 
 /// The maximum time between two measurements.
@@ -33,7 +35,7 @@ pub struct Excess {
 }
 
 impl Excess {
-    /// The limit, with the name under which the user set it.
+    /// The limit, together with the name of the option that set it.
     pub fn limit(self) -> String {
         format!("{} ({})", name_of_limit(), size(self.limit))
     }

@@ -60,7 +60,7 @@ impl Exit {
         has_core_file: false,
     };
 
-    /// Why `guard` caused this exit; `None` if the process exited earlier or for another reason.
+    /// The excess for which `guard` killed the process; `None` if the process exited earlier or for another reason.
     pub fn excess(self, guard: Option<&Guard>) -> Option<Excess> {
         let excess = guard?.excess()?;
         let was_killed = self.status == Self::KILLED.status;
@@ -104,7 +104,7 @@ impl Leader {
 
     /// Turns an adopted copy of a template into a leader. The copy must not have started any process yet.
     pub fn adopt(pid: Pid, family: Family, group_record: Words, home: Option<Arc<Home>>) -> io::Result<Self> {
-        // A sandbox cannot do this itself. The call fails unless the process is a child.
+        // A sandboxed process cannot set its own group. The call fails unless the process is our child.
         rustix::process::setpgid(Some(pid), Some(pid))?;
         let end = watch_child(pid)?;
         let number = pid.as_raw_pid().unsigned_abs();
@@ -128,7 +128,7 @@ impl Leader {
         self.family.borrow().of_copy(command)
     }
 
-    /// Its processes whose parents have exited.
+    /// The descendants of this process whose parents have exited.
     pub fn orphans(&self) -> Vec<u32> {
         self.family.borrow().orphans(self.pid()).collect()
     }
@@ -162,7 +162,7 @@ impl Leader {
     /// Sends a signal to the process and to everything that it has started.
     pub fn signal(&self, signal: Signal) {
         if !self.is_reaped {
-            // This comes first: without their parents, the other processes are harder to find.
+            // Signal the descendants first, because they are harder to find once their parents have exited.
             let may_signal_group = self.family.borrow_mut().signal(self.pid(), signal);
             if may_signal_group {
                 self.signal_group(signal);
@@ -194,7 +194,7 @@ impl Leader {
         }
     }
 
-    /// How the process exited, if it has. It stays a zombie.
+    /// How the process exited, if it has. This does not reap the process.
     pub fn exit(&mut self) -> Option<Exit> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let Ok(status) = self.wait(options) else {
@@ -231,7 +231,7 @@ impl Leader {
         }
         self.family.get_mut().end(pid, pipes);
         if has_orphans_in(pid) {
-            // Some outlive the handler, or fork faster than they are found one by one.
+            // Some members of the group outlived the handler, or fork faster than they can be found individually.
             self.signal(Signal::KILL);
         } else {
             // This has an effect only if `/proc` is not readable.
@@ -244,7 +244,7 @@ impl Leader {
         self.forget();
     }
 
-    /// Gives up on a process that survives SIGKILL. It counts as one of the [remains](Self::remains).
+    /// Gives up on a process that survives SIGKILL, and adds it to the [remains](Self::remains).
     pub(super) fn give_up(&mut self) {
         let pid = self.pid();
         self.family.get_mut().add(pid);
@@ -262,7 +262,7 @@ impl Leader {
         leaders().remove(&self.pid());
         copies().remove(&self.pid());
         let pid = u64::from(self.pid());
-        // A later process may have written its group to the same place.
+        // A later process may have overwritten the record with its own group.
         if let Some(group_record) = self.group_record.take_if(|group_record| group_record.load(0) == pid) {
             group_record.store(0, 0);
         }

@@ -77,7 +77,7 @@ fn has_dos_lines(script: &OsStr) -> bool {
 
 /// Why this script cannot be started, if the interpreter in its first line is missing.
 pub(super) fn lacks_interpreter(program: &OsStr, host: &str) -> Option<String> {
-    // After such a failure, the search continues in the next directory of PATH.
+    // If a script's interpreter is missing, the search for the program continues in the next directory of PATH.
     let script = path_of(program).filter(|path| path == Path::new(program) && path.is_file())?;
     let line = first_line(&script)?;
     let name = line

@@ -53,7 +53,7 @@ pub(super) struct Inlet {
 }
 
 impl Inlet {
-    /// The worker's end, and the handler's.
+    /// Creates the pipe, and returns the worker's end and the handler's end.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (theirs, ours) = io::pipe()?;
         let inlet = Self {
@@ -83,7 +83,7 @@ impl Inlet {
     pub(super) fn blocks(&self, pid: u32) -> bool {
         let fact = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
         let Some(ours) = &self.fd else { return false };
-        // The kernel function in which it sleeps is pipe_read or anon_pipe_read.
+        // A process that is blocked on a pipe sleeps in the kernel function pipe_read or anon_pipe_read.
         if !fact("wchan").contains("pipe_read") {
             return false;
         }
@@ -102,7 +102,8 @@ impl Inlet {
         Some(poll.fd(fd, Interest::WRITE.when(!self.piece.is_empty())))
     }
 
-    /// Bytes that the handler has not read, here and in the pipe. `None` if that is unknown or the pipe is closed.
+    /// The number of bytes that the handler has not read yet, whether buffered here or in the pipe. `None` if that is unknown or the pipe
+    /// is closed.
     pub(super) fn unread(&self) -> Option<u64> {
         let in_pipe = rustix::io::ioctl_fionread(self.fd.as_ref()?).ok()?;
         Some(in_pipe + self.piece.len() as u64)
@@ -151,7 +152,7 @@ pub struct Outlet {
 }
 
 impl Outlet {
-    /// The worker's end, and the handler's.
+    /// Creates the pipe, and returns the worker's end and the handler's end.
     pub fn new(channel: Channel) -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = io::pipe()?;
         let outlet = Self {
@@ -219,7 +220,7 @@ impl Outlet {
                 Some((chunk, full))
             }
             Err(Errno::AGAIN) => {
-                // The pipe is empty. If bytes are missing, another process has read them.
+                // The pipe is empty, so any counted bytes that are missing were read by another process.
                 self.unread = 0;
                 None
             }
@@ -251,7 +252,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// The worker's end, and the end for the process.
+    /// Creates the pipe, and returns the worker's end and the handler's end.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
         let lines = Self {

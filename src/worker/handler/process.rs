@@ -42,7 +42,7 @@ const KILLED_WITHIN: Duration = Duration::from_secs(1);
 const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write progress DONE TOTAL [note], or fail CODE \
                              [message] with a code from 1 to 255\n";
 
-/// Runs a handler that is given as a single string.
+/// The shell that runs a handler whose command is a single string.
 const SHELL: &str = "/bin/sh";
 
 /// A process with its pipes.
@@ -257,7 +257,7 @@ impl HandlerProcess {
             self.phase = Phase::Draining(exit, Drain::new(now));
         }
         done.taken += self.stdin.write(stdin);
-        // After the exit, read to the end, because the poll result predates it.
+        // Once the process has exited, read everything, because the poll result is from before the exit.
         let is_draining = !self.is_running();
         let limit = room.min(TURN_BYTES_MAX);
         let mut left = limit;
@@ -325,13 +325,13 @@ impl HandlerProcess {
     fn add_to<'a>(&'a self, poll: &mut Poll<'a>, room: usize) -> [Option<Key>; 5] {
         let stdin = self.stdin.add_to(poll);
         let [first, second] = self.outlets.each_ref().map(|outlet| outlet.add_to(poll, room > 0));
-        // After the exit, each turn reads the lines anyway. Later lines do not come from the handler.
+        // Once the process has exited, every turn reads the control lines anyway, and any new ones come from other processes.
         let control = self.control.add_to(poll, self.is_running());
         let exit = poll.fd(&self.leader, Interest::READ.when(self.is_running()));
         [stdin, first, second, control, Some(exit)]
     }
 
-    /// Returns which of those five are ready. A single poll saves the system calls for those that are not.
+    /// Returns which of the five sources from `add_to` are ready. Polling them together avoids a system call for each one that is not.
     fn poll_ready(&mut self, room: usize) -> [bool; 5] {
         let longest = std::mem::take(&mut self.linger);
         let mut poll = Poll::new();

@@ -44,11 +44,11 @@ pub struct RequestContext<'a> {
     pub scratch: &'a Arc<Scratch>,
     /// The sandbox of a new process.
     pub sandbox: Option<&'a Arc<Sandbox>>,
-    /// Is told whether a new process started; `None` if the process is not the pool's program.
+    /// Notified of whether a new process could be started; `None` if the process is not the pool's program.
     pub program: Option<&'a Program>,
     /// Time from SIGTERM to SIGKILL.
     pub grace: Duration,
-    /// Time from the start to SIGTERM.
+    /// How long after its start the handler is sent SIGTERM.
     pub timeout: Option<Duration>,
     /// A new process is killed if it allocates more than this many bytes.
     pub kill_memory: Option<u64>,
@@ -61,13 +61,14 @@ pub struct RequestContext<'a> {
 /// The results of a turn.
 #[derive(Debug, Default)]
 pub struct TurnResult {
-    /// How many bytes of the request the handler has read. Bytes that it will never read count, too.
+    /// How many bytes of the request the handler has read, including any that were discarded because it will never read them.
     pub taken: u64,
     /// The reply and standard error, in pieces of at most [`CHUNK_BYTES_MAX`] bytes.
     pub output: Vec<(Channel, Bytes)>,
-    /// Hints and warnings from zhit for the client's stderr. They share the room with `output`, and precede it so as not to split a line.
+    /// Hints and warnings from zhit for the client's stderr. They count against the same space limit as `output`, and are sent first so
+    /// that they do not split a line.
     pub remarks: String,
-    /// The end of the request, of the handler, or of both.
+    /// Set if the request, the handler or both have ended.
     pub end: Option<End>,
 }
 
@@ -115,17 +116,18 @@ pub trait RunningHandler: Send {
         None
     }
 
-    /// After a broadcast, the server processes that did not succeed.
+    /// After a broadcast, returns the server processes that failed.
     fn failed_servers(&self) -> Vec<FailedServer> {
         Vec::new()
     }
 
-    /// Once the request has ended, whether the program exited without output and the request lacked the final newline that `read` needs.
+    /// Whether the program may have missed the finished request: it exited without output, and the request lacked the final newline that
+    /// the shell's `read` needs.
     fn may_have_missed_request(&self) -> bool {
         false
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     fn next_deadline(&self) -> Option<Moment>;
 
     /// The process of a co-process; the default methods below use it.
@@ -133,7 +135,7 @@ pub trait RunningHandler: Send {
         None
     }
 
-    /// Adds the handler's events to `poll`. Output is an event only if there is room for it.
+    /// Adds the handler's events to `poll`. Output is included only if there is room for it.
     fn wait_for<'a>(&'a self, room: usize, poll: &mut Poll<'a>) {
         if let Some(process) = self.process() {
             process.wait_for(room, poll);

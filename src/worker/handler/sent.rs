@@ -24,7 +24,7 @@ enum Reader {
 /// A request whose reply is due.
 pub(super) struct SentRequest {
     seq: u64,
-    /// The request with its framing, until the program is ready for it.
+    /// The framed request, held here until the program is ready for it.
     unwritten: Option<Bytes>,
     frame_bytes: u64,
     reader: Reader,
@@ -44,7 +44,7 @@ impl SentRequest {
         })
     }
 
-    /// A request that zhit sends by itself.
+    /// A request that comes from zhit rather than from a client.
     pub(super) fn hidden(ends: &Ends, text: &str) -> Result<Self, String> {
         Self::framed(ends, text.into())
     }
@@ -101,7 +101,7 @@ impl SentRequest {
         self.unwritten.is_none()
     }
 
-    /// Whether output can be the reply, because the process has read a part of the request.
+    /// Whether the process has read any of the request. Until it has, its output cannot be the reply.
     pub(super) fn was_read_by(&self, process: &HandlerProcess) -> bool {
         let has_read = || process.stdin.unread().is_none_or(|unread| unread < self.frame_bytes);
         self.has_begun || (self.unwritten.is_none() && has_read())

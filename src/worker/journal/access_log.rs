@@ -30,7 +30,7 @@ use zhit_core::protocol::Member;
 /// The maximum number of bytes queued for the disk.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// How long the thread collects entries. Waking it for each one takes longer than writing the line.
+/// How long the thread collects entries before writing them. Waking the thread for every entry would cost more than writing the line.
 const COLLECT: Duration = Duration::from_millis(100);
 
 /// The pause after a failed write. Lines are dropped meanwhile.
@@ -214,7 +214,7 @@ impl LogWriter {
         }
     }
 
-    /// Appends the line of an entry to a text.
+    /// Formats an entry as a line, and appends it to `text`.
     fn line(&mut self, entry: &Entry, time: SystemTime, text: &mut Vec<u8>) {
         let client = &entry.client;
         let user: &str = match client.process.uid {

@@ -75,7 +75,7 @@ impl<J> Drop for Background<J> {
     }
 }
 
-/// The jobs that wait for a thread.
+/// The jobs that are queued for a background thread.
 pub(in crate::worker) struct Queue<J> {
     waiting: Mutex<Waiting<J>>,
     changed: Condvar,

@@ -32,7 +32,7 @@ pub(in crate::worker) struct HitClient {
     pub(in crate::worker) uid: Option<u32>,
 }
 
-/// How much of a Hit the access log covers.
+/// How much of a Hit has been written to the access log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Logged {
     /// The Hit has made no request.
@@ -59,7 +59,7 @@ pub(in crate::worker) struct Journal {
     logged: Logged,
     /// Whether a handler is running a request.
     is_running: bool,
-    /// Why the Hit ended for its caller during a request. That request's line must be logged first.
+    /// Why the Hit ended for its caller in the middle of a request. It is stored here because the request's line must be logged first.
     caller_reason: String,
 }
 
@@ -90,7 +90,7 @@ impl Journal {
         }
     }
 
-    /// Whether it needs all bytes of requests and replies.
+    /// Whether the journal is recording, and so needs every byte of the requests and replies.
     pub(in crate::worker) const fn is_recording(&self) -> bool {
         self.tape.is_some()
     }
@@ -120,7 +120,7 @@ impl Journal {
         }));
     }
 
-    /// Another client uses the Hit now. Only its label and its trace are known.
+    /// Another client has taken over the Hit. Only its label and its trace are known.
     pub(in crate::worker) fn on_next_client(&mut self, hit: &Hit) {
         if let Some(client) = self.client.as_mut().map(Arc::make_mut) {
             client.label.clone_from(&hit.lease().label);
@@ -156,7 +156,8 @@ impl Journal {
         }
     }
 
-    /// The handler finished a request or exited. `call` is what a server named, and `has_crashed` says whether it crashed during that call.
+    /// The handler finished a request or exited. `call` is the method call that the server reported, and `has_crashed` says whether the
+    /// server crashed during that call.
     pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, (call, has_crashed): (Call, bool)) {
         self.is_running = false;
         if let Some(tape) = &mut self.tape {
@@ -196,12 +197,13 @@ impl Journal {
         }
         let stderr = self.stderr.split();
         let note = match (&end.reply, &end.next) {
-            // The note of a success is only a hint for the client's terminal.
+            // If a successful request has a note, it is only a hint for the client's terminal.
             _ if is_ok => "",
             (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
             _ => "",
         };
-        // The end of the Hit is logged with its reason, and a cancellation by the client is not a failure.
+        // Skip two cases: a missing reply, because the end of the Hit is logged with the reason, and a cancellation by the client, which is
+        // not a failure.
         if let Some(status) = status.filter(|status| !matches!(status, Status::Ok | Status::Cancelled)) {
             self.warn(now, seq, &failure(status, note.as_bytes(), &stderr));
         }

@@ -28,7 +28,7 @@ impl Journals {
         }))
     }
 
-    /// The totals of all slots. Hold this only for as long as it takes to add a few numbers, because the slots share it.
+    /// Locks the totals of all slots. All slots share this lock, so hold it only long enough to add a few numbers.
     pub(in crate::worker) fn work(&self) -> MutexGuard<'_, Work> {
         self.work.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -146,9 +146,9 @@ struct Writer {
     gaps: Arc<Gaps>,
     /// The name and file of each slot's current recording. The file is `None` if it cannot be written.
     files: BTreeMap<u32, (String, Option<File>)>,
-    /// Number of bytes since the limits were checked, with [`FILE_BYTES`] for each new file.
+    /// The number of bytes written since the limits were last checked, plus [`FILE_BYTES`] for each new file.
     unpruned: u64,
-    /// When to check the limits at the latest.
+    /// The deadline for the next check of the limits.
     prune_at: Moment,
 }
 

@@ -15,7 +15,7 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::recording::Body;
 use crate::worker::kept;
 
-/// A long request is written in parts of this size. By then, its Hit can no longer move to another slot.
+/// A long request is written in parts of this size. Once this much has been sent, the Hit can no longer move to another slot.
 const PART_BYTES: usize = 1024 * 1024;
 
 /// The current request.
@@ -25,7 +25,7 @@ struct Request {
     body: Body,
     /// Its length so far.
     length: u64,
-    /// Whether all of it has arrived. If its client dies earlier, neither the server nor a replay may run it.
+    /// Whether the whole request has arrived. If the client dies before then, neither the server nor a replay may run the request.
     is_whole: bool,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Tape {
     size: u64,
     /// The gap that was last reported to the recorder.
     gap: Option<Gap>,
-    /// Whether the rest of the Hit is not recorded.
+    /// Set once recording has stopped for the rest of the Hit.
     is_cut: bool,
     has_failed: bool,
 }
@@ -123,7 +123,7 @@ impl Tape {
                 };
                 frames.extend(frame::failed(status.code(), &why));
             }
-            // A finished Hit has a reason only if its server crashed or hung while ending it.
+            // If the Hit is already over, there is a reason to record only if the server crashed or hung while ending it.
             (None, Next::Done) if hit.is_over() => {}
             (None, next @ (Next::Nothing(_) | Next::Done)) => {
                 self.has_failed = true;
@@ -145,7 +145,7 @@ impl Tape {
         }
     }
 
-    /// Appends frames to the recording. If there is no room, marks the recording as truncated, or never begins it.
+    /// Appends frames to the recording. If there is no room, the recording is marked as truncated, or skipped if it has not begun yet.
     fn add(&mut self, mut frames: Vec<u8>) {
         if self.is_cut || frames.is_empty() {
             return;

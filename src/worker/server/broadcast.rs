@@ -50,7 +50,7 @@ pub(in crate::worker) struct ServerBroadcast {
     question: Question,
     asked: Vec<Asked>,
     turned_at: Moment,
-    /// Whether some servers are asleep and none has a problem. If so, it is fine if no server answers.
+    /// Whether some servers are asleep and none has a problem. In that case, it is not an error if no server answers.
     has_sleepers: bool,
 }
 
@@ -62,9 +62,9 @@ struct Question {
     scratch: Arc<Scratch>,
     timeout: Option<Duration>,
     request: Bytes,
-    /// Whether the servers belong to a `zhit.Pool` with a sandbox.
+    /// Whether the servers belong to a sandboxed `zhit.Pool`, and are therefore untrusted.
     may_lie: bool,
-    /// When the worker stops waiting for such servers.
+    /// When to stop waiting for untrusted servers.
     ends_at: Option<Moment>,
 }
 
@@ -119,7 +119,7 @@ enum Phase {
     Answering(Box<ServerConnection>),
     /// The process has answered or failed.
     Over(Reply),
-    /// The process did not answer in time, as the text explains. The state is `Held` if a debugger caused that.
+    /// The process did not answer in time, and the text describes how. The state is `Held` if a debugger caused the delay.
     Late(WorkState, String),
     /// The process was replaced before it could take the broadcast.
     Replaced,
@@ -212,7 +212,8 @@ impl ServerBroadcast {
         }
     }
 
-    /// Rejects the longest answers until the rest fit in one reply, so an answer within its equal share always arrives.
+    /// Rejects the longest answers until the rest fit in one reply. An answer that uses no more than an equal share of the limit is never
+    /// rejected.
     fn refuse_longest_answers(&mut self) {
         if self.asked.len() == 1 {
             return;
@@ -289,7 +290,7 @@ impl Asked {
         let socket = match target.endpoint.connect_broadcast() {
             Ok(connected) => connected,
             Err(why) => {
-                // If another server serves the Hits, the broadcast does not wait for this one to start.
+                // Allow extra time for a server to start only if no other server is serving its Hits meanwhile.
                 let patience = patience * if target.is_awaited { START_PATIENCES } else { 1 };
                 if now.since(self.active_at) < patience {
                     return Phase::Waiting(claim);
@@ -302,7 +303,8 @@ impl Asked {
         self.active_at = now;
         self.pid = claim.process().0;
         self.endpoint = Some(target.endpoint);
-        // The broadcast times out before the connection would report a hang, which would replace the server.
+        // Give the connection twice the patience, so that the broadcast times out first. Otherwise the connection would report a hang, and
+        // the server would be replaced.
         let mut connection = ServerConnection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
         connection.feed(question.request.clone(), true);
@@ -349,7 +351,7 @@ impl Asked {
     fn closed(&self, why: String) -> Phase {
         let end = self.info.as_ref().and_then(|process| process.end.get());
         let status = end.map_or(Status::Refused, |(status, _)| *status);
-        // It should have answered before it exited.
+        // Even a clean exit is a failure here, because the process should have answered first.
         Phase::Over((if status.is_ok() { Status::Exit(0) } else { status }, why))
     }
 
@@ -418,7 +420,7 @@ impl RunningHandler for ServerBroadcast {
             Phase::Late(state, _) => Some(state),
             _ => None,
         });
-        // If one process hangs and a debugger holds another one, the hang counts.
+        // If one process hangs while a debugger holds another, report the hang.
         let worst = late.min_by_key(|state| *state == WorkState::Held);
         match worst {
             Some(state) if self.is_over() => state,

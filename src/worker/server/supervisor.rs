@@ -188,7 +188,7 @@ impl Supervisor {
         for (&id, watched) in &mut self.watched {
             let Some(process) = watched.process_mut() else { continue };
             let bytes = process.leader.resident_bytes();
-            // A process that has just ended keeps its last size, for its report.
+            // If the process has just exited, keep its last measured size for the crash report.
             if bytes > 0 {
                 process.memory_bytes = bytes;
                 self.news.push(News::Measured { id, bytes });
@@ -270,7 +270,8 @@ impl Supervisor {
         }
     }
 
-    /// Loads a template or orders a copy for a server that is waiting for one. The server's socket may have failed since the task was queued.
+    /// Loads a template or orders a copy for a server that is waiting for one. The server may no longer be waiting if creating its socket
+    /// failed after the task was queued.
     fn provide_process(
         &mut self,
         launch: Launch,

@@ -37,7 +37,7 @@ pub(super) struct CallerIo {
 impl CallerIo {
     /// Releases a served caller whose Hit is over. The slot can serve others while this caller reads its last reply.
     pub(super) fn release(&mut self, mut served: Served) {
-        // The caller knows that the Hit is over, so the connection must not go to another slot.
+        // The caller knows that the Hit is over, so mark it as begun to keep the connection from going to another slot.
         served.begin();
         match (served.journal.take(), &mut self.runner.journal) {
             (Some(journal), _) => journal.end(served.caller.reason()),

@@ -162,7 +162,7 @@ fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<Socke
         let mut is_bound = false;
         for place in &places {
             let address = SocketAddr::new(place.ip(), port);
-            // A client's connection counts as broken after being silent for this long.
+            // A client's connection counts as broken once it has been silent for `liveness` intervals.
             match router.bind_to(address, &remote.keys, interval * liveness) {
                 Ok(()) => is_bound = true,
                 Err(error) => debug!(%slot, %address, %error, "cannot listen on this port"),

@@ -63,7 +63,7 @@ impl KeptProgram {
         }
         for program in &mut self.exiting {
             program.turn_unused(now);
-            // The last Hit's clean-up may finish first. That takes at most --grace.
+            // Let a running `--reset` finish cleaning up after the last Hit. That takes at most --grace.
             if !program.is_resetting() {
                 program.retire(now);
             }
@@ -71,7 +71,7 @@ impl KeptProgram {
         self.exiting.retain(|program| !program.has_ended());
     }
 
-    /// Stops all programs, with this much time before SIGKILL.
+    /// Stops all programs, and sends SIGKILL to any that are still running after `grace`.
     pub(super) fn abandon(&mut self, now: Moment, grace: Duration) {
         self.turn(now);
         for program in &mut self.exiting {

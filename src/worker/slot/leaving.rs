@@ -17,7 +17,7 @@ const UNREAD_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of connections that stay open after everything was sent to their clients.
 const FINISHED_MAX: usize = 16;
 
-/// How long a client that was sent everything is kept from waking the slot. The next client usually wakes it sooner.
+/// How long the slot ignores events from a client once everything has been sent to it. The next client usually wakes the slot before then.
 const QUIET_FOR: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl LeavingClients {
         if self.0.len() - self.readers().count() > FINISHED_MAX
             && let Some(oldest) = self.0.iter().position(|leaving| !leaving.is_unread())
         {
-            // Its client can still read what is in the socket.
+            // The client can still read the data that is already in the socket.
             self.0.remove(oldest);
         }
     }

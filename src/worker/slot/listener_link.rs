@@ -34,9 +34,9 @@ pub(super) struct ListenerLink {
     sender: ListenerSender,
     /// Hit endings that have not been reported to their listeners yet.
     untold: Vec<(u32, Message)>,
-    /// How long those reports wait for the next offer.
+    /// The time until which those reports are held back, so that they can be sent with the next offer.
     ends_wait_until: Option<Moment>,
-    /// Whether the listener of the last message had no room.
+    /// Whether the last send failed because the listener's socket was full.
     had_no_room: bool,
 }
 
@@ -81,13 +81,13 @@ impl ListenerLink {
         self.offering = offering;
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     pub(super) const fn next_deadline(&self) -> Option<Moment> {
         self.ends_wait_until
     }
 
-    /// Sends a message. A process that is not listening receives the same message from the broker. Returns false if the process must read
-    /// other messages first.
+    /// Sends a message to a listener. If the process is not listening, it receives the same message from the broker. Returns false if the
+    /// listener's socket is full.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
         self.had_no_room = !self.sender.tell(&self.members, pid, &message.encode().header);
         !self.had_no_room

@@ -366,7 +366,7 @@ impl Runner {
         }
     }
 
-    /// Stops the handler because the worker's grace period has expired. The handler is not given a second one.
+    /// Stops the handler because the worker's grace period has expired. The handler does not get a full grace period of its own.
     pub(super) fn abandon(&mut self) {
         let now = clock::now();
         let kill_at = *self.abandoned_at.get_or_insert(now) + LAST_GRACE;
@@ -422,7 +422,7 @@ impl Runner {
 
     /// Sends zhit's own hints and warnings to the client's stderr.
     fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: String) {
-        // The caller of a socket never sees the stderr of a request that succeeds.
+        // A caller that connects through a socket never sees the stderr of a successful request, so log the remarks.
         if hit.lease().tell && may_log_line(clock::now()) {
             for line in remarks.lines() {
                 let text = line.trim_start_matches("zhit: ").trim_start_matches("warning: ");
@@ -494,7 +494,7 @@ impl Runner {
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
         if has_frames && hit.lease().tell && matches!(end.next, Next::Nothing(_)) {
-            // A caller would take a failed request to mean that the Hit continues.
+            // Drop the failed reply, because it would make the caller think that the Hit is still running.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
         if let HitHandler::Coprocess(program) = &mut self.handler {

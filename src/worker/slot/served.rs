@@ -28,7 +28,7 @@ pub(super) struct Served {
     pub(super) caller: Caller,
     pub(super) session: Session,
     messages: Outbox,
-    /// Until the first request begins: how many bytes the caller has copied from the connection.
+    /// How many bytes have been copied from the connection without consuming them; `None` once the first request begins.
     copied: Option<usize>,
     /// The number of consecutive waits that ended with an event.
     busy_waits: u32,
@@ -133,8 +133,8 @@ impl Served {
         self.caller.remove_copied(count)
     }
 
-    /// Begins the first request if the copied bytes are only part of it, and returns whether they are. If nothing was copied, the caller is
-    /// silent, and [`interest`](Self::interest) waits for its first byte.
+    /// If part of the first request has been copied, begins the request and returns true. If nothing was copied, the caller has not sent
+    /// anything yet, and [`interest`](Self::interest) waits for its first byte.
     pub(super) fn begin_with_part(&mut self) -> bool {
         let has_part = self.copied.is_some_and(|count| count > 0);
         if has_part {
@@ -185,7 +185,7 @@ impl Served {
         Interest::READ.when(reads || !self.has_begun()) | Interest::WRITE.when(writes)
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         earliest(self.session.next_deadline(), self.caller.next_deadline(&self.session))
     }

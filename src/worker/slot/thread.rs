@@ -57,7 +57,7 @@ struct Sources {
 
 /// Whether a slot still counts toward its worker's slots.
 enum Membership {
-    /// The worker counts the copies of this value.
+    /// The slot holds a ticket, and the worker counts the tickets to know how many slots it has.
     Counted { _ticket: Arc<()> },
     /// The slot has deregistered. At the given time, it disconnects callers that are still reading their last replies.
     LeftUntil(Moment),
@@ -152,7 +152,7 @@ impl SlotThread {
                 .turn(now, &mut self.slot, may_offer && !self.io.leaving.is_full());
             // Send the last replies to callers of finished Hits. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
-            // It must also see whether a kept program is still exiting.
+            // `is_finished` must also see whether a kept program is still exiting.
             self.io.runner.turn_unused_programs();
             if self.is_finished(now) {
                 debug!(slot = %self.slot.id(), "left");
@@ -162,7 +162,7 @@ impl SlotThread {
             if !self.slot.is_running() {
                 self.io.runner.keep_warm();
             }
-            // A loan alone needs no turn, but the state file must show that the loop is not hung (rule A1).
+            // Lending a connection needs no full turn, but the state file must still show that the loop is not hung (rule A1).
             while self.wait()? == Woken::OnlyToLend {
                 self.io.runner.file.record_turn(clock::now());
             }
@@ -215,7 +215,7 @@ impl SlotThread {
         self.io.leaving.is_empty() || now >= until || self.worker.has_order(ShutdownOrder::Abandon)
     }
 
-    // The actions.
+    // Performing actions.
 
     /// Calls the state machine, and performs the actions that it returns.
     fn act(&mut self, act: impl FnOnce(&mut Slot, Moment, &mut Vec<Action>)) -> Result<(), NetError> {
@@ -338,7 +338,7 @@ impl SlotThread {
         Ok(())
     }
 
-    // The handler.
+    // Driving the handler.
 
     /// Moves bytes between the stream and the handler until neither can take more.
     fn turn_handler(&mut self) -> Result<(), NetError> {
@@ -366,7 +366,7 @@ impl SlotThread {
         }
     }
 
-    // The caller.
+    // Serving the caller.
 
     /// Takes all connections that listeners have passed to this slot.
     fn take_connections(&mut self) -> Result<(), NetError> {
@@ -485,7 +485,7 @@ impl SlotThread {
         }
     }
 
-    // Messages.
+    // Handling messages.
 
     fn receive(&mut self) -> Result<(), NetError> {
         for _ in 0..MESSAGES_PER_TURN_MAX {
@@ -614,7 +614,7 @@ impl SlotThread {
         self.send(&Message::State(state))
     }
 
-    // The wait.
+    // Waiting for events.
 
     /// How long to wait for an event. Rule A1: the loop turns at least every quarter of an interval.
     fn longest_wait(&mut self, now: Moment) -> Duration {
@@ -685,7 +685,8 @@ impl SlotThread {
         (poll, sources)
     }
 
-    /// Lets the next turn skip reading from a socket that has no input. After a timeout, or without a served caller, it reads from both.
+    /// Records which of the caller's and the server's sockets have input, so that the next turn can skip reading the other. After a
+    /// timeout, or without a served caller, the turn reads both.
     fn note_input(&mut self, ready: &Ready, caller: Option<Key>) {
         let (mut from_caller, mut from_server) = (None, None);
         if let Some(caller) = caller
@@ -694,7 +695,7 @@ impl SlotThread {
             let has_caller_input = ready.readable(caller) || ready.failed(caller);
             let is_only_caller = has_caller_input && ready.count() == 1;
             from_caller = Some(has_caller_input);
-            // Any other event may be the server's. A needless read costs only time.
+            // Any other event may have come from the server. An unnecessary read is harmless.
             from_server = Some(!is_only_caller);
         }
         if let Some(served) = self.connection.served_mut() {

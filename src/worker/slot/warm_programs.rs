@@ -24,7 +24,7 @@ const REPLACE_AFTER: Duration = Duration::from_millis(5);
 pub(super) struct WarmPrograms {
     worker: Arc<Worker>,
     slot: SlotId,
-    /// The oldest first.
+    /// Ordered from oldest to newest.
     programs: VecDeque<Coprocess>,
     /// The options with which they were started.
     options: Option<Arc<WorkerOptions>>,

@@ -24,7 +24,8 @@ impl Coprocess {
             return false;
         }
         if !sent.is_written() {
-            // The program has not seen this request. A program that is stuck at start-up has no state worth keeping.
+            // The program has not seen this request yet. Spare it only if it is recovering from an interrupt, because a program that is
+            // stuck at start-up has no state worth keeping.
             let is_recovering = self.hidden.has(Purpose::Recovery);
             if is_recovering {
                 self.reply(
@@ -46,7 +47,7 @@ impl Coprocess {
     /// Interrupts the request at its deadline, and stops a process that has not recovered in time.
     pub(super) fn enforce_interrupts(&mut self, now: Moment) {
         if self.process.timeout_at.is_some_and(|at| at <= now) {
-            // Otherwise the process enforces the deadline itself.
+            // If the request cannot be interrupted, `HandlerProcess` enforces the deadline by stopping the process.
             self.interrupt(now, Status::Deadline);
         }
         if let Phase::Replying(_, Some(Interruption { why, stop_at })) = self.phase
@@ -94,7 +95,7 @@ impl Coprocess {
             Purpose::Reset => {
                 self.history.note(Reason::ResetFailed(cause));
                 if is_overdue {
-                    // It would not notice the end of its input either.
+                    // A program that is stuck in `--reset` would not notice its stdin closing, so stop it with a signal.
                     self.process.stop(now, Status::Cancelled, self.process.grace);
                 }
             }
@@ -145,14 +146,14 @@ impl Coprocess {
         }
     }
 
-    /// The end of the request, of the process, or of both.
+    /// Reports whether the request, the process or both have ended.
     pub(super) fn end(&mut self) -> Option<End> {
         let exit = self.process.exit();
         if exit.is_none() && (!self.has_read_rest() || self.process.has_unread()) {
             return None;
         }
         if let Phase::NotStarted { cause, has_request } = &self.phase {
-            // No request has run, so the Hit's next one may try again.
+            // No request has run, so the Hit's next request may try to start the program again.
             let reply = has_request.then(|| (Status::NotStarted, cause.clone()));
             return Some(End { reply, next: Next::New });
         }

@@ -17,20 +17,20 @@ const PRINTED_BYTES_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The end command alone, at start-up. Whatever precedes its mark is the banner.
+    /// The end command on its own, sent at start-up. Any output before its mark is treated as the program's banner.
     Greeting,
     /// `--init`.
     Init,
     /// `--reset`.
     Reset,
-    /// The end command alone, after an interrupt. A signal that arrives late hits this request instead of a client's.
+    /// The end command on its own, sent after an interrupt. If the signal arrives late, it affects this request instead of a client's.
     Recovery,
 }
 
 /// A hidden request that failed.
 pub(super) struct Failure {
     pub(super) purpose: Purpose,
-    /// Whether the program is still busy with it.
+    /// Whether the program is still working on the request.
     pub(super) is_overdue: bool,
     /// What the program did, as a sentence that begins with its name.
     pub(super) cause: String,
@@ -40,10 +40,10 @@ struct HiddenRequest {
     purpose: Purpose,
     sent: SentRequest,
     give_up_at: Option<Moment>,
-    /// The end of its stdout and stderr so far.
+    /// The tail of the program's stdout and stderr during this request.
     printed: Vec<u8>,
     has_stderr: bool,
-    /// The `{status}` of its complete reply, or a description of an invalid one.
+    /// The `{status}` once the reply is complete, or a description of the reply if it is invalid.
     result: Option<Result<i64, String>>,
 }
 
@@ -62,7 +62,7 @@ impl HiddenRequest {
         lines.find(|line| !line.trim_ascii().is_empty()).map(excerpt)
     }
 
-    /// How the program failed this request, if it has so far. Only user-supplied requests can have a bad status.
+    /// Describes how this request failed, if it has failed so far. The status is checked only for requests that the user supplied.
     fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<String> {
         if let Some(Err(what)) = &self.result {
             return Some(format!("replied with {what}"));
@@ -160,7 +160,7 @@ impl HiddenRequests {
         }
     }
 
-    /// Finishes the current request if it has been answered, and writes the next. After a failure, no request is left.
+    /// Finishes the current request if it has been answered, and writes the next. A failure discards all remaining requests.
     pub(super) fn turn(&mut self, now: Moment, process: &mut HandlerProcess, ends: &Ends) -> Option<Failure> {
         if process.is_stopping() {
             self.clear();
@@ -195,7 +195,7 @@ impl HiddenRequests {
         if let Some(line) = current.last_line() {
             cause = format!("{cause}; its last output was {line}");
         }
-        // The greeting only prepares `--init`.
+        // With `--init`, the greeting is just a preliminary step, so its failure counts as a failure of `--init`.
         let purpose = if self.has(Purpose::Init) {
             Purpose::Init
         } else {
@@ -214,7 +214,7 @@ impl HiddenRequests {
         let current = self.0.front()?;
         let name = &process.name;
         let what = match current.purpose {
-            // A program may wait with poll(2), which looks like work. But once it has read the end command, the answer is quick.
+            // A program that waits in poll(2) looks busy. But it should answer promptly once it has read the end command.
             Purpose::Greeting if process.stdin.unread() == Some(0) => {
                 "read the end command at start-up but did not answer it: --request-end must make it print --reply-end and \
                  a newline to stdout"

@@ -9,7 +9,7 @@ use zhit_core::text::human::size;
 use crate::layout::Reuse;
 use crate::worker::handler::notes::excerpt;
 
-/// Why a program serves no further Hit.
+/// Why a program cannot serve another Hit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The pool does not reuse its programs.
@@ -20,25 +20,25 @@ pub enum Reason {
     Cancelled,
     /// A client left during its request.
     ClientLeft,
-    /// It received several lines without an end command, so it may still be answering them.
+    /// The program received several lines without an end command, so it may still be answering them.
     SeveralLines,
-    /// It wrote this between two requests.
+    /// The program wrote this output between two requests.
     StrayOutput(String),
     /// `--reset` failed for this reason.
     ResetFailed(String),
-    /// It exited or was killed, as this text describes.
+    /// The program exited or was killed; the text says how.
     Ended(String),
-    /// It has served `--max-hits`.
+    /// The program has served `--max-hits` Hits.
     MaxHits,
     /// Its resident memory, given here in bytes, exceeds `--max-memory`.
     MaxMemory(u64),
-    /// It has been idle for `--shrink-after`.
+    /// The program has been idle for `--shrink-after`.
     Idle,
     /// The worker has reloaded since it started the program.
     Reloaded,
     /// The worker is shutting down.
     WorkerExits,
-    /// The slot cannot watch any more programs between Hits.
+    /// The slot is already watching the maximum number of programs that have no Hit.
     Crowded,
 }
 
@@ -108,12 +108,12 @@ pub(super) struct History {
     has_replied: bool,
     /// The events that rule out another Hit, in order, and at most one of each kind.
     flaws: Vec<Reason>,
-    /// When the wait for the next Hit ends.
+    /// When to stop waiting for the next Hit.
     idle_until: Option<Moment>,
 }
 
 impl History {
-    /// Rules out another Hit. Returns whether this kind of reason is new.
+    /// Records a reason why the program cannot serve another Hit. Returns whether it is the first reason of its kind.
     pub(super) fn note(&mut self, reason: Reason) -> bool {
         let is_new = self
             .flaws

@@ -83,7 +83,7 @@ impl Coprocess {
             match sent.decode(&mut bytes) {
                 Ok(None) => return,
                 Ok(Some(Decoded::Body(body))) => done.output.push((Channel::Body, body)),
-                // The request was stopped, and ends with that reason.
+                // The request was stopped, so its result is the reason for the stop.
                 _ if self.process.is_stopping() => return,
                 Ok(Some(Decoded::End(status))) => {
                     self.process.count_unread();
@@ -123,7 +123,8 @@ impl Coprocess {
         let output = excerpt(bytes);
         let advice = self.advice_on_stray_output();
         if let Phase::ReadingRest(..) = self.phase {
-            // The request keeps its result. If it is the Hit's last, the client would never learn why the process was killed.
+            // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would never learn why the
+            // process was killed.
             self.remarks.push(format!(
                 "warning: {name} wrote {output} after its reply, and zhit dropped it{advice}"
             ));
@@ -171,7 +172,7 @@ impl Coprocess {
         }
     }
 
-    /// Kills a process that has replied early and then reads no more of its request.
+    /// Kills a process that replied early and then stopped reading its request.
     pub(super) fn await_rest_of_request(&mut self, now: Moment, has_taken_input: bool) {
         let Phase::ReadingRest(_, until) = &mut self.phase else {
             return;

@@ -19,22 +19,22 @@ impl Coprocess {
     /// Whether a warm co-process can serve a Hit: it is running, and has written nothing to stdout except its banner.
     pub fn is_usable(&mut self, now: Moment) -> bool {
         self.turn_unused(now);
-        // No Hit has used it, so its stderr so far cannot leak anything from one.
+        // No Hit has used the program, so anything it has written to stderr cannot contain data from an earlier Hit.
         self.history = History::default();
         self.process.is_running() && matches!(self.phase, Phase::Idle)
     }
 
-    /// Whether it has yet to answer `--init`.
+    /// Whether the program is still running `--init`.
     pub fn is_initializing(&self) -> bool {
         self.hidden.has(Purpose::Init)
     }
 
-    /// Whether it has yet to answer `--reset`.
+    /// Whether the program is still running `--reset`.
     pub fn is_resetting(&self) -> bool {
         self.hidden.has(Purpose::Reset)
     }
 
-    /// Whether it and all its processes have exited.
+    /// Whether the program and all processes that it started have exited.
     pub const fn has_ended(&self) -> bool {
         self.process.exit().is_some()
     }
@@ -52,12 +52,12 @@ impl Coprocess {
         self.process.memory_note(Exit::KILLED)
     }
 
-    /// Records that the running request's client left, so nobody knows how far its work got.
+    /// Records that the client disconnected during a request, so it is unknown how much of the request was carried out.
     pub fn on_client_left(&mut self) {
         self.history.note(Reason::ClientLeft);
     }
 
-    /// Whether it will be kept after its current Hit, as far as is known now.
+    /// Whether the program is currently expected to be kept after this Hit.
     pub fn expects_another_hit(&self) -> bool {
         let reuse = self.lifecycle.reuse.as_ref();
         reuse.is_some_and(|reuse| self.history.has_hits_left(reuse))

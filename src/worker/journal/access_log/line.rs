@@ -13,7 +13,7 @@ use crate::term::json::millis;
 /// A Hit and its client.
 #[derive(Clone, Debug, Default)]
 pub(in crate::worker) struct Client {
-    /// Its number is 0 if the client got no slot.
+    /// The slot number is 0 if the client did not get a slot.
     pub(in crate::worker) slot: SlotId,
     pub(in crate::worker) hit: HitId,
     /// How long the client waited for the slot.
@@ -216,7 +216,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Appends the line to a text.
+    /// Appends the line to `text`.
     pub(super) fn write(&self, text: &mut Vec<u8>) {
         // Writing to memory cannot fail, and all keys are text.
         let _ = serde_json::to_writer(&mut *text, self);

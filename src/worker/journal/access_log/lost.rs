@@ -17,7 +17,7 @@ pub(super) fn find(
 ) -> Result<(), RuntimeError> {
     let is_dead = |member: &Member| {
         if member.worker == own.worker {
-            // The calling worker has taken over its number.
+            // This member has the calling worker's number, so it is dead unless it is the calling worker itself.
             *member != own
         } else {
             life_of_worker(dir, *member) == Life::Ended
@@ -42,7 +42,7 @@ fn find_hits_of(
     }
     for (number, hit) in file.served() {
         let ServedHit { request, stage, .. } = hit;
-        // If the server had the client's connection, the number is unknown.
+        // If the client's connection was lent to the server, the request number is unknown.
         let is_known = stage == HitStage::Runs && request != SEQ_UNKNOWN;
         let client = Client {
             slot: SlotId::new(member.worker, number),
@@ -53,7 +53,7 @@ fn find_hits_of(
             ..Client::default()
         };
         let why = format!("worker {} has died", member.worker);
-        // The worker's loop last turned at most a quarter of a second before it died.
+        // The worker's loop last ran at most a quarter of a second before the worker died.
         let event = Event::Lost(if is_known { request } else { 0 }, why);
         add(file.turned_at(), client, event);
     }

@@ -74,7 +74,7 @@ impl Target {
         Ok(())
     }
 
-    /// Handles a failure to open the path by writing to the old file until that is deleted.
+    /// If the path cannot be opened, keeps writing to the old file for as long as that file exists.
     fn keep_old_file(&mut self, error: io::Error) -> io::Result<()> {
         let is_deleted = |file: &File| file.metadata().is_ok_and(|found| found.is_file() && found.nlink() == 0);
         self.file.take_if(|(file, _)| is_deleted(file));

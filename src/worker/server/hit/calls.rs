@@ -12,7 +12,8 @@ use crate::os::Words;
 const METHOD_WORDS: usize = 16;
 const RAISED_WORDS: usize = 8;
 
-/// The totals of the calls over lent connections: the number of rows, then the calls, microseconds and errors of each, then their names.
+/// The totals for calls over lent connections. The number of rows comes first, then each row's calls, microseconds and errors, and finally
+/// the rows' names.
 const USED: usize = 0;
 const ROWS_MAX: usize = 1024;
 const ROW_WORDS: usize = 3;
@@ -60,7 +61,7 @@ impl Calls {
         SlotCalls(self.0.part(TOTALS_WORDS + slot as usize * SLOT_WORDS, SLOT_WORDS))
     }
 
-    /// Takes the totals of the calls that any thread answered over a lent connection since any slot last asked.
+    /// Takes the totals for the calls that any thread has answered over a lent connection since any slot last took them.
     pub(crate) fn take_totals(&self) -> Vec<MethodWork> {
         let rows = 0..self.0.load(USED).min(ROWS_MAX as u64) as usize;
         let take = |row| {
@@ -96,12 +97,12 @@ impl SlotCalls {
         self.0.replace(RUNNING, self.0.load(FIRST).wrapping_add(request), 0);
     }
 
-    /// The call of one of the Hit's last requests.
+    /// The call made by `request`, which must be one of the Hit's most recent requests.
     pub(crate) fn of_request(&self, request: u64) -> Call {
         self.read(self.0.load(FIRST).wrapping_add(request)).unwrap_or_default()
     }
 
-    /// The method that is running, or was when the process ended; empty if none.
+    /// The method that is running, or that was running when the process exited; empty if none.
     pub(crate) fn running(&self) -> String {
         let stamp = Some(self.0.load(RUNNING)).filter(|stamp| *stamp > self.0.load(FIRST));
         stamp.and_then(|stamp| self.read(stamp)).unwrap_or_default().method

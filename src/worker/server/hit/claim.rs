@@ -48,7 +48,7 @@ impl Servers {
 }
 
 impl Connecting {
-    /// `left` is the server that the Hit is leaving.
+    /// Claims a server and begins to connect. If the Hit is moving, `left` is its previous server.
     fn begin(servers: &Arc<Servers>, slot: u32, left: Option<ServerId>) -> Option<Self> {
         let mut grant = servers.claim(left)?;
         let spare = grant.spare.take().filter(|spare| dial::is_open(spare));
@@ -97,7 +97,7 @@ impl Connecting {
         self.claim.process()
     }
 
-    /// When to call [`is_established`](Self::is_established) at the latest.
+    /// The deadline for the next call to [`is_established`](Self::is_established).
     pub const fn give_up_at(&self) -> Moment {
         self.give_up_at
     }
@@ -121,17 +121,17 @@ pub struct Claim {
     endpoint: Option<Arc<Endpoint>>,
     connection: u64,
     pub(crate) server: Arc<Server>,
-    /// Set if the process belongs to this Hit: how long a call may continue after its deadline.
+    /// How long a call may continue after its deadline. Set only if the process is dedicated to this Hit.
     pub(crate) kill_after: Option<Duration>,
     silence: Asker,
-    /// Whether the server has lost its request.
+    /// Whether the server has lost a request of this Hit.
     pub(crate) has_lost: Cell<bool>,
     /// The process at the other end; `None` if this worker did not start the server.
     pub(crate) info: Option<Arc<ProcessInfo>>,
 }
 
 impl Claim {
-    /// Takes charge of a grant, and releases it when dropped. `slot` is `None` for a broadcast.
+    /// Takes ownership of a grant, which is released when the claim is dropped. `slot` is `None` for a broadcast.
     fn new(servers: &Arc<Servers>, grant: Grant, slot: Option<u32>) -> Self {
         let claim = Self {
             servers: Some(Arc::clone(servers)),
@@ -234,7 +234,8 @@ impl Claim {
         self.debugger()?.held_at(now)
     }
 
-    /// Whether a debugger holds the server now. With `--no-deadlines`, zhit assumes this if a request `is_overdue`.
+    /// Whether a debugger is holding the server now. With `--no-deadlines`, the server instead counts as held whenever a request
+    /// `is_overdue`.
     pub fn is_held(&self, is_overdue: bool) -> bool {
         if self
             .servers
@@ -257,7 +258,7 @@ impl Claim {
         self.info.as_ref()?.memory.as_ref()
     }
 
-    /// The memory in which the server names the methods of this Hit.
+    /// The shared memory in which the server reports the methods that this Hit calls.
     pub(crate) fn calls(&self) -> Option<SlotCalls> {
         Some(self.memory()?.calls.of_slot(self.slot?))
     }
@@ -265,7 +266,7 @@ impl Claim {
     /// The Hit is over, but the server has not closed this connection and may still be running it. The place stays occupied until the
     /// server closes the connection. A process that has not done so by `until` is replaced.
     pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
-        // With `raw`, a server at an address may keep its connections without a reason.
+        // With `raw` framing, a server at an address may keep connections open even when it is idle.
         let is_limited = self.is_of_process() || self.server.framing == SocketFraming::Zhit;
         let Some(servers) = self.of_hit() else { return };
         if !is_limited || self.how_ended().is_some() {
@@ -395,7 +396,7 @@ impl Claim {
 
     /// The server did not end the Hit within the grace period. Returns the path of the report.
     pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
-        // Such a process gets its report only when it has ended.
+        // A process that is dedicated to this Hit is not reported until it exits, so remember the Hit for that report.
         if self.kill_after.is_some() {
             self.keep_for_report();
         }

@@ -54,7 +54,7 @@ impl ServerConnection {
         self.dialogue.late()
     }
 
-    /// The call of the last request, and whether the server exited or closed the connection during it.
+    /// The method call of the last request, and whether the server exited or closed the connection during that call.
     pub fn last_call(&self) -> (Call, bool) {
         (
             self.line.call(self.dialogue.requests_sent()),
@@ -98,7 +98,7 @@ impl ServerConnection {
         self.dialogue.is_cancel_due()
     }
 
-    /// The server's pid and start time, if the Hit has moved to it since the last call.
+    /// If the Hit has moved to another server since the last call, returns that server's pid and start time.
     pub fn take_move(&mut self) -> Option<(u32, u64)> {
         std::mem::take(&mut self.line.has_moved).then(|| self.line.claim.process())
     }
@@ -130,8 +130,8 @@ impl ServerConnection {
         self.line.stream.on_polled(has_input);
     }
 
-    /// The pump has stopped forwarding bytes. `output_at` is when some of them came from the server, and `unsent` holds those that it could
-    /// not send to the server.
+    /// The pump has stopped forwarding bytes. `output_at` is when it forwarded output from the server, if it did, and `unsent` holds the
+    /// bytes that it could not send to the server.
     pub fn on_pumped(&mut self, output_at: Option<Moment>, unsent: Bytes) {
         if let Some(at) = output_at {
             self.line.on_output(at);
@@ -162,7 +162,7 @@ impl RunningHandler for ServerConnection {
     }
 
     fn wants_input(&self) -> bool {
-        // Without a server, the rest of a long request waits with the client.
+        // Until there is a server, leave the rest of a long request with the client.
         let has_room = self.line.stream.is_quiet() || self.line.first.sent_bytes() <= HANDED_BACK_BYTES_MAX;
         self.dialogue.is_mid_request() && self.line.unwritten() == 0 && has_room
     }

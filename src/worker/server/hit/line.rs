@@ -32,7 +32,7 @@ enum Heard {
     Nothing,
     /// The worker's refusal: the server never accepted the line.
     Refusal,
-    /// The server has taken a loan, or has named a method.
+    /// The server has accepted a loan or reported a method name.
     Taken,
     /// The server has sent output, and this has been reported.
     Output,
@@ -55,11 +55,11 @@ pub(crate) struct SocketLine {
     heard: Heard,
     /// The number of replies completed on this line.
     replies: u64,
-    /// The last request whose method the server has named in a frame, and its call.
+    /// The last request for which the server sent a method name in a frame, and that method call.
     named: (u64, Call),
     /// When to ask again how the server ended.
     inquiry: Option<Retry>,
-    /// Set if the line has moved to another server, until the slot records that.
+    /// Set when the line moves to another server, and cleared once the slot has recorded the move.
     pub(crate) has_moved: bool,
 }
 
@@ -102,7 +102,7 @@ impl SocketLine {
         }
     }
 
-    /// The call of this request, as the server has named it in frames or in the shared memory.
+    /// The method call of this request, as reported by the server in frames or in the shared memory.
     pub(crate) fn call(&self, request: u64) -> Call {
         if self.named.0 == request {
             return self.named.1.clone();
@@ -119,7 +119,7 @@ impl SocketLine {
         self.heard = self.heard.max(Heard::Output);
         self.first = FirstRequest::Taken;
         if self.framing == SocketFraming::Raw {
-            // Raw bytes do not reveal whether they report an error.
+            // Raw bytes do not reveal whether they report an error, so any output counts as a success.
             self.on_success();
         }
     }
@@ -134,7 +134,7 @@ impl SocketLine {
         }
     }
 
-    /// The server has taken a loan or a request, so the Hit belongs to it.
+    /// The server has accepted a loan or a request, so the Hit can no longer move to another server.
     pub(crate) fn on_taken(&mut self) {
         self.heard = self.heard.max(Heard::Taken);
         self.first = FirstRequest::Taken;
@@ -145,7 +145,7 @@ impl SocketLine {
         self.input.is_empty() && self.reads_left > 0 && self.stream.is_quiet()
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         let retry_at = self.inquiry.map(|inquiry| inquiry.at).or(self.first.search_at());
         let has_more = (self.reads_left == 0).then_some(Moment::ZERO);
@@ -160,7 +160,7 @@ impl SocketLine {
 impl Line for SocketLine {
     fn write(&mut self, bytes: Bytes) {
         self.first.on_sent(&bytes);
-        // If the server closed the line before the first request, it must not receive any part of it.
+        // If the server closed the line before the first request, do not send it any part of that request.
         if self.has_replied() || !self.stream.has_ended() {
             self.stream.write(bytes);
         }
@@ -186,13 +186,13 @@ impl Line for SocketLine {
                 }
                 let is_at_frame = self.framing == SocketFraming::Zhit && self.decoder.is_between_frames();
                 if is_at_frame && frame::is_one_method(&self.input) {
-                    // A server whose library hangs still names its methods, so this is not a sign of life.
+                    // A server still reports method names while its library hangs, so this does not count as a sign of life.
                     self.on_taken();
                 } else {
                     self.on_output(clock::now());
                 }
             }
-            // Late and first replies are read with more room than the current one, so `input` can be longer than `room`.
+            // Reads of a late reply or of the first reply may exceed the current `room`, so `input` can be longer than that.
             let count = room.min(self.input.len());
             if self.framing == SocketFraming::Raw {
                 let bytes = self.input.split_to(count);
@@ -219,7 +219,7 @@ impl Line for SocketLine {
     }
 
     fn has_run_nothing(&self) -> bool {
-        // If a process ends with unread bytes in a Unix socket, the kernel reports it to the other end.
+        // If a process exits with unread bytes in a Unix socket, the kernel reports a reset to the other end.
         let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
         match self.heard {
             // A sandboxed server could peek at a request, run it, and leave it unread.
@@ -237,7 +237,7 @@ impl Line for SocketLine {
         if search != Search::Connect {
             return search == Search::Wait;
         }
-        // The server may close all its connections.
+        // Report the loss, because the server may be closing every connection that it accepts.
         self.claim.report_lost();
         if let Some((stream, claim)) = self.claim.connect_again(self.framing) {
             self.stream = stream;

@@ -113,7 +113,7 @@ impl Loan {
         }
     }
 
-    /// When the next turn is due without an event.
+    /// When the next turn is due if no event arrives.
     pub fn next_deadline(&self) -> Option<Moment> {
         earliest(Some(self.lent.next_look()), self.server.line.next_deadline())
     }
@@ -144,7 +144,7 @@ fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Ret
         line.on_taken();
     }
     if returned.end.is_unbegun() {
-        // The server may close all its connections.
+        // Report the loss, because the server may be closing every connection that it accepts.
         line.claim.report_lost();
     }
     if let Some(at) = returned.output_at {
@@ -178,7 +178,7 @@ pub struct Terms<'a> {
     pub timeout: Option<Duration>,
     /// The maximum idle time between requests.
     pub idle_max: Option<Duration>,
-    /// The longest silence until the first request is complete.
+    /// The maximum idle time while the first request is still incomplete.
     pub first_request_within: Option<Duration>,
 }
 
@@ -232,8 +232,8 @@ impl LentConnection {
         let reader = Reader::new(now, &memory, word);
         let options = frame::options_of_hit(terms.slot, terms.label);
         let lent = frame::lent(terms.slot.number, word.into());
-        // If the first request is a single short frame, the thread gets a copy. It removes the request from the connection when it begins.
-        // Until then, another server can still get it.
+        // If the first request is a single short frame, send the thread a copy. The thread removes the original from the connection only
+        // when it begins the request, so until then another server can still take over.
         let mut first = copy_first_bytes(&connection);
         let must_look = !frame::is_one_request(&first);
         if must_look {
@@ -246,9 +246,10 @@ impl LentConnection {
         let pieces = [&options[..], &lent, &first].map(IoSlice::new);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         match rustix::net::sendmsg(line, &pieces, &mut rights, flags) {
-            // If the server has died, the loan ends with the line. So the request stays in the connection, and can move to another server.
+            // If the server has died, the loan ends when the line closes. The request is still in the connection, so it can move to another
+            // server.
             Ok(_) | Err(Errno::PIPE | Errno::CONNRESET) => {}
-            // For example, too many connections wait for the server.
+            // This happens, for example, if too many connections are already waiting for the server.
             Err(_) => return Err(connection),
         }
         let mut lender = Lender::new(now, word, terms.timeout, terms.idle_max);
@@ -329,7 +330,7 @@ impl LentConnection {
             if !self.lender.is_possible(word) {
                 break;
             }
-            // The thread needs microseconds to write a frame.
+            // Writing a frame takes the thread only microseconds, so try again.
             if word.phase == Phase::Write && tries < TRIES_MAX {
                 std::thread::yield_now();
                 continue;
@@ -419,7 +420,7 @@ impl LentConnection {
         self.lender.take_output()
     }
 
-    /// Whether the thread had a request at the last check, or should have read one.
+    /// Whether, at the last check, the thread was running a request or had one waiting to be read.
     pub fn is_running(&self) -> bool {
         self.lender.requests().begun.is_some() || self.lender.stuck_since().is_some()
     }
@@ -439,7 +440,8 @@ impl LentConnection {
         }
     }
 
-    /// The client's connection, if only the slot would notice promptly that it closed. Between requests, the thread notices.
+    /// The client's connection, if the slot must watch it for a disconnect. That is needed only during a request; between requests, the
+    /// server's thread notices a disconnect itself.
     pub fn watched(&self) -> Option<&OwnedFd> {
         if self.is_running() && !self.has_left {
             Some(&self.connection)

@@ -51,9 +51,9 @@ impl State {
         }
         let has_hung = position.has_hung();
         let wanted = self.wanted.as_ref()?;
-        // A server that has failed keeps its program, even if the layout names another one by now.
+        // A failed server restarts with the same program, even if the layout now names a different one.
         if !self.entries.contains_key(&id) {
-            // A copy has the settings of its template, which may be the old one.
+            // A copy uses the settings of its template, which may belong to the old version.
             let template = self.fleet().template_of(id);
             let server = template.and_then(|one| self.templates.get(&one)).unwrap_or(wanted);
             let entry = Entry::new(Arc::clone(server), self.free_name());
@@ -69,7 +69,7 @@ impl State {
         self.launch(id).map(Task::Start)
     }
 
-    /// The lowest number that no socket has in its name.
+    /// The lowest number that is not used in any socket's name.
     fn free_name(&self) -> usize {
         let taken: BTreeSet<usize> = self.entries.values().map(|entry| entry.name).collect();
         let gap = (1..=taken.len()).find(|name| !taken.contains(name));

@@ -3,9 +3,9 @@
 /// What is known about the latest start.
 #[derive(Default)]
 pub(super) struct Attempt {
-    /// Set from the log line that names the changed file until a server starts.
+    /// Set when a changed file is logged, and cleared when a server starts.
     pub(super) is_announced: bool,
-    /// Set until the log has said that the new servers work.
+    /// Set until the worker has logged that the new servers work.
     pub(super) is_awaited: bool,
     /// The last non-blank line that the starting servers have printed.
     pub(super) last_line: Option<String>,
@@ -14,10 +14,10 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// Describes a failed start to callers and `zhit ping`. Unless the worker `was_ready`, it also exits with this text.
+    /// Describes a failed start to callers and `zhit ping`. If the worker was never ready, it also exits with this message.
     pub(super) fn describe_failure(&self, why: &str, was_ready: bool) -> String {
         match &self.last_line {
-            // A caller cannot see the terminal.
+            // Callers cannot see the server's output in the terminal, so quote the last line.
             Some(line) if was_ready => format!("{why}: {}", line.trim()),
             Some(_) => format!("{why}; its output is above"),
             None => why.to_owned(),

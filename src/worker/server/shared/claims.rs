@@ -31,16 +31,16 @@ pub(crate) struct Grant {
     pub(crate) endpoint: Option<Arc<Endpoint>>,
     /// An unused connection to the address.
     pub(crate) spare: Option<OwnedFd>,
-    /// Set if the process belongs to the Hit: how long a call may continue after its deadline.
+    /// How long a call may continue after its deadline. Set only if the process is dedicated to the Hit.
     pub(crate) kill_after: Option<Duration>,
     pub(crate) silence: Asker,
 }
 
-/// The current start of a server that a broadcast has claimed.
+/// The current process and socket of a server that a broadcast has claimed.
 pub(crate) struct BroadcastTarget {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) process: Option<Arc<ProcessInfo>>,
-    /// Whether it is starting, and no other server serves its position's Hits meanwhile.
+    /// Whether the server is starting while no other server is serving its position's Hits.
     pub(crate) is_awaited: bool,
 }
 
@@ -188,7 +188,7 @@ impl Servers {
         });
     }
 
-    /// The same for the server at an address, which zhit cannot replace.
+    /// Like `on_hit_unended`, but for a server at an address, which zhit cannot replace.
     pub(crate) fn on_hit_stuck(&self, connection: Arc<OwnedFd>) {
         self.update(|state| {
             state.tasks().push(Task::AwaitClose {

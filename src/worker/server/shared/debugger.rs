@@ -11,13 +11,13 @@ use zhit_core::protocol::{Moment, SlotId};
 
 use crate::os::{Debugged, Stat, family, thread_named};
 
-/// How long a check stays valid, so that many slots cost no more than one.
+/// How long the result of a check is reused, so that the cost does not grow with the number of slots.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long a check stays valid once a deadline has passed. An older one could miss a breakpoint just before the deadline.
+/// How long a result is reused once a deadline has passed. An older result could miss a breakpoint that was hit just before the deadline.
 const LAST_LOOK_AGE_MAX: Duration = Duration::from_millis(10);
 
-/// How long a tool may take to report its server's abort and exit. A tool that holds the server has no limit.
+/// How long a tool may take to report its server's abort and then exit. There is no limit while the tool is holding the server.
 const TOOL_REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// A server process, and its debuggers.
@@ -65,7 +65,7 @@ impl Debugger {
 
     fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
         let looks = &mut *self.looks();
-        // Checking a held server is slow, and a stale "held" ends nothing.
+        // Checking a held server is slow, and a stale "held" result is harmless because it never causes anything to be ended.
         let age_max = if looks.found == Debugged::Held {
             LOOK_EVERY
         } else {
@@ -110,8 +110,8 @@ impl Debugger {
         let mut traced = family::started_by(self.pid);
         traced.retain(|pid| is_traced(*pid));
         let is_first = |pid: &u32| Stat::of(*pid).is_some_and(|stat| !traced.contains(&stat.parent));
-        // gdb shows the thread that receives the signal, and kill(2) prefers the thread whose id it is given. A Hit on the main thread does
-        // not name its thread.
+        // Signal the slot's thread if possible: gdb shows the thread that receives the signal, and kill(2) prefers the thread whose id it
+        // is given. If the Hit runs on the main thread, no thread is named after the slot.
         let thread = slot.and_then(|slot| traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string())));
         let is_sent = thread
             .or_else(|| traced.iter().copied().find(is_first))

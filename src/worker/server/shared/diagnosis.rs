@@ -15,7 +15,7 @@ pub(super) struct Trouble {
     /// A server in that position.
     pub(super) id: ServerId,
     pub(super) state: ServerState,
-    /// The problem without its consequences, which can change.
+    /// Describes the problem. Its consequences are left out, because they can change.
     pub(super) text: String,
 }
 
@@ -24,7 +24,8 @@ pub(crate) struct Diagnosis {
     pub(super) id: ServerId,
     pub(super) verdict: Remedy,
     pub(super) process: Option<Arc<ProcessInfo>>,
-    /// A server that rejects connections is replaced like a hung one. But nothing waited for it, so it does not count as a hang.
+    /// Set if the server rejects connections. It is replaced like a hung server, but no caller had to wait, so this is not counted as a
+    /// hang.
     pub(super) is_rejection: bool,
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn is_closed(socket: &OwnedFd) -> bool {
     rustix::event::poll(&mut fds, Some(&NOW)).is_ok_and(|ready| ready > 0)
 }
 
-/// Discards pending input, but no more than a loop has time for.
+/// Discards pending input, with a limit on the number of reads so that the loop is not delayed.
 pub(crate) fn discard(socket: &OwnedFd) {
     let mut bytes = vec![0; 64 * 1024];
     let mut read = || rustix::net::recv(socket, &mut bytes, RecvFlags::DONTWAIT);

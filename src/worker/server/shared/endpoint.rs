@@ -107,8 +107,8 @@ impl Endpoint {
         listening.as_ref().is_some_and(|one| one.socket.has_waiting())
     }
 
-    /// How long the connections of Hits have waited without a reply on a newer one. The time in which the server `is_starting` does not
-    /// count.
+    /// How long Hits' connections have been waiting to be accepted, without the server replying on a newer connection. Time during which
+    /// the server `is_starting` does not count.
     pub(crate) fn waiting_for(&self, now: Moment, is_starting: bool) -> Duration {
         let Some(listening) = &mut *self.lock() else {
             return Duration::ZERO;

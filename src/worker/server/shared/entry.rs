@@ -62,7 +62,7 @@ impl Entry {
         self.process.as_ref().map_or(0, |process| process.pid)
     }
 
-    /// Removes the unended Hit that has this connection.
+    /// Removes the finished Hit that is still holding this connection open.
     pub(super) fn take_unended(&mut self, connection: &Arc<OwnedFd>) -> Option<UnendedHit> {
         let mut hits = self.unended.iter();
         let index = hits.position(|hit| Arc::ptr_eq(&hit.connection, connection))?;

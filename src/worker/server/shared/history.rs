@@ -13,7 +13,7 @@ use crate::worker::crashes::{Ending, signal_name};
 /// The cause recorded for a process that exceeded `--kill-memory`.
 const MEMORY: &str = "memory";
 
-/// Describes the last such kill of a handler, which has no report.
+/// Describes the last time a handler was killed for exceeding `--kill-memory`. Such a kill produces no report.
 pub(super) fn memory_kill(ago: Duration) -> Crash {
     Crash {
         ago_ms: ago.as_millis() as u64,

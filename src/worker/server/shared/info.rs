@@ -24,7 +24,7 @@ pub(crate) struct ProcessInfo {
     pub(crate) guard: Option<Arc<Guard>>,
     /// The slots whose Hits it is serving.
     slots: Mutex<BTreeSet<u32>>,
-    /// The Hits that it has not ended although their slots have moved on, with the slot numbers.
+    /// The Hits that the process has not ended although their slots have moved on, each with its slot number.
     left: Mutex<Vec<(u32, ServedHit)>>,
     /// Set once it has been counted as hung.
     pub(crate) has_hung: AtomicBool,
@@ -57,8 +57,8 @@ impl ProcessInfo {
         }
     }
 
-    /// Whether a report about its hang still lacks its stacks. Landlock lets no debugger in another sandbox read a running process, so
-    /// they must come from its core file.
+    /// Whether the report about this process's hang is still missing its stacks. Landlock prevents a debugger in another sandbox from
+    /// reading a running process, so the stacks must come from the core file.
     pub(crate) fn owes_stacks(&self) -> bool {
         self.is_sandboxed && self.read_until().is_some()
     }
@@ -80,7 +80,7 @@ impl ProcessInfo {
         self.read_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether zhit's own debugger is reading its stacks. It must not be ended meanwhile.
+    /// Whether zhit's own debugger is reading the process's stacks. The process must not be terminated until that is done.
     pub(crate) fn is_being_read(&self) -> bool {
         self.read_until().is_some_and(|until| clock::now() < until)
     }

@@ -20,7 +20,7 @@ use crate::worker::crashes::Ending;
 use crate::worker::kept;
 use crate::worker::server::loan::Memory;
 
-/// How long an unused connection to an address waits for a Hit. Some servers allow only a few connections.
+/// How long an unused connection to an address is kept for the next Hit. Some servers allow only a few connections.
 const SPARE_MAX: Duration = Duration::from_secs(10);
 
 /// An observation of the supervisor, or the result of one of its tasks.
@@ -34,7 +34,7 @@ pub(crate) enum News {
         why: String,
         is_being_written: bool,
     },
-    /// A probe has succeeded. `connection` is the probe's, if it is still open, and `bytes` is the resident memory of the process.
+    /// A probe succeeded. `connection` is the probe's connection, if it is still open, and `bytes` is the resident memory of the process.
     Works {
         id: ServerId,
         connection: Option<OwnedFd>,
@@ -45,7 +45,7 @@ pub(crate) enum News {
         bytes: u64,
     },
     Symptom(ServerId, Symptom),
-    /// The report about a hung process has begun at this path.
+    /// The report about a hung process was started, and has this path.
     StacksRead(Box<Diagnosis>, Option<PathBuf>),
     /// A server has closed the connection of a finished Hit.
     ConnectionClosed(Arc<OwnedFd>),
@@ -56,7 +56,7 @@ pub(crate) enum News {
     /// A server that should have been stopped has no process, so it has already ended.
     Gone(ServerId),
     Exited(ServerId, Exited),
-    /// The process of this server has loaded its code. `fitness` says why it must not fork, if anything does.
+    /// This server's process has loaded its code. If it is not safe to fork, `fitness` gives the reason.
     TemplateLoaded {
         id: ServerId,
         fitness: Result<(), String>,
@@ -99,7 +99,7 @@ pub(crate) struct Exited {
 /// What the supervisor needs to know until its next report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outlook {
-    /// When the next report is due at the latest. The control thread is woken whenever this changes.
+    /// The deadline for the next report. The control thread is woken whenever this changes.
     pub(crate) deadline: Option<Moment>,
     /// Whether `--max-memory` applies.
     pub(crate) limits_memory: bool,
@@ -114,7 +114,7 @@ impl Servers {
             }
             state.replace_retiring();
             state.close_old_spares();
-            // The count belongs to the first position, which a reload with `--preload` exchanges.
+            // Recount, because the count is stored in the first position, and a reload with `--preload` replaces that position.
             state.count_stuck();
             state.change_fleet(Fleet::on_tick);
             let outlook = Outlook {
@@ -185,7 +185,7 @@ impl State {
             return;
         }
         if is_being_written && self.fleet().is_only_attempt(id) {
-            // A last write through a memory mapping is not noticed as a change, so try again without waiting for one.
+            // A final write through a memory mapping is not detected as a file change, so retry without waiting for a change.
             self.restart(self.fleet().policy(), SETTLED_AFTER);
         } else {
             self.on_symptom(id, Symptom::NotStarted(why));

@@ -11,7 +11,7 @@ pub struct Readiness {
     pub trouble: String,
     /// How many Hits they can serve concurrently.
     pub places: u32,
-    /// How many processes have not worked yet.
+    /// How many processes have not been confirmed to work yet.
     pub unstarted: u32,
     /// Whether `zhit serve` is exiting.
     pub is_exiting: bool,

@@ -45,7 +45,8 @@ pub(crate) struct Asker {
 }
 
 impl Asker {
-    /// Notes a request to the server. If the previous one is older than `grace`, its client has given up, so its age proves nothing.
+    /// Records a request to the server. If the previous request is older than `grace`, its client has given up, so that request is no
+    /// evidence of a hang.
     pub(crate) fn on_request(&self, now: Moment, grace: Duration) {
         let mut state = self.silence.lock();
         let is_after_pause = now.since(std::mem::replace(&mut state.last_request_at, now)) > grace;
@@ -58,7 +59,7 @@ impl Asker {
         }
     }
 
-    /// The server sent output at this time. It may still have been silent since a later request.
+    /// The server sent output at this time. If a request was sent after that, the server may still count as silent.
     pub(crate) fn on_output(&self, at: Moment) {
         let mut state = self.silence.lock();
         state.first.take_if(|(_, asked_at)| *asked_at <= at);

@@ -27,8 +27,8 @@ const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 /// Length of a `Refusal`.
 pub const REFUSAL_BYTES: usize = 32;
 
-/// The worker sends these random bytes, and nothing else, over each connection that the server has not accepted, so the Hit knows that it
-/// has not begun.
+/// Random bytes that the worker sends, with nothing else, over each connection that the server never accepted. They tell the slot that its
+/// Hit has not begun.
 pub(crate) type Refusal = [u8; REFUSAL_BYTES];
 
 #[derive(Debug)]
@@ -83,7 +83,8 @@ impl ServerSocket {
         }
     }
 
-    /// Does the same on another thread, because a compromised server can make accept(2) block. Closing the socket ends the thread.
+    /// Like `refuse_waiting`, but on a separate thread, because a compromised server can make accept(2) block. Closing the socket ends the
+    /// thread.
     pub(crate) fn refuse_waiting_apart(&self, refusal: Refusal) {
         // Each such thread holds a reference.
         if self.has_waiting() && Arc::strong_count(&self.listener) == 1 {
@@ -94,7 +95,7 @@ impl ServerSocket {
 }
 
 fn refuse(listener: &UnixListener, refusal: &Refusal) {
-    // The server may accept the last connection first, so accept(2) must not block. The server shares this flag.
+    // The server may accept the last connection before we do, so accept(2) must not block. The server shares this flag with us.
     let Ok(flags) = fcntl_getfl(listener) else { return };
     if fcntl_setfl(listener, flags | OFlags::NONBLOCK).is_err() {
         return;

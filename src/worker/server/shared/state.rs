@@ -34,7 +34,7 @@ pub(super) struct State {
     /// Connections of finished Hits that the server at an address has not closed yet. Each occupies a place, even if the fleet has given
     /// that address a new id since.
     pub(super) stuck: Vec<Arc<OwnedFd>>,
-    /// Explains that even a new server exceeds `--max-memory`.
+    /// The warning that even a new server exceeds `--max-memory`, if it does.
     pub(super) oversize: Option<String>,
     /// At most one for each position, in the order of the positions.
     pub(super) troubles: Vec<Trouble>,
@@ -83,7 +83,7 @@ pub(super) enum Advice {
     SharedSandbox,
 }
 
-/// The parts of the state that the control thread waits for or passes on to the broker. If one of them changes, it must wake.
+/// The parts of the state that the control thread waits for or passes on to the broker. The thread must be woken when any of them changes.
 #[derive(PartialEq, Eq)]
 struct Outline {
     readiness: Readiness,
@@ -156,7 +156,7 @@ impl State {
         result
     }
 
-    /// Tells the fleet what happened to a server. Returns whether that was news.
+    /// Tells the fleet what happened to a server. Returns false if the fleet already knew.
     pub(super) fn on_event(&mut self, id: ServerId, event: Event) -> bool {
         self.change_fleet(|fleet, now, actions| fleet.on(now, id, event, actions))
     }
@@ -185,7 +185,7 @@ impl State {
         }
     }
 
-    /// How many processes have not worked yet.
+    /// How many processes have not been confirmed to work yet.
     pub(super) fn unstarted(&self) -> u32 {
         if self.wanted.is_some() {
             self.fleet.unstarted()
@@ -194,7 +194,7 @@ impl State {
         }
     }
 
-    /// `None` if no server ever sleeps, or if each Hit must reach a slot to learn why no server starts.
+    /// `None` if servers never sleep, or if Hits must reach a slot to be told why no server can start.
     pub(super) fn demand(&self) -> Option<Demand> {
         if self.wanted.is_none() || self.attempt.failure.is_some() {
             return None;

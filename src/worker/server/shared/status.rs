@@ -37,7 +37,8 @@ impl Servers {
         self.read(|state| !state.starts_processes() || state.fleet().is_renewed())
     }
 
-    /// How far the servers of the last [`set`](Self::set) have come, and their problem, which may be empty.
+    /// The progress of the servers from the last call to [`set`](Self::set), and a description of their problem, which is empty if there is
+    /// none.
     pub fn renewal(&self) -> (Outcome, String) {
         self.read(State::renewal)
     }
@@ -57,7 +58,7 @@ impl Servers {
         self.read(|state| state.needs_no_server() || state.fleet().vacant(None).is_some())
     }
 
-    /// Whether the servers can serve new Hits, and why not.
+    /// Whether the servers can serve new Hits and, if not, why.
     pub fn readiness(&self) -> Readiness {
         self.read(State::readiness)
     }
@@ -97,13 +98,13 @@ impl State {
         self.wanted.as_ref().is_some_and(|server| server.address().is_none())
     }
 
-    /// Whether Hits should reach the slots even though no server works. After a failed attempt, each Hit checks for changed files, and
-    /// otherwise gets the reason at once.
+    /// Whether Hits should reach the slots even though no server works. After a failed start, each Hit checks for changed files, and fails
+    /// immediately with the reason if none have changed.
     const fn needs_no_server(&self) -> bool {
         self.wanted.is_none() || self.attempt.failure.is_some()
     }
 
-    /// The grace in milliseconds, if only a failing version is left.
+    /// The grace period in milliseconds, if only a failing version is left.
     fn failing_grace_ms(&self) -> Option<u32> {
         if !self.fleet().is_failing() {
             return None;
@@ -151,8 +152,8 @@ impl State {
         (fleet.renewal(), cause.unwrap_or_default())
     }
 
-    /// Whether a successor is ready and merely waits for a Hit to prove itself. A quiet pool needs no alarm until then. With `raw`, however,
-    /// an address accepts connections even if its server hangs.
+    /// Whether a successor is ready and only needs a Hit to prove that it works, in which case an idle pool should not report a problem.
+    /// With `raw` framing, however, an address accepts connections even if its server hangs.
     fn awaits_proof(&self, trouble: &Trouble) -> bool {
         let untried = self.fleet().position(trouble.id).untried();
         let entry = untried.and_then(|id| self.entries.get(&id));
@@ -167,7 +168,7 @@ impl State {
         let state = if self.needs_no_server() || fleet.current().is_some() || is_dormant {
             ServerState::Working
         } else {
-            // Between two copies of the old template, clients must wait, whatever is wrong with the new version.
+            // While the old template is forking its next copy, clients should wait, regardless of any problem with the new version.
             let decisive = troubles.iter().find(|trouble| !fleet.has_fallback(trouble.id));
             decisive.map_or(ServerState::Starting, |trouble| trouble.state)
         };

@@ -14,7 +14,7 @@ use crate::layout::Server;
 pub(crate) enum Task {
     /// Forget the output of earlier starts, because all servers are being replaced.
     BeginAttempt,
-    /// Probe the server at an address. If it `has_hung`, it must prove that it closes connections again.
+    /// Probe the server at an address. If it `has_hung`, the probe also checks that it closes connections again.
     Connect {
         id: ServerId,
         server: Arc<Server>,
@@ -38,7 +38,7 @@ pub(crate) enum Task {
     Kill(ServerId),
     /// The server has failed and will start again: close its socket.
     Refuse(ServerId, Option<Arc<Endpoint>>),
-    /// The server has ended for good: close its socket and forget it.
+    /// The server has exited and will not restart: close its socket and forget it.
     Remove(ServerId, Option<Arc<Endpoint>>),
     /// Start a template as the process of this server.
     Load(Launch),

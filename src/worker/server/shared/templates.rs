@@ -11,7 +11,7 @@ use super::state::{Advice, LogLine, State};
 use super::task::Task;
 use crate::worker::kept;
 
-/// Ends the message about the loss of an old template.
+/// The last part of the message that is logged when an old template is lost.
 const IRREPLACEABLE: &str = "no more servers of its version can start, because a new template would load the new files";
 
 impl State {

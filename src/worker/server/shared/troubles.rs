@@ -88,7 +88,7 @@ impl State {
         }
     }
 
-    /// Replaces the processes that have asked for it.
+    /// Replaces the processes that have asked to be replaced.
     pub(super) fn replace_retiring(&mut self) {
         let mut retiring = Vec::new();
         for (&id, entry) in &self.entries {
@@ -118,7 +118,7 @@ impl State {
         self.troubles = troubles;
     }
 
-    /// The fleet has given up. Returns the reason for callers and `zhit ping`, which remains that of the first failure.
+    /// The fleet has given up. Returns the reason to show to callers and `zhit ping`, which is always the reason for the first failure.
     fn fail_attempt(&mut self, why: &str) -> String {
         if let Some(failure) = &self.attempt.failure {
             return failure.clone();

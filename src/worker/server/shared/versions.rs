@@ -17,7 +17,7 @@ use crate::worker::kept;
 /// Servers start once their files have been unchanged for this long, because editors and compilers write in several steps.
 pub(super) const SETTLED_AFTER: Duration = Duration::from_millis(100);
 
-/// The same while a named file is missing. A linker removes the old program before it begins to write the new one.
+/// The corresponding delay while a named file is missing. A linker removes the old program before it begins to write the new one.
 const MISSING_SETTLED_AFTER: Duration = Duration::from_secs(2);
 
 impl Servers {
@@ -92,12 +92,12 @@ impl Servers {
         });
     }
 
-    /// The broker has ordered this many wakes in total. `None` means that its release is too old to order any.
+    /// Records the total number of wake-ups that the broker has requested. `None` means that the broker is too old to request any.
     pub fn on_wakes(&self, wakes: Option<u32>) {
         self.update(|state| state.change_fleet(|fleet, now, actions| fleet.on_wakes(now, wakes, actions)));
     }
 
-    /// Once one server works, gives the others more than one attempt to start. Returns whether one works.
+    /// Allows the remaining servers to retry a failed start once any server works. Returns whether one does.
     pub fn keep_trying(&self) -> bool {
         self.update(|state| state.change_fleet(|fleet, _, _| fleet.keep_trying()))
     }

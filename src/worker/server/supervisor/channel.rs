@@ -28,7 +28,7 @@ const LOADED: &str = "template";
 pub(super) struct Channel(OwnedFd);
 
 impl Channel {
-    /// Also returns the other end.
+    /// Creates a socket pair, and returns the worker's end and the other end.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         set_socket_passcred(&ours, true)?;

@@ -85,7 +85,7 @@ pub(super) fn conclude(process: &mut SupervisedProcess, exit: Exit, servers: &Se
         (_, Some(cause)) => format!("the server (pid {pid}) has ended ({}): {cause}", exit.status),
         (_, None) => format!("the server (pid {pid}) has ended ({})", exit.status),
     };
-    // If the only attempt to start fails, another message reports that.
+    // If this was the only attempt to start, a separate message reports the failure.
     let is_only_attempt = process.start_lines.is_some();
     if ending == Ending::No && !is_only_attempt && cause.is_none() {
         how = explain(servers.context().sandbox.as_ref(), how);

@@ -20,7 +20,7 @@ use crate::worker::server::shared::{Context, Launch, News, Origin, Servers};
 #[derive(Default)]
 pub(super) struct Templates {
     known: BTreeMap<TemplateId, Template>,
-    /// Templates that have just loaded, under the id of the server that loaded them, until the fleet assigns their own.
+    /// Templates that have just loaded. They are keyed by the id of the server that loaded them until the fleet assigns them a template id.
     unnamed: BTreeMap<ServerId, Template>,
     /// Warnings that were already logged.
     warnings: BTreeSet<String>,
@@ -144,7 +144,7 @@ impl Templates {
                 return Watched::AwaitingTemplate(probe);
             }
         };
-        // The output of the only attempt begins with the template's lines.
+        // If this start has only one attempt, the template's output counts as the first lines of the copy's.
         process.start_lines = template.process.start_lines;
         if let Some(warning) = template.on_copy() {
             if self.warnings.insert(warning.clone()) {

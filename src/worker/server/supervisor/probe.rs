@@ -21,7 +21,8 @@ const KEPT_FOR: Duration = Duration::from_millis(100);
 pub(super) const READY_VARIABLE: &str = "ZHIT_READY";
 const READY: [u8; 5] = *b"Y\0\0\0\0";
 
-/// The pause between checks is the elapsed time divided by this, because some servers start within milliseconds and others need a minute.
+/// The pause between checks is the elapsed time divided by this number. It grows because some servers start within milliseconds and others
+/// need a minute.
 const PAUSES: u32 = 8;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -47,7 +48,7 @@ pub(super) struct Probe {
 enum Ready {
     /// The server is not new, or uses another protocol.
     Ignored,
-    /// It ends the pause.
+    /// The frame may arrive, and ends the current pause if it does.
     Possible,
     /// The frame will probably arrive, so the probe rarely checks whether the server has accepted the connection.
     Expected,
@@ -108,13 +109,14 @@ impl Probe {
         }
     }
 
-    /// The same probe for a program that has just worked in another process. It need not keep the connection.
+    /// Adapts the probe to a program that has just worked in another process, so it does not wait to see whether the server keeps the
+    /// connection open.
     pub(super) const fn trusting(mut self) -> Self {
         self.kept_for = Duration::ZERO;
         self
     }
 
-    /// The same probe for a process that may announce its readiness. `is_expected` means that its program has done so before.
+    /// Adapts the probe to a process that may announce its readiness. `is_expected` means that the same program has done so before.
     pub(super) const fn believing(mut self, is_expected: bool) -> Self {
         self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
         self

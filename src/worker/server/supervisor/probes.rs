@@ -165,7 +165,8 @@ fn check(
     let finding = match checked {
         Ok(probe) => {
             let (waited, must_close) = probe.waits_for(now);
-            // Looking for a debugger takes milliseconds, and most servers start within the patience.
+            // Look for a debugger only once the patience has run out, because the check takes milliseconds and most servers start before
+            // then.
             let is_held = waited >= context.timing.patience
                 && process.is_some_and(|process| process.info.debugger.look(now) == Debugged::Held);
             let symptom = Symptom::ProbeWaits {
@@ -225,7 +226,7 @@ pub(super) fn recheck(watched: &mut Watched) {
     }
 }
 
-/// Notices a process that leaves the connections of Hits waiting.
+/// Detects a process that is not accepting the connections of Hits.
 pub(super) fn check_backlog(now: Moment, context: &Context, watched: &mut Watched) -> Option<Symptom> {
     let (listening, is_starting) = match watched {
         Watched::Starting(listening, _) => (listening, true),

@@ -40,7 +40,7 @@ pub(super) struct SupervisedProcess {
     pub(super) last_member: Option<WatchedProcess>,
     /// Since when a debugger has held it while Hits were waiting.
     pub(super) held_since: Option<Moment>,
-    /// The private directory of its template, which must stay even if the template dies.
+    /// Keeps the template's private directory in existence even if the template dies.
     pub(super) template_home: Option<Arc<Home>>,
 }
 
@@ -53,9 +53,9 @@ pub(super) struct Equipment {
     pub(super) memory: Option<(Memory, OwnedFd)>,
     /// Whether it speaks zhit's protocol, and so may announce its readiness.
     pub(super) has_frames: bool,
-    /// Where it writes its group (rule O2).
+    /// Where the process records its process group (rule O2).
     pub(super) group_record: Words,
-    /// The number of its position, and its slots.
+    /// The number of the server's position, and its number of slots.
     pub(super) number: u32,
     pub(super) slots: u32,
     /// Whether its output is forwarded unchanged.
@@ -157,7 +157,7 @@ impl SupervisedProcess {
         let (mut command, cell) = command_of(context, program, &equipment, Role::Template)?;
         let (channel, their_end) = Channel::new().map_err(|error| start_error(context, &command, &error))?;
         let number = their_end.as_raw_fd();
-        // Otherwise an import could choose one port for all copies.
+        // Otherwise code that runs at import time could choose the same port for every copy.
         command.env_remove("ZHIT_PROCESS").env_remove(LENDING_VARIABLE);
         command.env(TEMPLATE_VARIABLE, number.to_string());
         let process = Self::spawn(context, &mut command, equipment, cell)
@@ -179,7 +179,7 @@ impl SupervisedProcess {
         Self::of(context, leader, output, program, memory, equipment.kill_memory)
     }
 
-    /// A process that has just started.
+    /// Wraps a process that has just started.
     pub(super) fn of(
         context: &Context,
         leader: Leader,

@@ -88,7 +88,8 @@ impl Launcher {
 
     /// Where the state file records the group of a server's next process.
     pub(super) fn group_record(&self, launch: &Launch) -> Words {
-        // The file has only a few records for servers. Further positions borrow their slot's record for a warm program, which is unused.
+        // The file has only a few records for servers, so positions after the first use their slot's record for a warm program, which a
+        // worker with servers does not need.
         if launch.number > 1
             && let Some(record) = self.file.slot(launch.number).group_ahead()
         {

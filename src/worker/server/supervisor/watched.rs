@@ -32,7 +32,7 @@ const GROUP_EVERY: Duration = Duration::from_millis(10);
 pub(super) enum Watched {
     /// A server that runs elsewhere.
     Address { server: Arc<Server>, probe: Option<Probe> },
-    /// Its socket exists, but no template can take its order yet. The probe rests until it has a process.
+    /// The server's socket exists, but no template is ready to fork it yet. The probe is paused until the server has a process.
     AwaitingTemplate(Probe),
     /// Its process is loading the code, and will become a template.
     Loading(Box<LoadingTemplate>),
@@ -54,7 +54,7 @@ pub(super) struct LoadingTemplate {
     pub(super) launch: Launch,
     pub(super) process: SupervisedProcess,
     pub(super) loading: Loading,
-    /// Succeeds only if the program serves instead of becoming a template.
+    /// This probe succeeds only if the program starts serving instead of becoming a template.
     pub(super) probe: Probe,
 }
 
@@ -82,7 +82,7 @@ impl Watched {
         }
     }
 
-    /// The probe, unless there is none or it is resting.
+    /// The probe, if there is one and it is not paused.
     pub(super) fn active_probe(&self) -> Option<&Probe> {
         match self {
             Self::Address { probe, .. } | Self::Running(_, probe) => probe.as_ref(),
@@ -92,7 +92,7 @@ impl Watched {
         }
     }
 
-    /// Gives up an order for a copy, if there is one.
+    /// Abandons the order for a copy, if there is one.
     pub(super) fn without_order(self) -> Self {
         match self {
             Self::AwaitingCopy(copy) => Self::AwaitingTemplate(copy.probe),

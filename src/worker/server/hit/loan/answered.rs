@@ -18,7 +18,7 @@ use crate::worker::server::hit::calls::Call;
 /// The maximum number of bytes that a thread can move in a microsecond: 100 GB a second.
 const BYTES_PER_MICRO_MAX: u64 = 100_000;
 
-/// The longest time between reading the clock and reading the memory.
+/// The longest delay that is expected between reading the clock and reading the memory.
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
 /// A request that the server has answered itself.
@@ -43,17 +43,17 @@ pub struct AnsweredRequest {
 /// The requests that a server answered directly since the last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answered {
-    /// Their number.
+    /// The number of requests.
     pub requests: u64,
     /// How many of them failed.
     pub failed: u64,
     /// Bytes of the requests, and of their replies.
     pub bytes: [u64; 2],
-    /// Their count in each histogram bucket, and their total time in microseconds.
+    /// The number of requests in each histogram bucket, and their total time in microseconds.
     pub times: ([u64; REQUEST_TIMES], u64),
     /// The most recent requests, in order. No details are known about the others.
     pub lines: Vec<AnsweredRequest>,
-    /// The totals by method. They can include the calls of other slots, which then do not count them.
+    /// The totals by method. They can include calls from other slots, in which case those slots do not count them again.
     pub methods: Vec<MethodWork>,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// A loan begins with this word.
+    /// Creates a reader for a loan whose initial shared state is `word`.
     pub(super) fn new(now: Moment, page: &SlotMemory, word: Word) -> Self {
         Self {
             loan: word.loan,
@@ -108,11 +108,11 @@ impl Reader {
         }
     }
 
-    /// What the histogram has gained since the last call, or nothing if that is impossible for the loan's duration.
+    /// The histogram's increase since the last call, or zeros if the loan has not lasted long enough for that increase to be real.
     fn times(&mut self, now: Moment, page: &SlotMemory) -> ([u64; REQUEST_TIMES], u64) {
         let before = std::mem::replace(&mut self.histogram, page.histogram());
         let gained = |index: usize| self.histogram[index].wrapping_sub(before[index]);
-        // The thread keeps running while the slot reads.
+        // Allow some extra time, because the thread keeps running while the slot reads the memory.
         let micros_max = (now.since(self.lent_at) + LOOK_MAX).as_micros() as u64;
         if (0..TIME_WORDS).any(|index| gained(index) > micros_max) {
             return Default::default();

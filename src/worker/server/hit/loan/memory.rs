@@ -24,17 +24,18 @@ const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
 /// Nonzero if the server asks to be replaced. Python servers write this word, too.
 const RETIRES: usize = 2;
-/// The number of bytes before the calls.
+/// This word holds the byte offset of the calls section.
 const CALLS: usize = 3;
 
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
 
-/// The `zhit.h` of release 0.2.0. If a client disconnects within the head of a frame, it runs the incomplete request.
+/// The loan version of `zhit.h` in release 0.2.0. That header runs an incomplete request if the client disconnects in the middle of a
+/// frame's head.
 /// Needed by: servers that were compiled with that header, which keep working.
 const UNSAFE_LOANS: u64 = 1;
 
-/// The page of a slot.
+/// The layout of a slot's page.
 const WORD: usize = 0;
 const BEGAN: usize = 1;
 const ENDED: usize = 2;
@@ -55,7 +56,7 @@ const THREAD: usize = 511;
 /// The times of all the slot's requests: the count in each histogram bucket, followed by their sum in microseconds.
 const TIMES: usize = 512;
 pub(super) const TIME_WORDS: usize = REQUEST_TIMES + 1;
-/// The last failure: the word during its request, and then the start of its text.
+/// The last failure: the state word at the time of the failed request, followed by the start of the failure message.
 const FAILURE: usize = TIMES + TIME_WORDS;
 
 /// The lowest descriptor for the server: 3 is its socket.
@@ -106,7 +107,7 @@ impl Memory {
         self.words.load(RETIRES) != 0
     }
 
-    /// Whether the server would take loans, but must not get any.
+    /// Whether the server was compiled with an old `zhit.h` that supports loans but cannot use them safely.
     pub fn has_old_header(&self) -> bool {
         self.words.load(VERSION) == UNSAFE_LOANS
     }
@@ -125,7 +126,7 @@ impl Memory {
         self.words.load(slot as usize * PAGE_WORDS + THREAD)
     }
 
-    /// The page of a slot, with the word of a new loan.
+    /// Returns a slot's page, and the initial state word for a new loan.
     pub(super) fn begin_loan(&self, slot: u32) -> (SlotMemory, Word) {
         let page = SlotMemory(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
         let word = Word::first(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
@@ -153,14 +154,14 @@ impl SlotMemory {
         self.0.replace(WORD, from.into(), to.into())
     }
 
-    /// Ends a loan whose word is impossible. Returns that word.
+    /// Ends a loan whose state word is invalid, and returns that word.
     pub(super) fn clear(&self) -> Word {
         let word = self.word();
         self.0.store(WORD, word.with(Phase::Over).into());
         word
     }
 
-    /// When the current request began, and the last one ended.
+    /// When the current request began, and when the previous one ended.
     pub(super) fn times(&self) -> (Moment, Moment) {
         let time = |index| Moment::from_micros(self.0.load(index));
         (time(BEGAN), time(ENDED))
@@ -171,7 +172,8 @@ impl SlotMemory {
         (self.0.load(BYTES_IN), self.0.load(BYTES_OUT))
     }
 
-    /// Numbers that grow while the thread reads the request, and while it writes the reply or reports progress.
+    /// Two counters that show activity. The first grows while the thread reads the request, and the second while it writes the reply or
+    /// reports progress.
     pub(super) fn moved(&self) -> (u64, u64) {
         let (bytes_in, bytes_out) = self.bytes();
         (bytes_in, bytes_out.wrapping_add(self.0.load(REPORTS)))
@@ -188,8 +190,8 @@ impl SlotMemory {
         std::array::from_fn(|index| self.0.load(TIMES + index))
     }
 
-    /// One of the most recent requests, if its word `is_wanted`: that word, its start and end times, its bytes in and out, and its code.
-    /// Returns `None` if the thread is still writing it.
+    /// The entry for a recent request, if its state word `is_wanted`. It consists of that word, the start and end times, the bytes in and
+    /// out, and the code. Returns `None` if the thread is still writing the entry.
     pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
         let first = REQUESTS + place * LINE_WORDS;
         let word = Some(self.0.load(first)).filter(|word| is_wanted(Word::from(*word)))?;

@@ -1,4 +1,4 @@
-//! Checks what a template has left behind while it loaded its code. Each copy would inherit it.
+//! Checks the resources that a template still holds after loading its code, because every copy would inherit them.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -17,7 +17,7 @@ const OUTPUTS: [RawFd; 2] = [1, 2];
 /// sandbox.
 const REPLACED_MAX: usize = FILES_MAX - 4;
 
-/// The replacement of a template's descriptor in a copy.
+/// What a copy receives in place of one of the template's descriptors.
 #[derive(Clone, Copy)]
 pub(super) enum Substitute {
     Listener,
@@ -32,7 +32,8 @@ pub(super) fn unreadable(error: &io::Error) -> String {
     format!("zhit cannot check the template in /proc: {error}; do not call prctl(PR_SET_DUMPABLE) before setup")
 }
 
-/// The descriptors that each copy must replace, or why copies cannot share one. The template `pid` closes the `ignored` ones itself.
+/// The descriptors that each copy must replace, or an error if the template has one that copies cannot share. The template `pid` closes the
+/// `ignored` ones itself.
 pub(super) fn descriptors(
     process: &SupervisedProcess,
     pid: u32,
@@ -85,7 +86,7 @@ fn refusal(pid: u32, one: &Descriptor) -> String {
     format!("the template has left {target} open (descriptor {number}{peer}), {harm}; close it, or open it in setup")
 }
 
-/// Refuses child processes and shared memory.
+/// Rejects a template that has child processes or writable shared memory.
 pub(super) fn others(process: &SupervisedProcess, pid: u32) -> Result<(), String> {
     // If the template runs under a wrapper, the wrapper's other processes do not count.
     let mut children = family::started_by(pid);

@@ -62,7 +62,7 @@ impl Template {
         self.channel.is_some()
     }
 
-    /// Lets it exit normally. Its exit handlers may remove files that its copies use, so no copy may be left.
+    /// Lets the template exit normally. Call this only when no copies are left, because its exit handlers may remove files that they use.
     pub(in crate::worker::server::supervisor) fn end(&mut self) {
         self.process.ending = Ending::Asked;
         self.channel = None;

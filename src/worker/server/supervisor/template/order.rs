@@ -26,10 +26,11 @@ use crate::worker::server::supervisor::process::{Equipment, SupervisedProcess, c
 /// The variable with the pid of the worker, which adopts the copy.
 const PARENT_VARIABLE: &str = "ZHIT_PARENT";
 
-/// The entry for the rules of the second sandbox.
+/// The name of the order's entry that carries the rules for the copy's own sandbox.
 const SANDBOX_ENTRY: &str = "sandbox";
 
-/// The messages on the link: from the copy, from the template when the worker has adopted the copy, and from the worker.
+/// The three messages on the link. The copy sends the first, the template sends the second once the worker has adopted the copy, and the
+/// worker sends the third.
 const FROM_COPY: &str = "c";
 const FROM_TEMPLATE: &str = "t";
 const GO: &[u8] = b"g";
@@ -85,7 +86,7 @@ impl ForkRequest {
             let file = match substitute {
                 Substitute::Listener => equipment.listener.try_clone(),
                 Substitute::Output => their_output.try_clone(),
-                // A thread of the template has closed it since.
+                // One of the template's threads has closed this descriptor since it was checked.
                 Substitute::Reopened if !descriptor.is_open() => continue,
                 Substitute::Reopened => descriptor.open_again(),
                 Substitute::Home => match &cell {
