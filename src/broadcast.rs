@@ -1,4 +1,4 @@
-//! `zhit broadcast`: sends a request to every worker of a pool, and ends when all living workers have answered.
+//! `zhit broadcast`: sends a request to every worker of a pool, and finishes once all live workers have answered.
 //!
 //! `run` contains the loop and the I/O. The [`coordinator`](zhit_core::broadcast::coordinator) decides whom to ask and when the broadcast
 //! is over, and [`member`](zhit_core::broadcast::member) holds one worker's result. `report` formats the output, `omitted` notes what was

@@ -25,7 +25,7 @@ pub(crate) trait Brokers {
     fn listed(&mut self) -> impl Iterator<Item = &String>;
 }
 
-/// A connection for one session only. It follows the session to another host.
+/// A connection used by a single session. It reconnects when the session moves to another host.
 impl Brokers for BrokerClient {
     fn of(&mut self, host: Option<&str>) -> Result<&mut BrokerClient, NetError> {
         self.connect_to_host(host)?;
@@ -37,8 +37,8 @@ impl Brokers for BrokerClient {
     }
 }
 
-/// The host of a slot, or `None` for the client's own, and the slot's endpoint there. Slots of two hosts can have the same
-/// endpoint.
+/// The host of a slot (`None` for the client's own host) and the slot's endpoint on that host. The endpoint alone is not unique, because
+/// slots on different hosts can share it.
 type SlotAddress = (Option<String>, String);
 
 /// A session with its own connection to its slot. The connections to brokers can be shared, so each call gets them as
@@ -66,21 +66,20 @@ impl Driver {
         }
     }
 
-    /// Receives all messages, and sends the answers. `on_broker_message` sees each message of the broker first.
+    /// Receives all pending messages and sends the responses. Each message from the broker is first passed to `on_broker_message`.
     pub(crate) fn receive(
         &mut self,
         broker: &mut BrokerClient,
         mut on_broker_message: impl FnMut(&Message),
     ) -> Result<(), NetError> {
-        // Read the slot's messages first. The slot may have answered before it died, and the broker reports the death.
+        // Read the slot's messages first, because the slot may have answered just before the death that the broker reports.
         self.receive_from_slot()?;
         for _ in 0..MESSAGES_PER_TURN_MAX {
             let Some(message) = broker.recv()? else { break };
             on_broker_message(&message);
             self.session
                 .on_message(clock::now(), Route::Broker, message, &mut self.outbox);
-            // Send now, because the answer may lead the session to another host. Messages of the previous host are then
-            // ignored.
+            // Send now, because the answer may move the session to another host, after which messages from the previous host are ignored.
             self.send(broker)?;
         }
         Ok(())
@@ -97,7 +96,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Advances the session's clock, connects to its slot if it asks for that, and sends its messages.
+    /// Advances the session's clock, connects to the slot if the session wants a direct connection, and sends the session's messages.
     pub(crate) fn turn(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
         if self.session.wants_hosts() {
             self.session.on_hosts(brokers.listed());
@@ -123,7 +122,7 @@ impl Driver {
         self.send(brokers)
     }
 
-    /// Lets the broker count a client that ends without a slot, once.
+    /// Tells the broker, at most once, that the client gave up without a slot, so that the broker can count it.
     fn report_turned_away(&mut self) {
         if !std::mem::replace(&mut self.has_reported, true) {
             self.outbox
@@ -208,7 +207,7 @@ impl Driver {
             return Ok(false);
         };
         let mut poll = Poll::new();
-        // A new connection does not matter if the session does not want one.
+        // Wake up for a new connection only if the session wants one.
         slot.watch(&mut poll, self.session.direct_endpoint().is_some());
         if poll.check_ready()? {
             return Ok(true);
@@ -221,7 +220,7 @@ impl Driver {
         Ok(is_lost)
     }
 
-    /// After a wait without an event, checks whether the slot has disconnected.
+    /// Checks whether the slot has disconnected. This is needed after a wait that returned no event.
     fn check_slot_connection(&mut self, ready: &Ready) {
         // A closed connection causes no event.
         if self.session.is_direct()

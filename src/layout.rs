@@ -97,7 +97,7 @@ pub struct Layout {
     /// Its hosts, by name. If there are none, the layout is valid on every host.
     #[serde(default, deserialize_with = "value::<BTreeMap<String, Host>, _>")]
     pub hosts: BTreeMap<String, Host>,
-    /// The entries under `hosts` that represent all hosts in some SRV records, by name. The hosts found so far are in `hosts`.
+    /// The entries under `hosts` that stand for all hosts in a set of SRV records, by name. The hosts discovered so far are in `hosts`.
     #[serde(skip)]
     pub listings: BTreeMap<String, Host>,
     /// Its pools, by name.

@@ -60,7 +60,7 @@ enum Phase {
         successor: Successor,
         again: bool,
     },
-    /// The next process serves new clients, and this one finishes its Hits.
+    /// The successor serves new clients while this process finishes its Hits.
     Replaced(Successor),
     /// The process serves its remaining clients, until this deadline at the latest.
     Exiting(Moment),

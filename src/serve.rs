@@ -95,7 +95,7 @@ pub fn run(
     };
     worker.pass_reloads(&listener);
     if let Some(result) = worker.take_result() {
-        // Callers would wait in vain.
+        // Without a worker, callers would wait for nothing.
         return result.and(listener.cut());
     }
     // Callers that have already connected still need the worker.
@@ -105,8 +105,8 @@ pub fn run(
     worker.end().and(result)
 }
 
-/// Makes this command shut down when its stdin is closed, even if the keeper was killed. Returns what the keeper needs to know about the
-/// pool.
+/// Makes this command shut down when its stdin is closed, which happens even if the keeper is killed. Returns the description of the pool
+/// that the keeper needs.
 fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String> {
     let stop = Arc::clone(stop);
     signals::spawn("keeper", move || {

@@ -22,7 +22,7 @@ impl Backlog {
         self.0.extend((!text.is_empty()).then(|| (output, text.into())));
     }
 
-    /// The stream whose reader is behind.
+    /// The stream that is blocked on a slow reader, if any.
     pub(super) fn blocked(&self) -> Option<&Output> {
         self.0.front().map(|(output, _)| output)
     }

@@ -15,7 +15,7 @@ pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &Folder) -> 
     for glob in &targets.globs {
         warnings.extend(other_widths("--to", glob, &members, folder));
     }
-    // An excluded host is not asked for its workers.
+    // Excluded hosts are never asked to list their workers.
     let excluded_hosts = hosts.iter().filter(|host| targets.excludes(host));
     let excepted: Vec<String> = excluded_hosts.chain(all.excepted()).cloned().collect();
     for glob in &targets.except {

@@ -10,17 +10,17 @@ use zhit_core::text::one_line;
 
 use crate::term::Folder;
 
-/// The maximum number of names that a pattern's ranges are expanded to, for checking each one. A larger pattern only needs to match one
-/// worker.
+/// The maximum number of names that a pattern's ranges are expanded to, so that each name can be checked separately. A larger pattern only
+/// needs to match one worker.
 const NAMES_CHECKED_MAX: usize = 1000;
 
-/// The notes about a broadcast that has ended.
+/// Returns the notes to print once the broadcast has finished.
 pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
     let mut notes = Vec::new();
     let targets = &all.config().targets;
     let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
     let of_pool = of_pool.unwrap_or_default();
-    // If no worker matches at all, the error and the last line say so.
+    // If no worker matches at all, the error and the summary line already report that.
     let mut empty: Vec<String> = Vec::new();
     if all.books().expected > 0 {
         empty.extend(all.empty_hosts().cloned());
@@ -55,10 +55,10 @@ pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
     notes
 }
 
-/// The names and patterns of `--to` that match no worker. Other notes name the `empty` hosts and the `late` workers.
+/// Returns the names and patterns in `--to` that match no worker. The `empty` hosts and the `late` workers are covered by other notes.
 fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> {
     let globs = &all.config().targets.globs;
-    // The list of workers is not final while a host is pending, and has no entry for that host until then.
+    // While a host is pending, the list of workers is not final and has no entry for that host.
     let silent: Vec<&String> = all.silent_hosts().collect();
     if globs.is_empty() || all.unlisted() > 0 || (all.members().is_empty() && !silent.is_empty()) {
         return Vec::new();
@@ -70,7 +70,7 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
     }
     let has_match = |glob: &Glob| {
         let is_among = |names: &Vec<String>| names.iter().any(|name| glob.matches(name));
-        // Most parts spell out their host, which saves the search.
+        // Most patterns name their host literally, so try a direct lookup before searching all hosts.
         let spelled = glob.text().split('/').next().unwrap_or_default();
         by_host.get(spelled).is_some_and(is_among)
             || by_host

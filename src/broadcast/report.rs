@@ -40,7 +40,7 @@ pub(super) struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Adds the text for a worker whose result is known.
+    /// Appends the output for a worker whose result is now known.
     pub(super) fn settled(&self, now: Moment, member: &Member, text: &mut ReportText) {
         match self.format {
             ReportFormat::Jsonl => text.out.extend(json::line(&object(now, member)).into_bytes()),
@@ -55,7 +55,7 @@ impl Report<'_> {
         }
     }
 
-    /// Adds the text for the end of the broadcast.
+    /// Appends the output that is printed when the broadcast finishes.
     pub(super) fn closed(&self, now: Moment, all: &Coordinator, text: &mut ReportText) {
         let members = all.members();
         let books = all.books();
@@ -103,7 +103,7 @@ impl Report<'_> {
         let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
     }
 
-    /// The text for streamed lines, and where it goes.
+    /// Formats streamed lines, and returns them with the stream to print them on.
     pub(super) fn lines(&self, member: &Member, channel: Channel, lines: &[u8]) -> (Output, Vec<u8>) {
         let (output, screen, stream) = match channel {
             Channel::Body => (Output::Stdout, self.out, "stdout"),
@@ -122,7 +122,7 @@ impl Report<'_> {
         (Output::Stdout, out)
     }
 
-    /// What follows the name of a worker that did not succeed.
+    /// The failure description that is printed after a worker's name, or `None` if the worker has not failed.
     fn failure(&self, member: &Member) -> Option<String> {
         if matches!(member.verdict, None | Some(BroadcastVerdict::Ok)) {
             return None;
@@ -137,7 +137,7 @@ impl Report<'_> {
         Some(line)
     }
 
-    /// One line for all workers that succeeded, but may not have seen the request.
+    /// Formats a single hint about all workers that succeeded but may not have seen the request.
     fn newline_hint(&self, members: &[Member]) -> String {
         let is_silent =
             |member: &&Member| member.may_have_missed_request && member.verdict == Some(BroadcastVerdict::Ok);
@@ -148,7 +148,7 @@ impl Report<'_> {
         warning(&self.folder.fold(&names), NEWLINE_HINT)
     }
 
-    /// A line for each distinct failure, in the order of their first workers.
+    /// Formats one line per distinct failure, ordered by the first worker that had each failure.
     fn folded_failures<'m>(&self, members: impl Iterator<Item = &'m Member>) -> String {
         let mut order = Vec::new();
         let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -192,7 +192,7 @@ impl Report<'_> {
             groups.entry((status, &member.reply)).or_default().push(member.name());
         }
         let mut all: Vec<_> = groups.into_iter().collect();
-        // The most frequent reply comes first. If two are equally frequent, the names decide.
+        // The most frequent reply comes first, and ties are broken by worker name.
         all.sort_by(|a, b| b.1.len().cmp(&a.1.len()).then_with(|| a.1.cmp(&b.1)));
         for ((status, reply), names) in all {
             let head = format!("{} ({}){status}", self.folder.fold(&names), names.len());
@@ -242,7 +242,7 @@ fn warning(names: &str, text: &str) -> String {
     lines.collect()
 }
 
-/// Each distinct warning once.
+/// Formats the warnings, listing each distinct one only once.
 fn folded_warnings(members: &[Member], folder: &Folder) -> String {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for member in members.iter().filter(|member| !member.warning.is_empty()) {
@@ -279,7 +279,8 @@ const fn status(member: &Member) -> Option<Status> {
     }
 }
 
-/// The exit code, which the worst result determines (rule B5). If `largest` is set and only handlers failed, it is their largest exit code.
+/// Returns the exit code for the worst result (rule B5). If `largest` is set and all failures came from handlers, returns the largest of
+/// their exit codes instead.
 pub(super) fn exit(all: &Coordinator, largest: bool) -> Exit {
     let books = all.books();
     if all.timed_out() {

@@ -53,7 +53,7 @@ pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, st
     ended
 }
 
-/// The request: the argument, or all of stdin. A signal ends the wait for stdin.
+/// Returns the request, which is either the argument or all of stdin. A signal interrupts the wait for stdin.
 fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Bytes, Failure> {
     let mut bytes = options.request.clone().unwrap_or_default();
     let stdin = rustix::stdio::stdin();
@@ -84,8 +84,9 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
     Ok(bytes.into())
 }
 
-/// Explains why `host` is unreachable, if it is this machine and lies outside a cluster without keys. The machine may have workers, so it
-/// counts even without a broker. The cluster's brokers would mistake it for a host missing from their layout, and advise adding it.
+/// Explains why `host` is unreachable, if it is this machine and the machine is outside a cluster that uses no keys. Such a machine may
+/// have workers, so the broadcast includes it even if it has no broker. The cluster's brokers would mistake it for a host that is missing
+/// from their layout, and advise adding it.
 fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     (options.is_outside && host == options.place.host).then(|| {
         let why = "this machine is not a host of the cluster, and no local broker answered";
@@ -173,7 +174,7 @@ impl<'a> Runner<'a> {
 
     /// Runs until all results are known, or a signal ends the command.
     fn run(&mut self) -> Result<(), Failure> {
-        // The first signal cancels a stream, and the second one ends it.
+        // When streaming, the first signal cancels the broadcast and the second one exits.
         let signals_max = u8::from(self.options.config.mode == Mode::Stream);
         let mut has_checked_patterns = false;
         while self.coordinator.phase() != Phase::Closed && self.stop.stage() <= signals_max && !self.is_pointless() {
@@ -188,7 +189,7 @@ impl<'a> Runner<'a> {
             }
             self.coordinator.on_tick(clock::now(), &mut self.actions);
             if !has_checked_patterns && self.coordinator.phase() != Phase::Rolling {
-                // The first requests are still among the actions.
+                // The first requests have not been sent yet, so the warnings appear before any worker is asked.
                 self.warn_of_patterns();
                 has_checked_patterns = true;
             }
@@ -226,8 +227,8 @@ impl<'a> Runner<'a> {
         self.options.config.mode == Mode::Stream && self.stop.stage() > 0
     }
 
-    /// Whether nothing is left to do: the reader of stdout has exited, and there is no job log. Ctrl-C ends a whole pipeline, and must
-    /// still cancel a stream.
+    /// Whether there is no point in continuing, because the reader of stdout has exited and there is no job log. Ctrl-C also kills the
+    /// reader in a pipeline, and in that case a streamed broadcast must still be cancelled.
     fn is_pointless(&self) -> bool {
         self.stdout_failure.is_some() && self.options.joblog.is_none() && !self.must_cancel()
     }
@@ -266,7 +267,7 @@ impl<'a> Runner<'a> {
         let is_promising = self.brokers.has_route() || self.brokers.is_promising();
         let is_absent = || match self.brokers.other_host() {
             Some(_) => Ok(!is_promising && silent >= CONNECT_TIMEOUT),
-            // A hung broker counts as present: either workers replace it, or the silence limit expires.
+            // A hung broker counts as present, because either the workers will replace it or the silence limit will expire.
             None => broker_of(self.home).map(|broker| broker.is_none()),
         };
         if silent < BROKER_ABSENCE_MAX || (silent < silent_max && !is_absent()?) {
@@ -277,7 +278,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Returns an error if no broker has answered within the patience.
+    /// Fails if no broker has answered before the `patience` timeout.
     fn fail_if_no_broker(&mut self) -> Result<(), Failure> {
         let waited = clock::now().since(self.coordinator.began_at());
         let patience = self.options.timing.patience;
@@ -336,7 +337,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Prints the pending text. Only a running stream leaves some of it for later.
+    /// Prints the pending text. Some of it may stay buffered, but only while a streamed broadcast is running.
     fn print_pending(&mut self) {
         let ReportText { out, mut err } = std::mem::take(&mut self.pending);
         self.blockers
@@ -421,7 +422,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// The note about hosts that only the broker knows.
+    /// Returns a note about any hosts that the broker knows but this command does not.
     fn unknown_hosts(&self) -> Option<String> {
         let (broker, hosts) = self.brokers.hosts_of_broker()?;
         let targets = &self.options.config.targets;
@@ -432,7 +433,7 @@ impl<'a> Runner<'a> {
             .then(|| place.explain_unknown_hosts(&fold(&missing), broker, self.home))
     }
 
-    /// Returns the exit code, and explains it if no worker was asked.
+    /// Returns the exit code. If no worker was asked, also prints the reason.
     fn conclude(&self) -> Exit {
         let all = &self.coordinator;
         if self.stop.stage() > 0 {

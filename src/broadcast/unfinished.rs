@@ -21,7 +21,7 @@ pub(super) struct Blockers {
 }
 
 impl Blockers {
-    /// Adds the new lines for stderr.
+    /// Appends a line for each blocking broadcast that has not been reported yet.
     pub(super) fn report(&mut self, now: Moment, all: &Coordinator, folder: &Folder, text: &mut String) {
         if now < self.looked_at.max(all.began_at()) + LOOK_EVERY && all.phase() != Phase::Closed {
             return;

@@ -160,7 +160,7 @@ pub(super) fn options(
     };
     let others = layout.hosts.keys().filter(|host| **host != place.host);
     let known_hosts = std::iter::once(&place.host).chain(others.clone()).cloned().collect();
-    // A guest's machine has no workers of the cluster.
+    // A guest's machine runs none of the cluster's workers.
     let own_host = if is_guest(&place, layout) {
         None
     } else {

@@ -146,7 +146,7 @@ impl ClientArgs {
         self.local && self.builtin.is_none() && self.handler.is_none()
     }
 
-    /// Whether the command ends a Hit by its ID, which needs no Hit of its own.
+    /// Whether the command closes a Hit by its ID, in which case the client does not open a Hit of its own.
     pub(super) const fn ends_a_hit(&self) -> bool {
         matches!(self.hit_use.close, Some(HitToClose::Shown(..)))
     }
@@ -207,7 +207,7 @@ pub(super) fn options(
         }));
     }
     let record = args.replay.as_deref().map(read_record).transpose()?;
-    // A client turns to other hosts while its own broker is silent, and the broker of --local takes a moment to start.
+    // A client falls back to other hosts while its own broker is silent, and the broker for --local takes a moment to start.
     let others = if args.local {
         Others::default()
     } else {

@@ -39,7 +39,7 @@ const ARGUMENTS: [(&str, NameKind); 5] = [
 /// Flags that decide which cluster to ask.
 const PLACE: [&str; 4] = ["--cluster", "--host", "--key", "--layout"];
 
-/// Whether the shells ask zhit for the values of this argument.
+/// Whether shells should ask zhit to complete the values of this argument.
 pub fn has_names(command: &str, argument: &clap::Arg) -> bool {
     kind_of(command, argument).is_some()
 }
@@ -89,7 +89,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let timing = configured_timing(&site.layout);
     let mut options = ping::defaults(site.place, timing, &site.layout);
     if matches!(kind, NameKind::Host | NameKind::Worker) {
-        // The workers of all hosts would be too many to choose from.
+        // Listing the workers of every host would offer too many choices.
         let typed = word.split_once('/').map(|(host, _)| host);
         let host = typed.filter(|host| options.others.contains_key(*host));
         options.target = Some(Target {
@@ -135,7 +135,7 @@ fn of_layout(kind: NameKind, layout: &Layout, file: Option<PathBuf>) -> Vec<Stri
     }
 }
 
-/// The clusters in this file, or else in the configured layout.
+/// The clusters defined in `file`, or in the configured layout if no file is given.
 fn clusters_in(file: Option<PathBuf>) -> Option<Vec<String>> {
     let file = file.filter(|file| !file.as_os_str().is_empty());
     let file = file.or_else(|| layout::find().file).filter(|file| file.is_file())?;

@@ -162,7 +162,7 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
             ));
             Site::without_layout(place, serves)
         }
-        // `zhit check` must work while the current layout is invalid, because it checks the repaired file.
+        // `zhit check` must work even if the current layout is invalid, because users run it to check their fix.
         Err(why) if is_check => {
             crate::term::error(&format_args!("check: cannot compare with the current layout: {why}"));
             Site::without_layout(place, serves)

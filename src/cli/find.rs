@@ -16,17 +16,18 @@ use crate::runtime::Identity;
 /// The name of the cluster, and of a client's pool, if neither a flag nor the layout sets one.
 pub(super) const DEFAULT: &str = "default";
 
-/// The cluster of the pools that Python's `zhit.Pool` starts on a host of a real cluster. It has no layout, so it needs neither the host's
-/// key nor its port.
+/// The cluster used for the pools that Python's `zhit.Pool` starts on a host of a real cluster. This separate cluster has no layout, so it
+/// needs neither the host's key nor its port.
 pub(super) const APART: &str = "zhit-py";
 
 /// How long a command waits for the name server that lists hosts.
 const LISTED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The shorter wait if this host has a broker. The broker queries the name server too, so waiting helps only until its first answer.
+/// The shorter timeout that applies if this host has a broker. The broker also queries the name server, so waiting only helps until the
+/// broker has received its first answer.
 const LISTED_SOON: Duration = Duration::from_millis(200);
 
-/// Where this process belongs.
+/// The host, cluster and layout of this process.
 #[derive(Debug)]
 pub(super) struct Site {
     pub(super) place: Place,
@@ -34,7 +35,7 @@ pub(super) struct Site {
     pub(super) layout: Layout,
     /// Notes about the layout, to show to the user.
     pub(super) notes: Vec<String>,
-    /// Why some hosts are unknown.
+    /// The reason why some hosts could not be looked up, if any.
     pub(super) unlisted: Option<String>,
 }
 
@@ -71,7 +72,7 @@ impl Site {
         Self::without_layout(&args, serves)
     }
 
-    /// The place of `zhit ping` and `zhit top`. They show the pools of [`APART`] if there is nothing else to show.
+    /// The site for `zhit ping` and `zhit top`, which fall back to the pools in [`APART`] if there is nothing else to show.
     pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
         let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
         let found = Self::find(args, false);
@@ -95,7 +96,7 @@ impl Site {
         Ok(site)
     }
 
-    /// The place of this process according to its flags and the layout.
+    /// Determines the site of this process from its flags and the layout.
     ///
     /// # Errors
     /// If the layout or the key cannot be used.
@@ -128,7 +129,7 @@ impl Site {
             layout.add_own_host(&place.host, key.public());
         }
         if serves && layout.remotes().contains_key(&place.host) {
-            // If this fails, opening the directory returns the error.
+            // Ignore a failure here, because opening the directory will report the same error.
             let dir = runtime::RuntimePath::from_env(&place.cluster, &place.host).ok();
             notes.extend(dir.and_then(|dir| runtime::rivals(&dir)));
         }
@@ -179,10 +180,10 @@ fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String
     } else {
         runtime::RuntimePath::for_client
     };
-    // If this fails, opening the directory returns the error.
+    // Ignore a failure here, because opening the directory will report the same error.
     let home = find(&place.cluster, &place.dir).ok()?;
     let timeout = match runtime::expects_broker(&home) {
-        // A broker looks for hosts regularly, and a worker does not need them.
+        // A broker refreshes the host list periodically, and a worker does not need it.
         _ if serves => Duration::ZERO,
         Ok(false) => LISTED_WITHIN,
         _ => LISTED_SOON,

@@ -4,7 +4,7 @@ use crate::inspect::Target;
 use crate::layout::{Layout, Place, names};
 use crate::net::Others;
 
-/// The error for an unknown host. If its name looks like a worker's, such as w1, the error shows how to write a worker.
+/// The error for an unknown host. If the name looks like a worker's, such as w1, the error shows the syntax for naming a worker.
 pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
     let mut all = names(&layout.hosts);
     if all.is_empty() {
@@ -36,7 +36,7 @@ pub(super) fn is_outside(place: &Place, layout: &Layout) -> bool {
     is_guest(place, layout) || (is_fixed && !layout.hosts.contains_key(&place.host))
 }
 
-/// Addresses of the brokers of other hosts. Without a key for them, a client uses only its own host.
+/// The addresses of the other hosts' brokers. A client that lacks the key they require uses only its own host.
 pub(super) fn other_hosts(place: &Place, layout: &Layout) -> Others {
     if place.lacks_key {
         return Others::default();

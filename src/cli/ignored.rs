@@ -187,7 +187,7 @@ impl Rules<'_> {
             }
         };
         self.ignore(&["format", "json"], why);
-        // Without requests, a client needs only the broker.
+        // A client that sends no requests only talks to the broker.
         if options.hit.routing != Routing::Broker {
             self.ignore(&["route"], why);
         }
@@ -216,7 +216,8 @@ impl Rules<'_> {
         }
     }
 
-    /// Whether `--host` names this machine: it would be this host without the flag, or it needs the flag to find its broker.
+    /// Whether `--host` refers to this machine. That is the case if the flag repeats the name that zhit would pick anyway, or if it is
+    /// needed to find the local broker.
     fn is_own_host(&self, place: &Place) -> bool {
         let variable = std::env::var("ZHIT_HOST").ok().filter(|host| !host.is_empty());
         let usual = layout::identify(&place.cluster, variable, self.layout, false);

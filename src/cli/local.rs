@@ -50,7 +50,7 @@ fn run_in(
 ) -> Result<Exit, Failure> {
     let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
-    // This keeps the threads from looking for another host name, and errors from asking for a key.
+    // Marking the host as given stops the threads from looking for another host name, and stops errors from asking for a key.
     options.place.is_given = true;
     options.place.lacks_key = false;
     let broker_options = BrokerOptions {

@@ -25,7 +25,7 @@ pub(super) fn log() {
     log_to(Log::default, term::Screen::stderr().has_colour());
 }
 
-/// Logs to stderr for `zhit serve`: by default only problems, the servers' output, and its own few lines.
+/// Logs to stderr for `zhit serve`. By default, only problems, the servers' output and a few lines from the command itself are shown.
 pub(super) fn log_quietly() {
     let quiet = Targets::new()
         .with_default(LevelFilter::WARN)
@@ -70,7 +70,7 @@ pub(super) fn shows_warnings() -> bool {
     allows_warnings(&std::env::var(LOG_VARIABLE).unwrap_or_default())
 }
 
-/// A filter that is invalid, or names only other modules, allows the warnings.
+/// Warnings are allowed if the filter is invalid or only names other modules.
 fn allows_warnings(text: &str) -> bool {
     let Some(filter) = filter(text) else {
         return true;

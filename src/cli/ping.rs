@@ -18,7 +18,7 @@ use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
 use crate::term::Format;
 use crate::term::shell::zhit;
 
-/// Default `--count` of `ping --hops`: enough for a 99th percentile, and done in about 50 ms.
+/// The default `--count` for `ping --hops`. This is enough for a 99th percentile, and takes about 50 ms.
 const HOPS_ROUNDS: u32 = 100;
 
 #[derive(Debug, Args)]

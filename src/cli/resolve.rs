@@ -22,7 +22,7 @@ pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handl
     if matches!(handler, Handler::Builtin(_)) {
         keys.upkeep.kill_memory = None;
     }
-    // A server other than the layout's may not support broadcasts, and would run them as requests.
+    // A different server than the one in the layout may not support broadcasts, and would treat them as ordinary requests.
     if !pool.handler.is_same_server(handler) {
         keys.worker.broadcast_to_server = false;
     }
@@ -62,7 +62,7 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     Ok(settings)
 }
 
-/// When two settings exclude each other, the flag for either one replaces both keys.
+/// Merges flags and layout keys. If two settings are mutually exclusive, a flag for either one overrides both keys.
 fn merge(flags: &Settings, mut keys: Settings) -> Settings {
     if flags.records.record.is_some() || flags.records.record_failed.is_some() {
         keys.records.record = None;

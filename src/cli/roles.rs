@@ -64,7 +64,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::StopBroker(_) => ("broker", Hangup::End),
         Command::Worker(_) => ("worker", Hangup::of_server()),
         Command::Client(..) => ("client", Hangup::End),
-        // SIGHUP is for the listener's command, if there is one.
+        // If the listener runs a command, SIGHUP is meant for that command.
         Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
         Command::Listen(_) => ("listen", Hangup::of_server()),
         Command::Broadcast(_) => ("broadcast", Hangup::End),
@@ -235,7 +235,7 @@ fn print(text: &str) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
-/// The exit code of a broker or worker that was asked to exit. After a second signal, running Hits were killed.
+/// The exit code of a broker or worker that was asked to exit. A second signal means that running Hits were killed.
 fn exit_of(stop: &Stop) -> Exit {
     if stop.stage() == 2 {
         Exit::of_signal(stop.signal())

@@ -21,7 +21,7 @@ const WAIT: Duration = Duration::from_secs(10);
 /// Default `--timeout`, for the same reason.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The listener's own file descriptors, and those that it needs per connection over TCP or to a slot on another host.
+/// The number of file descriptors that the listener needs for itself, and for each connection over TCP or to a slot on another host.
 const LISTENER_FILES: usize = 32;
 const FILES_PER_CALLER: usize = 3;
 
@@ -166,7 +166,8 @@ pub(super) fn options(
     })
 }
 
-/// The server or program named on the command line, or else the pool's. An end flag or a pipe framing makes CMD a program.
+/// Returns the server or program named on the command line, or else the pool's handler. CMD is treated as a program if `--request-end`,
+/// `--reply-end` or a pipe framing is given.
 fn handler(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
     let flags = &args.settings.values.program;
     let marks = flags.marks()?;

@@ -81,7 +81,7 @@ fn unknown_command(text: &OsStr, host: &str) -> Option<String> {
     let is_name = name
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"._+-/".contains(&byte));
-    // This would define a function.
+    // A name followed by a parenthesis defines a function.
     if !is_name || rest.trim_start().starts_with('(') || is_relative(name.as_ref()) {
         return None;
     }
@@ -96,7 +96,7 @@ fn unknown_command(text: &OsStr, host: &str) -> Option<String> {
     })
 }
 
-/// Why this command may fail.
+/// Returns a warning if this command looks likely to fail.
 fn doubt(words: &[OsString], host: &str) -> Option<String> {
     let (program, arguments) = words.split_first()?;
     if let Some(cause) = cannot_start(program, host)

@@ -191,7 +191,7 @@ pub(super) fn after_help(command: &str) -> String {
     listed(examples(command).take(SHORT_EXAMPLES))
 }
 
-/// All examples, below the flags in `--help`. `zhit --help` also has the exit codes.
+/// All examples, shown below the flags in `--help`. `zhit --help` also lists the exit codes.
 pub(super) fn after_long_help(command: &str) -> String {
     let mut text = listed(examples(command));
     if command == "zhit" {

@@ -30,12 +30,12 @@ pub(super) fn parse<T: FromStr>(typed: &str) -> Result<T, T::Err> {
     text::value(typed).parse()
 }
 
-/// An existing file. As with a host, the name may be empty.
+/// Parses the path of an existing file. Like a host name, it may be empty.
 pub(super) fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(typed_path)
 }
 
-/// Where a listener listens.
+/// Parses the address of a listener.
 pub(super) fn listen_address() -> impl TypedValueParser<Value = ServerAddress> {
     OsStringValueParser::new().try_map(|typed| {
         match typed
@@ -49,7 +49,7 @@ pub(super) fn listen_address() -> impl TypedValueParser<Value = ServerAddress> {
     })
 }
 
-/// Where `zhit metrics` listens. A port alone means that only this machine can connect.
+/// Parses the address for `zhit metrics`. If only a port is given, only this machine can connect.
 pub(super) fn served_address(typed: &str) -> Result<Address, String> {
     let typed = text::value(typed);
     let port = typed.parse().ok().filter(|port: &u16| *port > 0);
@@ -63,7 +63,7 @@ pub(super) fn served_address(typed: &str) -> Result<Address, String> {
     }
 }
 
-/// The label of a Hit. Longer ones would not fit into messages.
+/// Parses the label of a Hit. Its length is limited so that it fits into protocol messages.
 pub(super) fn label(typed: &str) -> Result<String, String> {
     if typed.len() > LABEL_BYTES_MAX {
         return Err(format!(

@@ -49,7 +49,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Takes the requests that the command line asks for.
+    /// Takes the requests from the input that was chosen on the command line.
     pub(super) fn new(input: &mut Input) -> Self {
         let meter = Meter::new(input);
         let (arguments, stdin) = match input {
@@ -68,7 +68,7 @@ impl Source {
         }
     }
 
-    /// Adds a request of a replay.
+    /// Queues a request that is being replayed.
     pub(super) fn push(&mut self, request: Vec<u8>, is_last: bool) {
         self.parts.push_back((request.into(), true));
         if is_last {
@@ -142,7 +142,8 @@ impl Source {
     }
 }
 
-/// The warning for lines that begin with these bytes. zhit sends lines unchanged, because they need not be text.
+/// Returns a warning if these first bytes of stdin suggest an unsuitable encoding. zhit sends lines unchanged, because they need not be
+/// text.
 const fn encoding_warning(start: &[u8]) -> Option<&'static str> {
     match start {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0] | [0, 1..=255, 0, 1..=255] => Some(

@@ -1,5 +1,5 @@
-//! Measures how much of a client's input is finished, for the progress bar. The client sends megabytes ahead of the handler, so the
-//! position in stdin would say little.
+//! Measures how much of a client's input has been processed, for the progress bar. The position in stdin would be misleading, because the
+//! client sends megabytes ahead of the handler.
 
 use std::collections::VecDeque;
 
@@ -40,7 +40,7 @@ impl Meter {
         }
     }
 
-    /// A part of a request was sent.
+    /// Records that part of a request was sent.
     pub(super) fn on_sent(&mut self, bytes: u64, is_last: bool) {
         self.sent += bytes + u64::from(is_last);
         self.ends.extend(is_last.then_some(self.sent));
@@ -56,7 +56,8 @@ impl Meter {
 
     pub(super) fn extent(&mut self, session: &Session) -> Extent {
         if let (None, Some((done, _))) = (self.extent.answered, &mut self.extent.bytes) {
-            // The credit is one window ahead of what the handler has read. Between heartbeats, the number of bytes sent tracks it.
+            // The credit is one window ahead of what the handler has read. Between heartbeats, the number of bytes sent approximates the
+            // credit.
             let credit = session.work().map_or(0, |work| work.ack.limit);
             *done = credit
                 .max(self.sent)
@@ -69,7 +70,7 @@ impl Meter {
     }
 }
 
-/// The unread bytes of stdin, if it is a file.
+/// The number of bytes left to read from stdin, if it is a file.
 fn rest_of_file() -> Option<u64> {
     let stat = fstat(stdin())
         .ok()

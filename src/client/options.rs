@@ -31,7 +31,7 @@ pub enum Input {
 pub enum HitToClose {
     /// A name, as `zhit client --open` prints it.
     Named(HitName),
-    /// The id that `zhit ping` shows, and its host, if that is given.
+    /// The id that `zhit ping` shows, optionally with its host.
     Shown(Option<String>, HitId),
 }
 
@@ -59,9 +59,9 @@ impl FromStr for HitToClose {
 pub enum HitUse {
     /// A new Hit, which ends with the client.
     Own,
-    /// A new Hit for other clients (`--open`). The client prints its name, and the Hit waits for them for its ttl.
+    /// A new Hit for other clients to use (`--open`). The client prints the Hit's name, and the Hit stays open until its ttl expires.
     Open,
-    /// A new Hit for this command, which ends with it (`--hold`). The command is never empty.
+    /// A new Hit that lasts as long as this command runs (`--hold`). The command is never empty.
     Hold(Vec<OsString>),
     /// An existing Hit, which stays open (`--hit`).
     Use(HitName),

@@ -30,7 +30,7 @@ pub(super) struct Sink {
 }
 
 impl Sink {
-    /// Wakes `waker` when the thread has written something.
+    /// Creates a sink that wakes `waker` whenever the writer thread has written something.
     pub(super) const fn new(waker: Waker, bar: Bar) -> Self {
         Self {
             bar,
@@ -41,7 +41,7 @@ impl Sink {
         }
     }
 
-    /// Writes these bytes, now or through the thread.
+    /// Writes these bytes, either immediately or through the writer thread.
     pub(super) fn write(&mut self, mut output: Output, bytes: Bytes) {
         if bytes.is_empty() {
             return;
@@ -67,8 +67,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Collects the results of the writer thread. This is slower than [`has_room`](Self::has_room), so call it once for
-    /// many replies.
+    /// Collects the results of the writer thread. This is slower than [`has_room`](Self::has_room), so call it once per batch of replies.
     ///
     /// # Errors
     /// The first error of a stream. After it, nothing more is written.

@@ -56,7 +56,7 @@ enum Style {
 pub(super) struct Printer {
     style: Style,
     stderr: Escaper,
-    /// Whether to print the next hint about a request that succeeded. Only a terminal gets one, and only once.
+    /// Whether a hint about a successful request may still be printed. Hints are shown only on a terminal, and only once.
     shows_hint: bool,
     gathered: BytesMut,
     /// The last byte of the current reply.

@@ -23,7 +23,7 @@ pub(super) struct Replay {
     /// The number of complete replies, and how many of them differ.
     replies: usize,
     different: u64,
-    /// Set if a request now gets a reply, where the recorded server crashed or hung.
+    /// Set if a request that crashed or hung the recorded server now gets a reply.
     is_repaired: bool,
     /// Set if a request reached its deadline, as it did in the record.
     still_hangs: bool,
@@ -51,7 +51,7 @@ impl Replay {
         }
     }
 
-    /// Whether the current request is from the record. Only then is its reply printed.
+    /// Whether the current request comes from the record. Replies to other requests are not printed.
     pub(super) const fn is_recorded(&self) -> bool {
         self.replies < self.recorded
     }
@@ -179,7 +179,7 @@ impl Replay {
     }
 }
 
-/// How a reply differs from the recorded one. Nothing is known about bytes that were not recorded.
+/// Describes how a reply differs from the recorded one. Bytes that were not recorded cannot be compared.
 fn difference(new: &Body, old: &Body) -> Option<String> {
     let [length, recorded] = [new, old].map(|body| body.missing.saturating_add(body.bytes.len() as u64));
     let at = match new.bytes.iter().zip(&old.bytes).position(|(new, old)| new != old) {

@@ -115,7 +115,7 @@ fn unreachable_hosts(others: &BTreeMap<String, Remote>) -> Vec<String> {
     let check = |(host, remote): &(&String, &Remote)| dial::explain(host, &remote.address);
     thread::scope(|scope| {
         let checks: Vec<_> = checks.iter().map(|one| scope.spawn(|| check(one))).collect();
-        // A check that has panicked is left out.
+        // Skip any check that panicked.
         checks.into_iter().filter_map(|check| check.join().ok()).collect()
     })
 }
@@ -141,7 +141,7 @@ fn pools<'a>(
         match message {
             Ok(Message::Pong(pong)) => pools.extend(pong.workers.into_iter().map(|worker| worker.pool)),
             Err(why) => notes.push(format!("cannot reach {host}: {}", one_line(&why))),
-            // An answer to an earlier message.
+            // Skip answers to earlier messages.
             Ok(_) => continue,
         }
         asked.remove(&host);

@@ -29,7 +29,7 @@ use crate::runtime;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Bar, Output, Screen, print};
 
-/// Longest time between two turns, so that the progress bar moves and a silence is noticed.
+/// The maximum time between two turns of the loop, which keeps the progress bar moving and ensures that a silent slot is noticed.
 const TURN_MAX: Duration = Duration::from_millis(250);
 
 /// Environment variable with the name of the Hit, for the command of `--hold`.
@@ -52,7 +52,7 @@ struct Client {
     patience: Duration,
     /// Whether to print the name of the Hit at the end, because other clients will use it.
     prints_name: bool,
-    /// The command to start when the Hit is open, and then the running command.
+    /// The command for `--hold`: its words until the Hit is open, and then the running process.
     command_words: Vec<OsString>,
     command: Option<Command>,
 }
@@ -223,7 +223,7 @@ impl Client {
         let session = &self.driver.session;
         if let Some(command) = &mut self.command {
             if session.outcome().is_some() {
-                // The command uses a Hit that no longer exists.
+                // The command's Hit no longer exists, so stop the command.
                 command.end();
             }
             let exit = command.turn(stop);
@@ -285,7 +285,7 @@ impl Client {
         Ok(Some(exit))
     }
 
-    /// Gives replies to the writer while it has room.
+    /// Passes replies to the writer for as long as it has room.
     fn print_replies(&mut self) -> io::Result<()> {
         let now = clock::now();
         let session = &mut self.driver.session;
@@ -359,7 +359,7 @@ impl Client {
                 self.say(&format!("{what}; still waiting (Ctrl-C gives up)"));
             }
         } else if silence.is_none() && !is_hung {
-            // A client without a slot may try other hosts, and return to the same worker.
+            // Keep the flag set while there is no slot, because the client may try other hosts and then return to the same worker.
             self.has_warned &= !session.is_open();
         } else if !std::mem::replace(&mut self.has_warned, true) {
             let slot = session.slot_name();

@@ -33,11 +33,11 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
         }
         Some((host, _)) => host,
     };
-    // The first question may have taken all of `wait`, because another host did not answer.
+    // Start a new timeout, because the first question may have used up all of `wait` on a host that did not answer.
     let until = clock::now() + options.wait;
     loop {
         prober.pause_until(clock::now() + CHECK_PAUSE)?;
-        // Without a command id, the broker answers whether it still has the Hit.
+        // With a command id of 0, the broker only reports whether it still has the Hit.
         let mut end = Inquiry::new([(host.to_owned(), Question::End(id, 0))]).by(by.clone());
         prober.ask(&mut end, options.wait, true)?;
         if let Some(number) = prober.signal() {

@@ -15,7 +15,7 @@ use crate::term::{fold, note};
 /// The hosts of the cluster that a command cannot ask.
 pub(super) struct Unasked {
     pub(super) count: usize,
-    /// Names the hosts, the cause and the fix.
+    /// A message that names the hosts, the cause and the fix.
     pub(super) text: String,
 }
 
@@ -41,7 +41,7 @@ impl Prober<'_> {
         Ok(self.ask_hosts(&hosts, wait, !is_without_broker)?)
     }
 
-    /// Whether the command asks only the hosts of the cluster, because this machine is not one of them, and has no broker.
+    /// Whether this machine is outside the cluster and has no broker, in which case the command asks only the cluster's hosts.
     pub(super) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
         let is_outside = options.is_guest && options.target.is_none() && !options.others.is_empty();
         Ok(is_outside && !expects_broker(self.home())?)
@@ -76,7 +76,7 @@ impl Prober<'_> {
         })
     }
 
-    /// Why a host refuses to tell this command's key who is using its slots. `None` if no host that answered refuses.
+    /// Returns the reason if a host refuses to tell this key who is using its slots, or `None` if no host that answered has refused.
     pub(super) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
         let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
         // This also records the current connection's refusal for later calls.

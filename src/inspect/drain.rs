@@ -23,7 +23,7 @@ use crate::term::{Bar, Format, Output, Progress, json, note, print, shell};
 /// The progress line names this many Hits, and only counts the rest.
 const NAMED_MAX: usize = 2;
 
-/// Pause between two refreshes of these names, each of which queries the slots.
+/// How often to refresh these names. Each refresh queries the slots.
 const NAMES_PAUSE: Duration = Duration::from_millis(500);
 
 fn target(options: &PingOptions) -> &str {
@@ -41,7 +41,7 @@ fn say(options: &PingOptions, text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Ends a command. If the output is JSON, prints this object with the error.
+/// Finishes a command. With JSON output, prints `object` together with any error.
 fn finish(options: &PingOptions, mut object: Value, result: Result<(), Failure>) -> Result<Exit, Failure> {
     object["error"] = result.as_ref().err().map(error_text).into();
     let printed = match options.format {
@@ -55,7 +55,7 @@ fn finish(options: &PingOptions, mut object: Value, result: Result<(), Failure>)
 #[derive(Default)]
 struct Known {
     is_drained: Option<bool>,
-    /// Whether the drain will survive a new broker.
+    /// Whether the drain will survive a broker restart.
     is_stored: Option<bool>,
 }
 

@@ -15,7 +15,7 @@ use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print, shell};
 
-/// The causes that `/healthz` may quote from a worker's trouble. The rest of that text contains paths, which HTTP clients must not see.
+/// The causes that `/healthz` may quote from a worker's error text. The rest of that text contains paths, which HTTP clients must not see.
 const PUBLIC_CAUSES: [&str; 7] = [
     "no space left on device",
     "read-only file system",
@@ -55,7 +55,7 @@ impl Health {
     /// Why this host cannot serve a Hit for `pool`, or for any pool. `None` if a worker is ready, regardless of other problems.
     pub(super) fn obstacle(&self, pool: Option<&str>) -> Option<String> {
         match &self.pong {
-            // A private pool keeps serving on a drained host, but counts only if the question names it.
+            // A private pool keeps serving on a drained host, but only counts as healthy if the check asks for that pool by name.
             Some(pong) if has_slot(pong, pool) && (pool.is_some() || drained_by(pong).is_none()) => None,
             Some(pong) if drained_by(pong).is_some() => Some(format!(
                 "this host is drained; to end this, run zhit resume {}",
@@ -124,7 +124,7 @@ fn reason(home: &RuntimePath) -> Result<(Exit, String), Failure> {
     })
 }
 
-/// The message for when no broker was reached on this host.
+/// The error message for a host where no broker could be reached.
 pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
     let failed: Vec<String> = failed_starts::read(home).into_values().collect();
     let advice = if failed.is_empty() {
@@ -136,7 +136,7 @@ pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
     format!("no broker reached at {}: {reason}; {advice}", socket.display())
 }
 
-/// The message for when this host's broker does not answer.
+/// The error message for a local broker that does not answer.
 pub(super) fn silent_broker(home: &RuntimePath) -> Result<String, Failure> {
     let dir = RuntimeDir::open_readable(home)?;
     let broker = match dir.map(|dir| BrokerState::read(&dir)).transpose()?.flatten() {

@@ -97,7 +97,7 @@ pub(super) fn activity(state: &State) -> Cell {
     }
 }
 
-/// The Hits in these slots. `hosts`: the answers of the brokers, which know the pools.
+/// Formats the Hits in these slots. `hosts` holds the brokers' answers, which supply the pool names.
 fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> String {
     let hits = sorted(slots);
     let pool = |hit: &Seen<'_>| pool_of(hosts, hit.host, hit.slot.worker);

@@ -32,7 +32,7 @@ use crate::term::{Cell, Format, Output, Paint, Screen, Statistics, Table, error,
 /// After this many rounds in a row with a missing answer, the measurement ends.
 const LOST_IN_A_ROW_MAX: u32 = 3;
 
-/// A route that is measured. Each route includes the previous one, except for the last.
+/// A route whose round trip is measured. Each route extends the previous one, except for the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Hop {
     /// PING to the broker, and PONG.
@@ -77,7 +77,7 @@ struct Hops<'a> {
     waker: Waker,
     broker: BrokerClient,
     driver: Driver,
-    /// The nonce of the last PING or PROBE, and of the last one that was answered.
+    /// The nonce of the last PING or PROBE sent, followed by the nonce of the last one answered.
     nonce: u64,
     answered: u64,
     /// The request for the handler, if the handler is to be measured.
@@ -218,7 +218,7 @@ impl Hops<'_> {
         Ok(None)
     }
 
-    /// The exit code and the reason, if no more questions are possible.
+    /// Returns the exit code and the reason if the measurement cannot continue.
     fn ending(&self) -> Option<(Exit, String)> {
         if self.stop.stage() > 0 {
             return Some((Exit::of_signal(self.stop.signal()), "stopped by a signal".to_owned()));
@@ -273,8 +273,7 @@ impl Hops<'_> {
         Ok(answered.then(|| clock::now().since(request_sent_at)))
     }
 
-    /// Keeps the Hit open until a condition is true. Returns `false` if it is not true in time, or can no longer become
-    /// true.
+    /// Keeps the Hit open until `is_true` holds. Returns `false` on timeout, or if the condition can no longer be met.
     fn wait_until(&mut self, until: Moment, is_true: impl Fn(&Self) -> bool) -> Result<bool, Failure> {
         loop {
             self.receive()?;
@@ -321,8 +320,8 @@ impl Hops<'_> {
 const FIGURES: [(&str, u64); 5] = [("min", 0), ("p50", 50), ("p90", 90), ("p99", 99), ("max", 100)];
 
 impl Findings {
-    /// The output. As text: a row for each route, with its median compared to the previous row,
-    /// and a line about the slot and the broker. As JSON: one object with times in microseconds.
+    /// Formats the results. Text output has one row per route, with its median compared to the previous row, followed by a line about the
+    /// slot and the broker. JSON output is a single object with times in microseconds.
     fn report(&self, format: Format, screen: Screen) -> String {
         match format {
             Format::Json => json::line(&self.object()),

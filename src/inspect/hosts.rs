@@ -165,8 +165,8 @@ pub(super) fn idle_slots(worker: &PongWorker) -> u32 {
     }
 }
 
-/// Number of the worker's slots, without the share of each process that cannot start. An ordinary restart takes less time than
-/// a heartbeat, so it does not count.
+/// The number of the worker's slots, excluding those that belong to processes that cannot start. Ordinary restarts are ignored, because
+/// they take less than a heartbeat.
 fn slots_with_server(worker: &PongWorker) -> u32 {
     if let Some(demand) = &worker.processes.demand {
         let servers = demand
@@ -240,7 +240,8 @@ pub(super) fn problem(pong: &Pong) -> Option<Cell> {
     Some(Cell::painted(short.text().to_owned() + &advice, short.paint()))
 }
 
-/// A short form of [`problem`]. In order of priority: hung slots, silent workers, failing servers, and what the broker reports.
+/// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers, and the broker's own
+/// problems.
 pub(super) fn short_problem(pong: &Pong) -> Option<Cell> {
     let hung: u32 = pong.workers.iter().map(|worker| worker.hung).sum();
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;

@@ -17,15 +17,15 @@ pub(super) enum Question {
     End(HitId, u64),
     /// Asks the broker to carry out this inquiry's order.
     Order,
-    /// Which slots serve a Hit, and who waits?
+    /// Asks which slots are serving a Hit, and which clients are waiting.
     Usage,
-    /// How are the broker and its workers?
+    /// Asks for the state of the broker and its workers.
     Broker,
-    /// What is this slot doing?
+    /// Asks what this slot is doing.
     Slot(SlotId),
 }
 
-/// A host, and the question to it.
+/// A host, and the question addressed to it.
 pub(super) type Recipient = (String, Question);
 
 /// The result of a question.
@@ -35,7 +35,7 @@ pub(super) enum Answer {
     Pong(Box<Pong>, Duration),
     /// The slot's answer and the round-trip time.
     State(Box<State>, Duration),
-    /// Who uses the slots.
+    /// The busy slots and waiting clients.
     Usage(Usage),
     /// The broker's answer to a request to end a Hit.
     End(EndResult),
@@ -84,7 +84,7 @@ impl Answer {
     }
 }
 
-/// One question per recipient, with its answer once that has arrived.
+/// A set of questions, one per recipient, and the answers received so far.
 #[derive(Clone, Debug)]
 pub(super) struct Inquiry {
     all: BTreeMap<Recipient, Option<Answer>>,
@@ -112,7 +112,7 @@ impl Inquiry {
         }
     }
 
-    /// These questions to the broker of each host, and a PING.
+    /// Creates an inquiry that sends these questions, followed by a PING, to each host's broker.
     pub(super) fn of_hosts(hosts: &[String], questions: &[Question]) -> Self {
         let questions = || questions.iter().chain([&Question::Broker]);
         Self::new(
@@ -130,7 +130,7 @@ impl Inquiry {
     /// The unanswered questions, each with the host whose broker must receive it. All carry `nonce`.
     pub(super) fn questions(&self, nonce: u64) -> Vec<(&str, Message)> {
         if self.ending().is_some() {
-            // The other hosts do not have this Hit.
+            // One host has already found the Hit, so there is no need to ask the others.
             return Vec::new();
         }
         let is_open = |answer: &Option<Answer>| answer.as_ref().is_none_or(Answer::is_early);
@@ -224,7 +224,7 @@ impl Inquiry {
         }
     }
 
-    /// Marks each `drained` host that has not answered.
+    /// Marks each `drained` host that has not answered as switched off.
     pub(super) fn excuse(&mut self, drained: &BTreeSet<&String>) {
         for ((host, question), answer) in &mut self.all {
             let is_missing = matches!(answer, Some(Answer::Unreachable(_) | Answer::Silent(_)));
@@ -244,7 +244,7 @@ impl Inquiry {
         self.all.get(&(host.to_owned(), question))?.as_ref()
     }
 
-    /// The host with the Hit that is to be ended, and its response.
+    /// The host that has the Hit being closed, together with its response.
     pub(super) fn ending(&self) -> Option<(&str, EndResult)> {
         self.answers().find_map(|((host, _), answer)| match answer {
             Answer::End(result @ (EndResult::Ending | EndResult::Ambiguous)) => Some((host.as_str(), *result)),

@@ -1,7 +1,7 @@
 //! `zhit metrics`: serves this host's metrics and health to monitoring tools over HTTP.
 //!
-//! One thread serves all clients and never blocks on any of them. Clients that arrive while it is waiting for the broker also wait, and get
-//! the same answer.
+//! One thread serves all clients and never blocks on any of them. Clients that arrive while the thread is waiting for the broker share the
+//! broker's answer.
 
 mod http;
 
@@ -44,7 +44,7 @@ const ANSWER_USED_FOR: Duration = Duration::from_millis(500);
 
 struct HttpServer<'a> {
     acceptor: Acceptor,
-    /// The oldest one first.
+    /// Ordered from oldest to newest.
     clients: VecDeque<Client>,
     prober: Prober<'a>,
     /// How long to wait for the broker.
@@ -55,14 +55,14 @@ struct HttpServer<'a> {
 
 struct Client {
     phase: Phase,
-    /// When to disconnect it.
+    /// The deadline after which the client is disconnected.
     until: Moment,
 }
 
 enum Phase {
     /// The request has not arrived completely.
     Asking(Stream, Vec<u8>),
-    /// The client reads its reply.
+    /// The client is reading its reply.
     Leaving(Leaving),
 }
 
@@ -109,7 +109,7 @@ impl HttpServer<'_> {
                 phase: Phase::Asking(Stream::new(fd), Vec::new()),
                 until: now + REQUEST_WITHIN,
             };
-            // Its request has often arrived already.
+            // The client's request has often arrived already.
             let next = self.drive(client);
             self.clients.extend(next);
             if self.clients.len() > CLIENTS_MAX {
@@ -170,7 +170,7 @@ impl HttpServer<'_> {
         })
     }
 
-    /// Waits until a client needs a turn, or a signal arrives.
+    /// Waits until a client is ready to be served, or a signal arrives.
     fn sleep(&self, waker: &Waker) -> Result<(), NetError> {
         let now = clock::now();
         let mut poll = Poll::new();

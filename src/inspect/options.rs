@@ -122,7 +122,7 @@ impl Task {
 /// The options of `zhit reload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReloadOptions {
-    /// The hosts, in order. `None` means all hosts, each of which must pass its trials.
+    /// The hosts to reload, in order. `None` means all hosts, in which case each host's new servers must pass their trials.
     pub hosts: Option<Vec<String>>,
     /// The hosts that a reload of all hosts skips.
     pub except: Vec<String>,
@@ -146,7 +146,7 @@ pub struct DrainOptions {
 pub struct PingOptions {
     /// Host, cluster and layout of this command.
     pub place: Place,
-    /// The heartbeats of the cluster.
+    /// The cluster's heartbeat timing.
     pub timing: Timing,
     /// The host, worker or slot to ping. `None` shows this host in detail and the others in a table.
     pub target: Option<Target>,
@@ -162,9 +162,9 @@ pub struct PingOptions {
     pub wait: Duration,
     /// How long to wait for a worker to become ready before the first ping.
     pub wait_ready: Option<Duration>,
-    /// Wait for this number of workers instead, on all hosts together or on the target's host.
+    /// If set, wait for this many workers instead of one, counted across all hosts or on the target's host.
     pub workers: Option<u32>,
-    /// The pool of these workers, of the Hits to list or watch, or to reload. `None` means any pool.
+    /// The pool to wait for, to list or watch the Hits of, or to reload. `None` means any pool.
     pub pool: Option<String>,
     /// Whether this machine is outside the cluster, with or without keys.
     pub is_outside: bool,
@@ -181,7 +181,7 @@ pub struct PingOptions {
 pub struct HopsOptions {
     /// Host, cluster and layout.
     pub place: Place,
-    /// The heartbeats of the cluster.
+    /// The cluster's heartbeat timing.
     pub timing: Timing,
     /// Whether this machine is outside the cluster.
     pub is_outside: bool,

@@ -18,7 +18,7 @@ use crate::term::shell;
 /// Pause between two checks of an order's progress.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
 
-/// The user of this command, for logs.
+/// Describes the user who is running this command, for logs.
 pub(super) fn operator(options: &PingOptions) -> String {
     let user = User::from_uid(geteuid()).ok().flatten();
     let user = user.map_or_else(|| format!("uid {}", geteuid()), |user| user.name);
@@ -97,7 +97,7 @@ impl<'a, 'b> Host<'a, 'b> {
         Ended::with(exit, format!("cannot {} {}: {why}", self.verb, self.name))
     }
 
-    /// Asks these questions once. Some may go unanswered.
+    /// Sends these questions once, without requiring an answer to each.
     pub(super) fn try_to_ask(&mut self, mut inquiry: Inquiry) -> Result<Inquiry, Failure> {
         let obstacle = self.prober.ask(&mut inquiry, self.options.wait, true)?;
         match (self.prober.signal(), obstacle) {

@@ -25,7 +25,7 @@ struct Series<'a> {
     screen: Screen,
     report: Report,
     rollout: Rollout,
-    /// The hosts where broadcasts run or wait.
+    /// The hosts that have running or waiting broadcasts.
     broadcasting: BTreeSet<String>,
     /// Set if this is a guest's machine without a broker, in which case only the cluster's hosts are asked.
     is_without_broker: bool,
@@ -37,7 +37,7 @@ struct Series<'a> {
     is_incomplete: bool,
     /// Why the target's host could not be reached last time.
     unreachable_reason: Option<String>,
-    /// The other host whose broker was last announced on stderr as being in use.
+    /// The last remote host whose broker was announced on stderr as the one in use.
     announced_host: Option<String>,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit,
     }
     let screen = Screen::stdout();
     let host = prober.remote_target().unwrap_or(&options.place.host);
-    // If it carried this machine's name or key, the suggested command would not start a worker on another host.
+    // The suggested worker command would not work on another host if it included this machine's name or key.
     let fits = prober.remote_target().is_none() || !(options.place.is_given || options.is_outside);
     let mut series = Series {
         is_without_broker: prober.needs_no_broker(options)?,
@@ -132,7 +132,7 @@ impl Series<'_> {
         self.broadcasting.extend(pong.has_broadcasts.then(|| pong.host.clone()));
     }
 
-    /// Whether a broker that had to answer did so.
+    /// Whether at least one of the required brokers has answered.
     const fn has_answer(&self) -> bool {
         self.is_answered || (self.is_without_broker && self.has_answer_from_others)
     }
@@ -194,8 +194,8 @@ impl Series<'_> {
         Ok(())
     }
 
-    /// Without a target, pings the other hosts and prints their table. `uses_own_broker`: whether this host's broker
-    /// has just answered, so that it can forward the pings.
+    /// If there is no target, pings the other hosts and prints their table. `uses_own_broker` is set if this host's broker has just
+    /// answered and can therefore forward the pings.
     fn ask_others(&mut self, seq: u32, uses_own_broker: bool) -> Result<(), Failure> {
         if self.options.target.is_some() || self.options.others.is_empty() {
             return Ok(());

@@ -45,9 +45,9 @@ pub(super) struct Prober<'a> {
     is_outside: bool,
     /// The host to ping.
     target_host: String,
-    /// Whether the command shows all hosts, so that it must know of hosts that its layout lacks.
+    /// Whether the command shows all hosts, and therefore needs to learn about hosts that are missing from its layout.
     pub(super) shows_all_hosts: bool,
-    /// Unset for shell completions, which must print nothing else.
+    /// False for shell completions, which must print nothing but names.
     warns_of_cluster: bool,
 }
 
@@ -92,7 +92,7 @@ impl<'a> Prober<'a> {
         (self.target_host != self.own_host).then_some(&self.target_host)
     }
 
-    /// Whether this machine is outside the cluster, and has no broker. That is not a fault.
+    /// Whether this machine is outside the cluster and has no broker, which is not an error.
     pub(super) fn is_outside_without_broker(&self) -> bool {
         self.is_outside && !expects_broker(self.home()).unwrap_or(true)
     }
@@ -111,16 +111,15 @@ impl<'a> Prober<'a> {
         Ok(if is_absent { None } else { hosts.into_answer() })
     }
 
-    /// Asks the brokers of several hosts, through the connected broker. If no answer arrives within `wait`, the broker of
-    /// the next host forwards the questions, until all brokers were tried. This host's broker is tried only with
-    /// `uses_own_broker`.
+    /// Queries the brokers of several hosts through the connected broker. If no answer arrives within `wait`, switches to the next host's
+    /// broker, until all of them have been tried. This host's broker is tried only if `uses_own_broker` is set.
     pub(super) fn ask_hosts(
         &mut self,
         hosts: &Inquiry,
         wait: Duration,
         uses_own_broker: bool,
     ) -> Result<Inquiry, NetError> {
-        // A broker that has just answered stays in use. Another one may not have noticed yet that a host is back.
+        // Keep using a broker that has just answered, because another one may not have noticed yet that a host is back.
         if !uses_own_broker && self.brokers.other_host().is_none() {
             self.brokers.connect_to_next_host()?;
         }
@@ -137,8 +136,8 @@ impl<'a> Prober<'a> {
         }
     }
 
-    /// Asks until all answers have arrived, `wait` is over, or a signal arrives. With `needs_broker`, it ends early if
-    /// this host has no broker and no worker that can start one.
+    /// Repeats the questions until all answers have arrived, `wait` expires or a signal arrives. If `needs_broker` is set, returns early
+    /// when this host has neither a broker nor a worker that can start one.
     ///
     /// The handshake with a distant host extends `wait`, up to the user's limit.
     ///
@@ -189,7 +188,7 @@ impl<'a> Prober<'a> {
                 break refusal.map(Obstacle::Refusal);
             }
             if refusal.is_some() {
-                // Answers of other hosts may still arrive, but they do not take long.
+                // Other hosts may still answer, but they will be quick, so shorten the wait.
                 ends_at = ends_at.min(now + ASK_AGAIN_AFTER);
             }
             if now >= ask_at && self.send(&questions)? {
@@ -226,7 +225,8 @@ impl<'a> Prober<'a> {
 
     /// Sends the questions. Returns `false` if not all of them could be sent.
     fn send(&mut self, questions: &[(&str, Message)]) -> Result<bool, NetError> {
-        // The answer also names the drained hosts. The connection can come up at any moment, so never send the questions without this one.
+        // The host list also names the drained hosts. The connection can come up at any moment, so never send the other questions without
+        // first requesting the list.
         let needs_hosts = self.shows_all_hosts || self.remote_target().is_some();
         if needs_hosts && self.brokers.ask_for_hosts()? != Sent::Done {
             return Ok(false);
@@ -262,8 +262,8 @@ impl<'a> Prober<'a> {
     }
 }
 
-/// Looks up the client's user name if the slot does not know it. Only for this host: elsewhere, the same uid may belong to a different
-/// user.
+/// Looks up the client's user name if the slot does not know it. This is only valid for the local host, because the same uid may belong to
+/// a different user elsewhere.
 fn name_user(state: &mut State) {
     if let Some(uid) = state.client_uid
         && state.user.is_empty()

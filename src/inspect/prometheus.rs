@@ -14,7 +14,7 @@ use super::hosts::{SlotCounts, drained_by};
 
 const MICROS_PER_SECOND: f64 = 1e6;
 
-/// A total of a worker: its name, its help, and its value.
+/// A per-worker counter: its name, its help text, and a function that reads its value.
 type Counter<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 const COUNTERS: [Counter<Work>; 7] = [
@@ -218,7 +218,7 @@ fn servers(text: &mut MetricsText, workers: &[PongWorker]) {
     }
 }
 
-/// Only workers with `--min-processes` have these.
+/// Writes the metrics that exist only for workers with `--min-processes`.
 fn sleepers(text: &mut MetricsText, workers: &[PongWorker]) {
     let on_demand =
         || (workers.iter()).filter_map(|worker| Some((labels(worker), worker.processes.demand.as_deref()?)));
@@ -254,7 +254,8 @@ fn load(text: &mut MetricsText, pong: &Pong) {
     }
 }
 
-/// The broker's totals. Each pool with a worker starts at 0, because Prometheus sees no increase in the first value of a series.
+/// Writes the broker's per-pool totals. Every pool that has a worker is reported from 0, because Prometheus does not count the first value
+/// of a series as an increase.
 fn pools(text: &mut MetricsText, pong: &Pong) {
     let zero = PoolTotals::default();
     let served = pong.workers.iter().map(|worker| (&*worker.pool, &zero));

@@ -56,7 +56,7 @@ pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
             }
         }
         last = found.or(last);
-        // Keep waiting, because workers may still start on this machine, and a host may learn the key.
+        // Keep waiting, because workers may still start on this machine, and a host may yet be given the key.
         for problem in key_problems(options, last, prober) {
             if noted.insert(problem.clone()) {
                 note(&format_args!("ping: {problem}; still waiting"));
@@ -83,7 +83,7 @@ pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
     }
 }
 
-/// The problems with keys that hide workers from this command. `found` is the last answer, if there was one.
+/// Describes any key problems that prevent this command from seeing workers. `found` is the last answer, if there was one.
 fn key_problems(options: &PingOptions, found: Option<Found>, prober: &mut Prober<'_>) -> Vec<String> {
     match found {
         // The broker that answered forwards the questions, so it does not matter whether other hosts know the key.
@@ -133,7 +133,7 @@ fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Resu
     }))
 }
 
-/// The error if too few workers were ready within the `patience`.
+/// The error to report if too few workers became ready within `patience`.
 fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<'_>) -> String {
     let pool = options.pool.as_deref();
     let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
@@ -156,7 +156,7 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
         None => format!("according to the broker at {}", prober.home().broker_socket().display()),
     };
     let zhit = shell::zhit();
-    // The flags of this command, such as --host and --key, fit only a worker on this machine.
+    // This command's flags, such as --host and --key, are only valid for a worker on this machine.
     let advice = match (found.unstarted, prober.remote_target(), pool) {
         _ if found.lacks_program => format!("a worker cannot start its program; see {zhit} ping"),
         (0, Some(host), _) => format!("start a worker{of_pool} on {host}"),
@@ -176,7 +176,7 @@ pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
-/// Like [`has_slot`], but ignores workers that have only a failing version left (rule Q6).
+/// Like [`has_slot`], but ignores workers whose only remaining version is failing (rule Q6).
 pub(super) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
     let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.failing_grace_ms.is_none());
     healthy.any(|worker| can_serve(worker) && !worker.is_drained)

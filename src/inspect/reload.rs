@@ -19,7 +19,7 @@ use crate::term::{Bar, Progress, fold, shell};
 pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let mut report = Report::new(options.format);
     let result = roll_out(options, reload, prober, &mut report);
-    // `--pool` leaves the brokers alone, so nobody expects it to change keys.
+    // `--pool` does not reload the brokers, so it is not expected to change any keys.
     let changes_keys = options.pool.is_none();
     let printed = report.finish(result.as_ref().err(), changes_keys);
     result.and(printed).map(|()| Exit::Success)
@@ -157,7 +157,7 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
     Err(Ended::with(Exit::Incomplete, why))
 }
 
-/// Repeats the order until each process has an outcome, or `--wait` is over.
+/// Repeats the order until every process has reported an outcome or `--wait` expires.
 fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
     let order = Manage {
         is_layout_only: reload.is_layout_only,

@@ -20,7 +20,7 @@ use super::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
 use crate::leadership::incident::Incident;
 use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, paragraph};
 
-/// Most rows in the table of server processes, so that the whole answer fits on a screen.
+/// The maximum number of rows in the table of server processes, so that the whole answer fits on a screen.
 const PROCESSES_SHOWN_MAX: usize = 8;
 
 /// Formats the answers as they arrive, and counts them.
@@ -58,7 +58,7 @@ impl Report {
         self.statistics.lost > 0 || self.has_problem
     }
 
-    /// Counts the answer to ping number `seq`, from 1, and returns the text to print.
+    /// Records the answer to ping number `seq` (starting at 1), and returns the text to print.
     pub(super) fn answer(&mut self, seq: u32, answer: &Answer) -> String {
         let host = self.strong(&self.host);
         let earlier_broker = self.last_broker;
@@ -207,7 +207,7 @@ impl Report {
     }
 }
 
-/// The pools, each in a row, and the reports of their last crashes. Pools with a problem come first.
+/// Formats one row per pool, followed by the paths of their latest crash reports. Pools with a problem come first.
 fn pools(pong: &Pong, screen: Screen) -> String {
     let mut pools: BTreeMap<&str, PoolState> = dead_pools(pong).collect();
     for worker in &pong.workers {
@@ -222,7 +222,7 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     headings.extend(has_demand.then_some(SERVERS));
     headings.extend(has_sandbox.then_some("SANDBOX"));
     headings.push("STATE");
-    // The peak follows the state, because scripts find the state by its column.
+    // Put the peak after the state, because scripts find the state by its column number.
     headings.extend(has_peak.then_some(">PEAK MEMORY"));
     headings.push("LAST CRASH");
     let mut table = Table::new(&headings);
@@ -243,7 +243,7 @@ fn pools(pong: &Pong, screen: Screen) -> String {
                 .collect(),
         );
         if let Some(crash) = pool.crash.filter(|crash| !crash.report.is_empty()) {
-            // The terminal breaks this line itself, so that users can copy the path.
+            // Leave the wrapping of this line to the terminal, so that users can copy the path.
             reports.extend([
                 "crash report of ",
                 &one_line(name),
@@ -303,7 +303,7 @@ fn table(pong: &Pong) -> Table {
     table
 }
 
-/// The server processes of all workers, each in a row. Processes that do not serve come first.
+/// Formats one row per server process, across all workers. Processes that are not serving come first.
 fn process_table(pong: &Pong) -> Table {
     let mut table = Table::new(&["SERVER", ">PID", ">BUSY", ">HITS", ">MEMORY", "STATE"]);
     let workers = pong.workers.iter();

@@ -1,4 +1,4 @@
-//! Finds a half-done rollout in the answers of brokers. Pure.
+//! Detects an incomplete rollout from the brokers' answers. Pure.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ impl Rollout {
         let mut notes = Vec::new();
         let refusing = self.states().filter(|(.., state)| state.has_refused);
         let refusing: Vec<String> = refusing.map(|(host, ..)| host.clone()).collect();
-        // A refused layout must not spread.
+        // If a host refused the layout, do not suggest copying it to the others.
         let warning =
             (!refusing.is_empty()).then(|| format!("{} refused the last reload, so fix that first", fold(&refusing)));
         for (host, _, state) in self.states() {
@@ -53,7 +53,8 @@ impl Rollout {
         notes
     }
 
-    /// Not one of the [notes](Self::notes): scripts wait until those are gone, and a mixed cluster needs no repair.
+    /// Describes the versions in use, if hosts differ. This is separate from the [notes](Self::notes), because scripts wait for those to
+    /// disappear, and a mixed cluster does not need fixing.
     pub(super) fn mixed_versions(&self) -> Option<String> {
         let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (host, (version, _)) in &self.0 {
@@ -66,7 +67,7 @@ impl Rollout {
         (versions.len() > 1).then(|| format!("the hosts run different zhit versions ({groups})"))
     }
 
-    /// Only brokers of one release can be compared, because each release has its own hashes.
+    /// Describes hosts whose layouts differ. Only brokers of the same release are compared, because each release has its own hashes.
     fn disagreements(&self, advice: &str) -> Vec<String> {
         let mut releases: BTreeMap<&str, BTreeMap<LayoutDigest, Vec<String>>> = BTreeMap::new();
         for (host, version, state) in self.states() {

@@ -31,7 +31,7 @@ pub(super) fn inquiry(target: &Target, pong: &Pong) -> Result<Option<Inquiry>, S
         });
     };
     let numbers = match target.slot {
-        // If the worker is about to leave, `slots` is the number of its remaining slots. They keep their numbers.
+        // For a draining worker, `slots` counts only the remaining slots, which keep their original numbers.
         Some(number) if number > worker.slots && !worker.draining => {
             let all = count(worker.slots.into(), "slot");
             return Err(format!("{host}/{id} has no slot {number}: it has {all}"));
@@ -80,7 +80,7 @@ pub(super) fn seen(slots: &Inquiry) -> impl Iterator<Item = Seen<'_>> {
     })
 }
 
-/// The text to print for these slots. `has_server`: whether their worker can serve Hits.
+/// Formats these slots. `has_server` is set if their worker can serve Hits.
 pub(super) fn report(slots: &Inquiry, format: Format, screen: Screen, has_server: bool) -> String {
     if format == Format::Json {
         return seen(slots).map(|slot| json::line(&object(&slot))).collect();
@@ -122,7 +122,7 @@ fn tools(slots: &Inquiry) -> String {
 
 fn row(name: String, state: &State, rtt: Duration) -> Vec<Cell> {
     let has_hit = !state.hit.is_none();
-    // A Hit that is over may wait for its handler without a request.
+    // A finished Hit may still be waiting for its handler, although no request is running.
     let is_waiting = state.state == WorkState::Idle || (state.state == WorkState::Ending && state.elapsed_ms == 0);
     let is_running = has_hit && !is_waiting;
     let or_dash = |has_value: bool, text: String| Cell::from(if has_value { text } else { "-".to_owned() });
@@ -194,7 +194,7 @@ pub(super) fn client(state: &State) -> String {
     }
 }
 
-/// The slot's activity, in words. Programs read them in JSON, so never change them.
+/// The slot's activity, in words. These strings appear in JSON output, so never change them.
 fn state_name(state: &State) -> &'static str {
     match state.state {
         WorkState::Idle if state.hit.is_none() => "idle",
@@ -225,7 +225,7 @@ pub(super) fn progress(state: &State) -> String {
     }
 }
 
-/// The progress that the handler reports. Without a report, the number of bytes that it has read and written.
+/// The progress reported by the handler or, if it reports none, the number of bytes that it has read and written.
 fn amount_done(state: &State) -> String {
     let Some(progress) = &state.progress else {
         return format!("{} in, {} out", bytes(state.bytes_in), bytes(state.bytes_out));

@@ -94,7 +94,7 @@ struct Poller<'a> {
 }
 
 impl Poller<'_> {
-    /// Passes the facts of each round to `show`. The first round is not shown: rates need two.
+    /// Passes the facts from each round to `show`. The first round is not shown, because computing rates takes two samples.
     fn run(mut self, mut show: impl FnMut(&Facts) -> Result<(), Failure>) -> Result<Exit, Failure> {
         for round in 0..=self.options.count {
             let began_at = clock::now();
@@ -159,7 +159,7 @@ enum Event {
     Over,
 }
 
-/// Stops the poller when dropped, whatever it is waiting for, even if the screen code panics.
+/// Stops the poller when dropped, whatever the poller is waiting for. This works even if the screen code panics.
 struct EndWatcher<'a>(&'a Stop);
 
 impl Drop for EndWatcher<'_> {
@@ -193,7 +193,7 @@ impl FullScreen {
         Ok(opened)
     }
 
-    /// Replaces all lines.
+    /// Redraws the whole screen.
     fn draw(&self, facts: &Facts, choices: &Choices) -> io::Result<()> {
         let (columns, rows) = size()?;
         // Use a single write, so that a half-drawn frame is never visible.

@@ -75,7 +75,8 @@ fn ending_servers(worker: &PongWorker) -> [Option<String>; 2] {
     ]
 }
 
-/// Which servers run which release, if a worker's new Hits go to several. A server on trial has [its own line](trials).
+/// Describes which servers run which release, if a worker sends new Hits to more than one release. A server on trial gets [its own
+/// line](trials).
 fn mixed_releases(worker: &PongWorker) -> Option<String> {
     let mut releases: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for process in &worker.processes.list {
@@ -125,8 +126,8 @@ fn some_of(names: &[String]) -> String {
     }
 }
 
-/// A line for each problem of these workers, and then for their old and new servers. Workers of a pool share a line if they have the
-/// same text. Each worker comes with the name of its host.
+/// Returns one line for each problem of these workers, followed by lines about their old and new servers. Workers in the same pool share a
+/// line if their text is identical. Each worker is paired with its host's name.
 pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
     let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
     for (host, worker) in workers {
@@ -157,7 +158,7 @@ pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LastCrash {
     pub(super) ago: Duration,
-    /// Such as `SIGSEGV`.
+    /// How the server failed, such as `SIGSEGV`.
     pub(super) how: String,
     /// The path of the report; empty if there is none.
     pub(super) report: String,
@@ -174,17 +175,17 @@ impl LastCrash {
     }
 }
 
-/// The slots and the condition of some workers.
+/// The combined slots and condition of a group of workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PoolState {
     pub(super) slots: u32,
     pub(super) idle: u32,
     pub(super) busy: u32,
-    /// The word for the problem of one of them.
+    /// A one-word description of the problem, if any of the workers has one.
     pub(super) trouble: Option<&'static str>,
-    /// Whether one of them has a working server and takes new Hits, now or after its current ones.
+    /// Whether any of the workers has a working server and accepts new Hits, now or after its current ones.
     serves: bool,
-    /// Whether the host of one of them is drained.
+    /// Whether any of the workers is on a drained host.
     is_drained: bool,
     pub(super) crash: Option<LastCrash>,
     /// For workers with `--min-processes`: how many servers are running, and the maximum.

@@ -105,14 +105,14 @@ fn differences(now: Facts, next: Facts) -> Option<String> {
     Some(texts.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
 }
 
-/// A line for each way in which the changes of a pool take effect.
+/// Describes a pool's changes, with one line for each way of applying them.
 fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
     let mut restarts = now.settings.restart_differences(&next.settings);
     let changes_processes = restarts.iter().any(|difference| difference.name == "processes");
-    // The line about reloads also explains the slots.
+    // The line about reloading already says how to change the number of slots.
     restarts.retain(|difference| difference.name != "slots");
     let changes_slots = now.settings.worker.slots != next.settings.worker.slots;
-    // `processes: 1` keeps the number of processes, but a process with one slot then belongs to its Hit.
+    // Adding `processes: 1` leaves the number of processes unchanged, but makes a single-slot process belong to its Hit.
     let changes_ownership = !changes_processes && now.settings.upkeep.processes != next.settings.upkeep.processes;
 
     let mut lines = Vec::new();
@@ -136,7 +136,7 @@ fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
     lines
 }
 
-/// The pool without the keys that only a restart applies.
+/// A copy of the pool without the keys that need a restart to take effect.
 fn reloaded_part(pool: &Pool) -> Pool {
     let mut pool = pool.clone();
     pool.listen = None;

@@ -39,7 +39,7 @@ pub(super) fn check(layout: &Layout) -> Result<(), Misplaced> {
         let cause = format!("{one} and {other} have the same address, {address}: correct one of them");
         return Err((path(["hosts", other, "address"]), cause));
     }
-    // Hosts that all run on one machine can use such addresses.
+    // Loopback addresses are fine if all hosts run on one machine.
     let has_others = addresses.clone().any(|(address, _)| !address.is_loopback());
     if let Some((address, name)) = addresses
         .clone()

@@ -58,7 +58,7 @@ impl Layout {
 
     /// The host whose IP address belongs to this machine. If several do, the first by name.
     pub fn host_here(&self) -> Option<&str> {
-        // `identify` finds a host whose address is a name.
+        // Hosts whose address is a DNS name are handled by `identify`.
         let is_local = |address: &Address| match address {
             Address::Ip(address) => is_own(address.ip()).unwrap_or(false),
             Address::Name { .. } => false,
@@ -83,7 +83,8 @@ impl Host {
         })
     }
 
-    /// Where this host listens if it is the local host and is called `name`. The name server may not list it yet.
+    /// Where this host listens, assuming that it is the local host and is called `name`. This works even if the name server does not list
+    /// it yet.
     pub fn remote_here(&self, name: &str) -> Option<Remote> {
         let by_hostname = || {
             self.srv.as_ref()?;

@@ -80,7 +80,7 @@ impl Kind for PathBuf {
         if text.is_empty() {
             return Err("the path is empty: write one, or remove the key".to_owned());
         }
-        // These are valid file names, but the user meant a switch.
+        // These are valid file names, but the user meant a boolean.
         if bool::parse(text).is_ok() {
             return Err(format!("{text} is not a path: write one, or remove the key"));
         }

@@ -25,7 +25,8 @@ use super::{
 };
 use crate::net::Address;
 
-/// 0.8.0 added these fields, and omitted them when unused in order to agree with 0.7.0. It also deleted them from users' texts.
+/// 0.8.0 added these fields, but removed them from the hashed text when unused, so that its digests matched those of 0.7.0. It also removed
+/// these strings wherever they appeared in user-supplied text.
 const OMITTED: [&str; 4] = [
     " min_processes: None, shrink_after: None,",
     ", preloads: false",

@@ -28,7 +28,7 @@ pub(super) trait Entry: Kind<Value = Self> {
     const WHAT: &'static str;
     /// The maximum number of entries.
     const MOST: usize;
-    /// The expected form of all entries, for messages.
+    /// Describes the expected form of the whole mapping, for error messages.
     const ALL: &'static str;
 }
 

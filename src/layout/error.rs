@@ -62,7 +62,7 @@ impl Source<'_> {
         {
             for number in [number, number - 1] {
                 let line = self.line(number);
-                // A word that mixes ASCII with other letters is a key, not text in another language.
+                // A word that mixes ASCII and non-ASCII letters is taken to be a key rather than text in another language.
                 let mut words = line.split([':', ' ']).filter(|word| !word.is_empty());
                 let key = words
                     .next()
@@ -107,8 +107,8 @@ impl Source<'_> {
         Some(((line + 1, 1), cause))
     }
 
-    /// Finds the opening quote of a multi-line string, if that string caused the parser's error: it runs to the end of the file, or to the
-    /// next quote, directly before the error's position.
+    /// Finds the opening quote of a multi-line string, if that string caused the parser's error. Such a string runs either to the end of
+    /// the file, or to a quote directly before the error's position.
     fn open_quote(self, (line, column): (usize, usize), error: &str) -> Option<(usize, usize)> {
         if let Some(place) = start_of("a quoted scalar", error) {
             return Some(place);
@@ -168,7 +168,7 @@ fn syntax_error(cause: &str, line: &str) -> String {
     text.to_owned()
 }
 
-/// A key and its value in a line such as `address:10.0.0.1`, which is one word to YAML.
+/// Splits a line such as `address:10.0.0.1`, which YAML reads as one word, into its key and value.
 fn key_without_space(line: &str) -> Option<(&str, &str)> {
     let (key, value) = line.trim().split_once(':')?;
     (is_key(key) && !value.is_empty() && !value.starts_with([' ', '/'])).then_some((key, value))

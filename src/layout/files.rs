@@ -22,7 +22,7 @@ const NAMES: [&str; 2] = ["layout.yaml", "layout.yml"];
 /// This path means stdin.
 pub const STDIN: &str = "-";
 
-/// Texts that came from a pipe or from stdin, which can be read only once.
+/// Caches layouts that were read from a pipe or from stdin, because those can be read only once.
 static STREAMS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 
 /// The result of a search in the usual places.
@@ -147,7 +147,7 @@ fn streams() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
     STREAMS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Reads up to one byte more than a layout may have. Also returns whether the source can be read only once.
+/// Reads at most one byte more than the size limit for a layout. Also returns whether the source can be read only once.
 fn read_bytes(path: &Path) -> io::Result<(Vec<u8>, bool)> {
     let read = |source: &mut dyn Read| -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();

@@ -158,7 +158,7 @@ impl Server {
         }
     }
 
-    /// How the worker manages its processes, or the defaults if it runs elsewhere.
+    /// How the worker manages the server's processes, or the defaults if the worker only connects to it.
     pub fn upkeep(&self) -> Upkeep {
         match self.source {
             ServerSource::Started { upkeep, .. } => upkeep,
@@ -166,7 +166,8 @@ impl Server {
         }
     }
 
-    /// Whether it can answer broadcasts. An external server cannot, because several workers may share it, and each would ask it.
+    /// Whether the server can answer broadcasts. An external server cannot, because several workers may share it and each would forward the
+    /// same broadcast.
     pub fn takes_broadcasts(&self) -> bool {
         matches!(self.source, ServerSource::Started { .. }) && self.framing == SocketFraming::Zhit
     }
@@ -226,7 +227,7 @@ pub enum Handler {
         warm: u32,
         /// The maximum size of a request, in bytes (rule S4).
         frame_max: usize,
-        /// How it starts, how long it lives and how it ends.
+        /// The settings for starting, reusing and stopping the program.
         lifecycle: Arc<Lifecycle>,
     },
     /// A server, which receives one connection per Hit.
@@ -284,7 +285,7 @@ impl Handler {
     /// Applies these settings to a server that the worker starts.
     ///
     /// # Errors
-    /// If they limit the memory, but the worker starts no process for this handler.
+    /// If the settings limit memory, but the worker starts no process for this handler.
     pub fn set_upkeep(&mut self, new: Upkeep) -> Result<(), String> {
         if let Some(upkeep) = self.upkeep_mut() {
             *upkeep = new;

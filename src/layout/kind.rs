@@ -9,13 +9,14 @@ use zhit_core::text;
 use zhit_core::text::quoted;
 
 thread_local! {
-    /// Whether a layout is read as earlier releases read it. Serde passes no context to the fields of a struct.
+    /// Set while a layout is being read the way earlier releases read it. This is thread-local because serde passes no context to the
+    /// fields of a struct.
     static IS_STORED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// A kind of value.
 pub trait Kind: Sized {
-    /// The type that it becomes.
+    /// The type of the parsed value.
     type Value;
     /// The expected form, for messages.
     const EXPECTED: &'static str;
@@ -64,7 +65,7 @@ pub trait Kind: Sized {
     }
 }
 
-/// Lets `read` accept what earlier releases accepted ([`Kind::stored`]).
+/// Runs `read` in a mode that accepts whatever earlier releases accepted ([`Kind::stored`]).
 pub(super) fn as_stored<T>(read: impl FnOnce() -> T) -> T {
     IS_STORED.set(true);
     let result = read();

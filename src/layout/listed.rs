@@ -1,4 +1,4 @@
-//! The hosts that name servers list. They join and leave while the layout stays the same.
+//! The hosts that are discovered through DNS. They can join and leave without any change to the layout.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ impl Layout {
         entries.map(|(name, host)| (name.clone(), host.clone())).collect()
     }
 
-    /// Updates the hosts of an entry in `listings`. A host that is no longer listed is kept if `stays` returns true: its exit is detected
-    /// by other means, and the name server may have dropped it only briefly.
+    /// Updates the hosts of an entry in `listings`. A host that is no longer listed is kept if `stays` returns true, because the name
+    /// server may have dropped it only briefly, and a host that really exits is detected by other means.
     pub fn set_listed(&mut self, entry: &str, listed: &Listed, stays: impl Fn(&str) -> bool) {
         let Some(listing) = self.listings.get(entry) else {
             return;

@@ -179,7 +179,7 @@ impl Kind for ListenAddress {
                 "the host is missing: write 127.0.0.1:{text}, or the path of a socket"
             ));
         }
-        // That parser also explains URLs, and paths that are too long.
+        // `ServerAddress::parse` also gives helpful errors for URLs and for paths that are too long.
         if Self::has_port(text) || text.contains('/') || text.starts_with("unix:") {
             return ServerAddress::parse(text);
         }

@@ -5,7 +5,7 @@ use super::kind::Kind;
 /// The maximum length of `request_end` or `reply_end`. It bounds the output that a worker holds back while looking for a reply's end.
 const END_BYTES_MAX: usize = 1024;
 
-/// A variable of the program itself, as in exiftool. zhit passes it on unchanged.
+/// A variable that belongs to the program's own syntax, as in exiftool. zhit passes it on unchanged.
 const OWN_STATUS: &str = "${status}";
 
 /// How the requests and replies of an interactive program end.

@@ -14,7 +14,8 @@ use crate::runtime;
 use crate::runtime::Identity;
 use crate::term::shell;
 
-/// The shortest non-zero duration that a flag accepts. Below it, a busy machine cannot tell late from lost.
+/// The shortest non-zero duration that a flag accepts. With anything shorter, a busy machine cannot distinguish a late message from a lost
+/// one.
 pub const DURATION_MIN: Duration = Duration::from_millis(1);
 
 /// The shortest heartbeat interval. Loops run four times per interval (rule A1).
@@ -36,11 +37,11 @@ pub struct Place {
     pub host: String,
     /// The name of the host's runtime directory. It differs from `host` if the machine's identity changed while processes were running.
     pub dir: String,
-    /// Whether the user chose the host. If not, the machine may later turn out to be a different one.
+    /// Whether the user chose the host. If not, this machine may later be identified as a different host.
     pub is_given: bool,
     /// The hosts of the layout that this machine may turn out to be once it receives its address. Only brokers and workers watch for that.
     pub possible_hosts: BTreeMap<String, Address>,
-    /// The SRV records that may list this machine's hostname later, in which case it becomes the host of that record.
+    /// The SRV records that may list this machine's hostname later. If one does, the machine takes on the identity of that host.
     pub possible_records: Vec<String>,
     /// The cluster.
     pub cluster: String,
@@ -105,7 +106,7 @@ impl Place {
 pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: bool) -> Identity {
     let hostname = hostname();
     let fallback = if is_name(&hostname) { &hostname } else { "localhost" };
-    // If this fails, opening the directory returns the error.
+    // Ignore a failure here, because opening the directory will report the same error.
     let name = given.as_deref().unwrap_or(fallback);
     let place = runtime::RuntimePath::from_env(cluster, name).ok();
     // A client may use the machine's system services if its user has no workers.
@@ -129,7 +130,7 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
     let listed = listed.or_else(|| if serves { ask() } else { None });
     match (listed, recorded) {
         (Some(host), Some(recorded)) => {
-            // The processes keep their directory, unless others already use the one with the right name.
+            // Keep the running processes' directory, unless other processes already use the directory named after the host.
             let own = place.and_then(|place| place.with_host(&host).ok());
             let is_free = own.is_some_and(|own| matches!(runtime::expects_broker(&own), Ok(false)));
             let dir = if is_free { recorded.dir } else { host.clone() };
@@ -164,7 +165,7 @@ impl Place {
         }
     }
 
-    /// Whether this machine may have become a different host, so that the options must be reread. Brokers and workers call this once per
+    /// Whether this machine may now be a different host, in which case the options must be reread. Brokers and workers call this once per
     /// interval. It never waits for name servers.
     pub fn is_outdated(&self, dir: &runtime::RuntimePath) -> bool {
         let Some(recorded) = Identity::recorded(dir) else {
@@ -173,7 +174,7 @@ impl Place {
             return false;
         };
         if self.is_given {
-            // Other processes may have found a better name for the directory.
+            // Other processes may have since recorded a better host name for this directory.
             return recorded.dir == self.dir && recorded.host != self.host;
         }
         (&recorded.host, &recorded.dir) != (&self.host, &self.dir)
@@ -193,7 +194,7 @@ fn records(layout: &Layout) -> Vec<String> {
 
 /// The host whose fully qualified name in these SRV records equals the hostname. Waits up to `timeout` for the name server.
 fn host_in_records(hostname: &str, records: &[String], timeout: Duration) -> Option<String> {
-    // A hostname without a domain already is the host's name.
+    // A hostname without a domain is already the host's name, so no lookup is needed.
     if !hostname.contains('.') {
         return None;
     }
@@ -207,7 +208,7 @@ fn has_name(address: &Address, hostname: &str) -> bool {
     matches!(address, Address::Name { host, .. } if host.eq_ignore_ascii_case(hostname))
 }
 
-/// The first of these hosts whose address this machine has now. Never waits.
+/// Returns the first of these hosts whose address is currently assigned to this machine. Never blocks.
 fn host_with_own_address(hosts: &BTreeMap<String, Address>) -> Option<&str> {
     let mut here = hosts.iter().filter(|(_, address)| {
         let found = address.addresses().unwrap_or_default();
@@ -221,7 +222,7 @@ fn is_external(ip: IpAddr) -> bool {
     !ip.is_loopback() && is_own(ip).unwrap_or(false)
 }
 
-/// The host of the layout that has this hostname, as its name or in its address.
+/// Finds the host in the layout whose name or address matches this hostname.
 fn host_named(hostname: &str, layout: &Layout) -> Option<String> {
     let mut hosts = layout.hosts.iter();
     let by_address = hosts.find(|(_, host)| host.address.as_ref().is_some_and(|address| has_name(address, hostname)));

@@ -19,7 +19,7 @@ pub(super) fn of_value(text: &str, document: usize, keys: &[String]) -> Option<(
     error.location().map(|place| (place.line(), place.column()))
 }
 
-/// Fails at the value under these keys.
+/// A visitor that deliberately fails when it reaches the value under these keys.
 struct Seek<'a>(&'a [String]);
 
 impl<'de> DeserializeSeed<'de> for Seek<'_> {
@@ -72,7 +72,7 @@ pub(super) fn needs_more_than(text: &str, bytes_max: usize) -> bool {
     bytes_left == 0
 }
 
-/// Subtracts the memory of a value.
+/// A visitor that subtracts each value's memory from the remaining budget.
 struct Weigh<'a>(&'a mut usize);
 
 impl Weigh<'_> {

@@ -12,7 +12,7 @@ use super::{LAYOUT_BYTES_MAX, Layout, kind, position};
 /// The memory limit for a layout's values once all aliases are expanded. A file without aliases always needs less.
 const VALUES_BYTES_MAX: usize = 32 * LAYOUT_BYTES_MAX;
 
-/// How many times the parser may look at an open bracket. This many take less than a second.
+/// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a second.
 const BRACKETS_MAX: usize = 32 * LAYOUT_BYTES_MAX;
 
 /// The names in a table, for messages.

@@ -58,7 +58,7 @@ pub struct Settings {
     pub allowed: Allowed,
 }
 
-/// Where the user wrote some settings. An error names either flags or keys accordingly.
+/// Where the user wrote a group of settings, which determines whether errors name flags or layout keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// On the command line.
@@ -120,7 +120,7 @@ impl Settings {
         reloaded.any(|setting| !setting.field.is_equal(self, next))
     }
 
-    /// The changes in `next` that need a restart. Those of the sandbox come first, because they block all others.
+    /// The changes in `next` that need a restart. Sandbox changes come first, because they prevent all other changes from being applied.
     pub fn restart_differences(&self, next: &Self) -> Vec<Difference> {
         let mut differences = Vec::new();
         for setting in GROUPS.iter().rev().flatten() {

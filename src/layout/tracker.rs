@@ -35,7 +35,7 @@ struct Watch {
 
 /// What the watcher knows about the file.
 struct Seen {
-    /// The text when the process read its layout, or `None` if the file was unreadable.
+    /// The file's contents when the process last read its layout, or `None` if the file was unreadable.
     read: Option<String>,
     /// Whether the layout in the file now differs from that text.
     has_changed: bool,
@@ -57,7 +57,7 @@ impl Tracker {
         }
     }
 
-    /// Returns whether this reload request is new. If so, logs it, and the caller must reload.
+    /// Returns whether this reload request is new. A new request is logged, and the calling code must then reload.
     pub fn accept(&mut self, order: &Manage) -> bool {
         let is_new = self.state.accept(order.id);
         if is_new {
@@ -79,7 +79,8 @@ impl Tracker {
 
     /// Calls `read`, which returns the options from the current layout. The reload then counts as done or refused.
     pub fn read<T>(&mut self, read: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-        // Read the text first, so that if the file changes in between, the process errs towards being outdated.
+        // Read the text first. If the file changes between the two reads, the process then errs on the side of reporting itself as
+        // outdated.
         let text = self.watch.as_ref().and_then(|watch| read_file(&watch.file, "").ok());
         let options = read().inspect_err(|cause| self.refuse(cause))?;
         if let Some(watch) = &self.watch {

@@ -40,7 +40,7 @@ impl Backlogs {
         self.is_changed |= backlog.callers().len() != before;
     }
 
-    /// Records that the broker, in answering a caller of this pool, allowed the listener to keep later callers in its backlog.
+    /// Records the broker's permission to keep this pool's later callers in the backlog. The broker grants it when answering a caller.
     pub(super) fn on_permit(&mut self, now: Moment, pool: &str) {
         self.pools
             .get_mut(pool)
@@ -48,7 +48,7 @@ impl Backlogs {
             .for_each(|backlog| backlog.on_permit(now));
     }
 
-    /// Makes all callers of this pool ask the broker. `None` applies to every pool.
+    /// Revokes that permission, so that all callers of this pool must ask the broker. `None` applies to every pool.
     pub(super) fn on_recall(&mut self, pool: Option<&str>) {
         let pools = self.pools.iter_mut();
         let recalled = pools.filter(|(name, _)| pool.is_none_or(|pool| pool == *name));
@@ -76,7 +76,7 @@ impl Backlogs {
     /// Runs once per interval. `has_postponed` says whether a limit is holding up any callers.
     pub(super) fn on_tick(&mut self, now: Moment, has_postponed: bool) {
         self.pools.retain(|_, backlog| !backlog.is_idle(now));
-        // The broker forgets a report that is not repeated.
+        // Repeat the report, because the broker otherwise lets it expire.
         self.is_changed |= has_postponed || self.callers().next().is_some();
     }
 

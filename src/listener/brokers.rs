@@ -24,7 +24,7 @@ pub(super) struct SharedBrokers<'a> {
     /// Whether `others` is newer than the options.
     is_reloaded: bool,
     pub(super) clients: Vec<BrokerClient>,
-    /// Watches other hosts only while this machine has no broker, which would otherwise track them.
+    /// Tracks other hosts, but only while this machine has no broker to do so.
     pub(super) watch: HostWatch,
     /// The remote host whose broker counts the callers waiting in this process.
     counting_host: Option<String>,
@@ -130,7 +130,7 @@ impl<'a> SharedBrokers<'a> {
         }
     }
 
-    /// Closes the sockets for hosts that are neither listed nor connected, unless a Hit is still there.
+    /// Closes the sockets of hosts that are neither listed nor connected, unless a Hit is still running on that host.
     pub(super) fn forget_gone(&mut self, mut has_hit: impl FnMut(&str) -> bool) {
         self.clients.retain(|broker| {
             let host = broker.other_host();
@@ -148,8 +148,8 @@ impl<'a> SharedBrokers<'a> {
         self.dir.broker_socket()
     }
 
-    /// Called when a client could not reach a broker. Logs how to use any brokers that run here with other settings. Only the first call
-    /// does so, because the search reads the list of all sockets.
+    /// Called when a client could not reach a broker. If brokers with other settings are running on this machine, logs how to use them.
+    /// Only the first call does this, because the search has to read the list of all sockets.
     pub(super) fn log_others(&mut self) {
         if !std::mem::replace(&mut self.has_logged_others, true)
             && let Some(advice) = other_brokers(self.dir.place())
@@ -185,7 +185,7 @@ impl<'a> SharedBrokers<'a> {
 
     /// Asks the broker of a host to report the end of a Hit. Returns whether the question was sent.
     pub(super) fn ask_about(&mut self, hit: HitKey, host: Option<&str>) -> bool {
-        // Attach number 0 keeps this from counting as a sign of life from a client.
+        // Use attach number 0, so that the broker does not treat this as a sign of life from a client.
         let question = Message::KeepAlive(KeepAlive {
             hit,
             attach: Attach(0),
@@ -241,7 +241,7 @@ impl<'a> SharedBrokers<'a> {
         );
     }
 
-    /// Sends a message to the local broker, which can cope with its loss.
+    /// Sends a message to the local broker. The message may be lost, which the broker tolerates.
     pub(super) fn tell(&mut self, message: &Message) {
         self.tell_host(None, message);
     }

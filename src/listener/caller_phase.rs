@@ -54,7 +54,7 @@ pub(super) struct Waiting {
     driver: Driver,
     guest: Counted,
     since: Moment,
-    /// No broker hears of the caller until its turn in the [backlog](zhit_core::backlog) comes, or until this time.
+    /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or until this time.
     in_backlog_until: Option<Moment>,
 }
 
@@ -65,7 +65,7 @@ enum Start {
     Asks(Option<HitKey>),
     /// Wait in the backlog.
     InBacklog,
-    /// Ask for another slot, having already waited this long for one that could not serve the client.
+    /// Ask for another slot, after waiting this long for a slot that turned out to be unable to serve the client.
     Moves(Duration),
 }
 
@@ -113,7 +113,8 @@ impl CallerPhase {
         Self::finish(now, Leaving::refused(now, connection, shared.options.framing, over))
     }
 
-    /// Passes a new client to a slot that has offered itself, or makes the client wait. `wanted` is the Hit it wants to continue.
+    /// Passes a new client to a slot that has made an offer, or makes the client wait. `wanted` is the Hit that the client wants to
+    /// continue.
     fn begin(
         now: Moment,
         caller: Newcomer,
@@ -178,7 +179,7 @@ impl CallerPhase {
             Start::Asks(_) => {}
             Start::InBacklog => {
                 session.on_backlog();
-                // Shortly before its wait expires, the caller asks the broker, to learn why no slot is available.
+                // Leave the backlog shortly before the wait expires, so that the broker can explain why no slot is available.
                 let wait = session.config.wait;
                 in_backlog_until = Some(now + wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN)));
             }
@@ -292,9 +293,9 @@ impl CallerPhase {
         }
     }
 
-    /// Handles a client that closed its connection. With `raw`, the client is kept while it has bytes for the server. A caller that
-    /// continues a kept Hit stays until it has attached, because only then can it end or renew the Hit. `has_unread` is set if the client
-    /// did not read everything it was sent.
+    /// Handles a client that closed its connection. With `raw` framing, the client is kept as long as it has bytes for the server. A caller
+    /// that is continuing a kept Hit is kept until it has attached, because only then can it end or renew the Hit. `has_unread` is set if
+    /// the client did not read everything that it was sent.
     pub(super) fn on_hangup(mut self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
         let is_raw = shared.options.framing == SocketFraming::Raw;
         let has_bytes = |connection| matches!(Greeting::wait_for_byte(connection), Greeted::Begins(_));
@@ -314,7 +315,7 @@ impl CallerPhase {
             Self::Waiting(waiting) => Self::close(waiting.give_up(shared)),
             Self::Proxied(mut proxied) => {
                 let Proxied { caller, driver, .. } = &mut *proxied;
-                // Before its first request, a client is sent only the key.
+                // The key is all that we send before the first request, so the client must have missed it.
                 if has_unread && driver.session.ledger().maybe == 0 {
                     driver.session.on_key_missed();
                 }
@@ -439,7 +440,7 @@ impl Waiting {
             return CallerPhase::close(self.give_up(shared));
         }
         report_wait(&self.connection, &session.config, now.since(self.since));
-        // Passing requires that no bytes were read yet, and that the slot can hand the connection back.
+        // The connection can be passed only if nothing has been read from it yet and the slot is able to hand it back.
         if let Some(inbox) = session.handover()
             && self.read.is_empty()
             && shared.hears_slots
@@ -527,7 +528,7 @@ impl Waiting {
         true
     }
 
-    /// Leaves the Hit, and returns the connection.
+    /// Abandons the Hit and returns the connection.
     fn give_up(mut self, shared: &mut Shared<'_>) -> OwnedFd {
         if self.in_backlog_until.is_some() {
             // Have the broker count and log this caller.
@@ -545,7 +546,8 @@ fn wait_after_move(wait: Option<Duration>, waited: Duration) -> Option<Duration>
     wait.map(|wait| wait.max(waited + WAIT_MIN))
 }
 
-/// Tells a traced caller how long it waited, unless that was under a millisecond. Call this before the slot receives the connection.
+/// Tells a caller that uses tracing how long it waited, unless the wait was under a millisecond. Call this before the slot receives the
+/// connection.
 fn report_wait(connection: &OwnedFd, config: &Config, waited: Duration) {
     let milliseconds = waited.as_millis() as u64;
     if !config.trace.is_none() && milliseconds > 0 {

@@ -28,7 +28,7 @@ pub(super) struct Clients<'a> {
     pub(super) shared: Shared<'a>,
     /// Clients that are held up by a limit, in order of arrival.
     postponed: BTreeSet<Id>,
-    /// How many turns clients have had.
+    /// The number of turns that clients have been given.
     #[cfg(test)]
     pub(super) turns: usize,
 }
@@ -63,7 +63,8 @@ impl<'a> Clients<'a> {
         matches!(client, Some(CallerPhase::Passed(_)))
     }
 
-    /// Starts serving a client. Its first byte has often arrived already, in which case a slot can take it before it is added to epoll.
+    /// Starts serving a client. Its first byte has often arrived already, in which case a slot can take the connection before it is added
+    /// to epoll.
     pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
         let caller = CallerPhase::New(Newcomer::new(now, connection, guest, self.shared.options));
         let id = self.table.new_id();
@@ -265,12 +266,12 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Lets the sessions that need the broker of `host` send, now that it has connected.
+    /// Called when the broker of `host` has connected, so that the sessions waiting for it can send their messages.
     pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
         if let Some(host) = host {
             self.shared.brokers.watch.on_connected(now, host);
         } else {
-            // A new broker knows nothing of its predecessor's permits.
+            // A new broker does not know which backlogs its predecessor allowed.
             self.shared.backlogs.on_recall(None);
             self.shared.brokers.knows_backlog = false;
         }

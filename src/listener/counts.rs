@@ -18,7 +18,7 @@ pub(super) struct Hits {
     clients: HashMap<HitKey, Id>,
     /// How many connections were passed to each worker.
     loads: HashMap<WorkerId, usize>,
-    /// How many Hits the previous process of this listener still has.
+    /// The number of Hits still running in this listener's previous process.
     pub(super) earlier: usize,
     /// Set when a Hit ends, so that postponed clients are retried.
     pub(super) has_ended: bool,

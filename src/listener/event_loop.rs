@@ -1,4 +1,4 @@
-//! The event loop of a listener: waits for clients, slots, brokers and workers. Each turn asks the kernel only for what has happened.
+//! The event loop of a listener, which waits for clients, slots, brokers and workers. Each turn reads only from the sources that are ready.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsFd;
@@ -34,10 +34,11 @@ const ACCEPTS_PER_TURN_MAX: usize = 64;
 /// client usually wakes it sooner anyway.
 const ANSWERS_WAIT: Duration = Duration::from_millis(5);
 
-/// Slots' messages are deferred only with at most this many Hits. By default, the socket holds ten (`net.unix.max_dgram_qlen`).
+/// Messages from slots are deferred only while there are at most this many Hits, because the socket holds just ten messages by default
+/// (`net.unix.max_dgram_qlen`).
 const ANSWERS_WAITING_MAX: usize = 4;
 
-/// The events of the last wait.
+/// Which sources were ready after the last wait.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Found {
@@ -118,7 +119,7 @@ impl<'a> Listener<'a> {
         self.clients.shared.hits.total()
     }
 
-    /// How many clients need this process.
+    /// The number of clients that still depend on this process.
     pub(super) fn clients(&self) -> usize {
         let on_this_host = || self.clients.served() + self.clients.passed().filter(|(_, one)| one.can_move()).count();
         self.tcp.as_ref().map_or_else(on_this_host, TcpClients::len)
@@ -145,10 +146,10 @@ impl<'a> Listener<'a> {
             self.clients.add(clock::now(), connection, guest);
         }
         if self.acceptor.is_closing() || (found.client && found.events) {
-            // Turns with events can be long.
+            // A turn that handles events can take a while, so accept a whole batch.
             self.accept_all();
         } else if found.client {
-            // An accept(2) that finds no client takes longer than a turn.
+            // Accept just one, because an accept(2) that finds no client costs more than another turn.
             self.accept();
         }
         if found.messages {
@@ -216,7 +217,7 @@ impl<'a> Listener<'a> {
         self.has_logged_deletion = result.is_err();
     }
 
-    /// Asks for other slots for the clients whose connections were handed back, or whose workers have ended.
+    /// Finds new slots for clients whose connections were handed back or whose workers have exited.
     fn move_clients(&mut self) {
         while let Some((connection, (hit, read))) = self.answers.as_mut().and_then(ListenerInbox::take_handed_back) {
             self.clients.on_handed_back(hit, connection, read);
@@ -273,7 +274,8 @@ impl<'a> Listener<'a> {
         Ok(())
     }
 
-    /// Reads how many Hits the previous process still has. Its first message also transfers ownership of the socket to this process.
+    /// Reads how many Hits the predecessor still has. The predecessor's first message also transfers ownership of the socket to this
+    /// process.
     fn hear_predecessor(&mut self) {
         let Some(predecessor) = &mut self.predecessor else {
             return;
@@ -327,7 +329,8 @@ impl<'a> Listener<'a> {
             if !self.accept() {
                 return false;
             }
-            // Slots may offer themselves for the next client, and few messages fit into the socket (net.unix.max_dgram_qlen).
+            // Slots may make offers for the next client, and the socket holds only a few messages (net.unix.max_dgram_qlen), so read them
+            // now.
             self.receive_answers();
         }
         true

@@ -103,8 +103,8 @@ pub(super) struct Greeting {
 }
 
 impl Greeting {
-    /// With `--framing raw`, clients send no options. This only waits for the first byte or the end of the request, and
-    /// reads nothing.
+    /// Waits for the first byte or the end of the request, without reading anything. This is for `--framing raw`, where clients send no
+    /// options.
     pub(super) fn wait_for_byte(connection: &OwnedFd) -> Greeted {
         match receive(connection, &mut [0], RecvFlags::PEEK) {
             // If the client has only closed the connection for writing, its request is empty.
@@ -114,7 +114,7 @@ impl Greeting {
         }
     }
 
-    /// Reads the options and no further byte, because the slot reads the rest of the connection.
+    /// Reads the options and nothing beyond them, because the slot reads the rest of the connection.
     pub(super) fn read(&mut self, connection: &OwnedFd) -> Greeted {
         let mut first = [0; HEAD_BYTES];
         if self.bytes.is_empty() {
@@ -150,7 +150,7 @@ impl Greeting {
     }
 }
 
-/// Receives at least one byte without blocking. Otherwise, the error is the result to report.
+/// Receives at least one byte without blocking. If there is none, returns the outcome to report as the error.
 fn receive(connection: impl AsFd, bytes: &mut [u8], flags: RecvFlags) -> Result<usize, Greeted> {
     match retry_on_intr(|| recv(&connection, &mut *bytes, flags | RecvFlags::DONTWAIT)) {
         Ok((count @ 1.., _)) => Ok(count),

@@ -19,11 +19,11 @@ pub(super) struct Known {
 pub(super) struct Guest {
     /// Its name and address, such as `web1 at 10.0.0.5`. Empty for clients of a Unix socket.
     pub(super) origin: String,
-    /// `None` if the client may use everything that the listener may.
+    /// `None` if the client has the same permissions as the listener itself.
     known: Option<Arc<Known>>,
 }
 
-/// Counts a Hit of a guest until it is dropped.
+/// A guard that counts one Hit against a guest's limit until it is dropped.
 #[derive(Debug)]
 pub(super) struct Counted(Guest);
 
@@ -63,7 +63,7 @@ impl Guest {
         !self.origin.is_empty()
     }
 
-    /// Whether the guest has as many Hits as the layout allows, so that its new clients must wait.
+    /// Whether the guest has reached its limit on Hits, in which case its new clients must wait.
     pub(super) fn is_full(&self) -> bool {
         self.known.as_ref().is_some_and(|known| {
             let most = known.principal.hits_max;

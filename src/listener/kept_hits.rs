@@ -20,7 +20,7 @@ struct Kept {
     asked_at: Moment,
 }
 
-/// The sessions that guests have opened through this listener, until their brokers report the end.
+/// The sessions that guests have opened through this listener. Each is tracked until its broker reports that it has ended.
 #[derive(Debug, Default)]
 pub(super) struct KeptHits(HashMap<HitKey, Kept>);
 
@@ -41,8 +41,8 @@ impl KeptHits {
         self.0.get(&hit).is_some_and(|kept| kept.guest.is_of(guest))
     }
 
-    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only the session's own host is believed,
-    /// because a client can combine the key with another host, which does not know the session.
+    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only reports from the session's own host
+    /// are trusted, because a client could present the key to another host, which does not know the session.
     pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
         let is_its_host = self.0.get(&hit).is_some_and(|kept| kept.host.as_deref() == host);
         is_its_host && self.0.remove(&hit).is_some()

@@ -21,7 +21,7 @@ use super::shared::Shared;
 use crate::driver::WAIT_MIN;
 use crate::os::flood;
 
-/// If a client of `--framing raw` has sent nothing for this long, the log explains why nothing happens.
+/// If a `--framing raw` client has sent nothing for this long, the listener logs a hint about why nothing is happening.
 const SILENCE_EXPLAINED_AFTER: Duration = Duration::from_secs(5);
 
 /// How long a TCP client may be connected before its first request.
@@ -85,7 +85,7 @@ impl Newcomer {
         matches!(self.phase, Phase::Postponed { .. })
     }
 
-    /// When the next turn is due without an event.
+    /// The time of the next turn, unless an event arrives first.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         match self.phase {
             Phase::Silent { until, explain_at, .. } => earliest(until, explain_at),
@@ -178,8 +178,8 @@ impl Newcomer {
         Admission::Refused(over)
     }
 
-    /// Begins a Hit as soon as the limits allow. A Hit can be continued only after its previous client has left. `until` is the deadline
-    /// for both, and for finding a slot.
+    /// Begins a Hit as soon as the limits allow. An existing Hit can be continued only after its previous client has left. `until` is the
+    /// deadline for both of these waits, and for finding a slot.
     fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Admission {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
         let is_counted = wanted.is_some_and(|key| shared.kept_hits.is_of(key, &self.guest));
@@ -264,7 +264,7 @@ impl Newcomer {
                     "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a caller; set ttl={hours}h or less"
                 );
             }
-            // The Hit outlives this process, too.
+            // A kept Hit must also outlive this process.
             config.leave = Leave::Keep;
             config.ttl = ttl.min(TTL_MAX);
             config.process = None;

@@ -14,7 +14,8 @@ use zhit_core::session::Config;
 use super::workers::WatchedWorkers;
 use crate::sockets::handover::{Handover, SlotSender};
 
-/// It is rare for more slots to wait at once. A slot whose offer is dropped soon stops waiting.
+/// The maximum number of stored offers. More slots than this rarely wait at the same time, and a slot whose offer is dropped soon stops
+/// waiting.
 const OFFERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -71,8 +72,8 @@ impl Offers {
         self.routes.clear();
     }
 
-    /// Takes an offer for a client with these options: the newest one of the worker with the lowest `load`. If that worker is busy and
-    /// another one may be idle, the broker must choose, so this returns `None`.
+    /// Takes an offer for a client with these options, choosing the newest offer from the worker with the lowest `load`. Returns `None` if
+    /// that worker is busy and another may be idle, so that the broker chooses instead.
     pub(super) fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
         // Slots with older offers have stopped waiting or are not running.
         self.waiting.retain(|(at, _)| now.since(*at) < OFFER_MAX);

@@ -31,7 +31,7 @@ pub(super) struct Passed {
     framing: SocketFraming,
 }
 
-/// Describes a client for the slot that has sent `opened`.
+/// Builds the handover that describes a client to the slot that sent `opened`.
 pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, options: &ListenOptions) -> Handover {
     let takes_wait = opened.offer.as_ref().is_some_and(|offer| offer.takes_wait);
     let takes_trace = opened.offer.as_ref().is_some_and(|offer| offer.takes_trace);
@@ -73,7 +73,7 @@ impl Passed {
         self.machine.on_event(now, event, look)
     }
 
-    /// Whether the client needs this process if its worker dies.
+    /// Whether the client would need this process to find it another slot if its worker died.
     pub(super) fn can_move(&self) -> bool {
         self.machine.can_move(|| look(self.connection.as_ref(), self.framing))
     }

@@ -57,12 +57,12 @@ impl Proxied {
             Err(error) => brokers.give_up(driver, &error),
         }
         if !has_seen_outcome && driver.session.outcome().is_some() {
-            // The Hit ended after the caller's turn, and there may be no further event to trigger another.
+            // The Hit ended after the caller's turn, so give the caller another turn now, since no further event may arrive.
             caller.turn(now, &mut driver.session, &mut driver.outbox);
         }
     }
 
-    /// When the next turn is due without an event.
+    /// The time of the next turn, unless an event arrives first.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         if self.has_input {
             return Some(Moment::ZERO);

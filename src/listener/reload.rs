@@ -13,8 +13,8 @@ use crate::layout::Tracker;
 /// Returns the options from the current layout.
 pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
 
-/// How often to probe a broker of an older release, since a newer one can replace it unnoticed. Each probe counts as a use, so the pause
-/// must be long enough for an unused broker to exit.
+/// How often to probe a broker from an older release, in case a newer broker has replaced it unnoticed. Each probe counts as activity, so
+/// the pause must be long enough for an unused broker to exit.
 const ASK_OLD_BROKER_AFTER: Duration = UNUSED_BROKER_LIFETIME.saturating_mul(2);
 
 /// The reloads of a listener.
@@ -28,7 +28,8 @@ pub(super) struct Reloads {
 
 /// What the listener knows about the broker of its host.
 enum Broker {
-    /// The broker may not understand LISTENS. Up to 0.7.0, it would log each one as an unknown message, so the listener sends PING first.
+    /// The broker may not understand LISTENS. Brokers up to 0.7.0 would log each one as an unknown message, so the listener sends PING
+    /// first.
     /// Needed by: listeners beside a broker of 0.7.0 or older.
     Unknown,
     /// The broker understands LISTENS, and was last sent this state.
@@ -45,7 +46,7 @@ impl Reloads {
         }
     }
 
-    /// A new broker of this host has connected.
+    /// Called when a new local broker has connected.
     pub(super) fn on_connected(&mut self) {
         self.broker = Broker::Unknown;
         self.send_at = Moment::ZERO;
@@ -100,7 +101,8 @@ impl Reloads {
     }
 }
 
-/// Returns `wanted` if the listener may take its hosts and guests. Without a layout, every certificate of the CA would be admitted.
+/// Returns `wanted` if the listener may adopt its hosts and guests. A missing layout is rejected, because the listener would then admit
+/// every certificate signed by the CA.
 fn check_same_cluster(now: &ListenOptions, wanted: ListenOptions) -> Result<ListenOptions, String> {
     let here = &now.place.cluster;
     let there = &wanted.place.cluster;

@@ -1,4 +1,4 @@
-//! Replaces the process of a listener without a gap, for example by a new version of zhit.
+//! Replaces a listener's process without downtime, for example to upgrade zhit.
 //!
 //! The successor inherits the listening socket. Once it is ready, the predecessor stops accepting clients, and exits after its last Hit.
 //! Until then, the two talk over the successor's stdin. The successor sends its pid, followed by one byte when it is ready. The predecessor
@@ -28,7 +28,7 @@ const NUMBER_BYTES: usize = size_of::<u32>();
 /// The reason reported when the successor exits early.
 const EXITED: &str = "it exited before it was ready; see the lines above for the reason";
 
-/// The next process, as the previous one sees it.
+/// The predecessor's handle to the process that is replacing it.
 pub(super) struct Successor {
     channel: UnixStream,
     received: Vec<u8>,
@@ -107,12 +107,12 @@ impl Successor {
         let _ = self.pid().map(|pid| kill_process(pid, Signal::TERM));
     }
 
-    /// When to call [`ready`](Self::ready) next without an event.
+    /// When to call [`ready`](Self::ready) again if no event arrives first.
     pub(super) const fn next_deadline(&self) -> Moment {
         self.give_up_at
     }
 
-    /// Tells the process how many Hits the previous ones still have.
+    /// Tells the successor how many Hits the earlier processes still have.
     pub(super) fn report_hits(&mut self, count: usize) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         if self.sent_hits != Some(count) && self.channel.write_all(&count.to_ne_bytes()).is_ok() {
@@ -132,7 +132,7 @@ impl AsFd for Successor {
     }
 }
 
-/// The previous process, as the next one sees it.
+/// The successor's handle to the process that it is replacing.
 pub(super) struct Predecessor {
     channel: UnixStream,
     /// Its number of remaining Hits, or `None` until it has reported one.
@@ -163,7 +163,7 @@ impl Predecessor {
         let _ = self.channel.write_all(&[1]);
     }
 
-    /// Reads how many Hits it still has.
+    /// Reads how many Hits the predecessor still has.
     pub(super) fn turn(&mut self) {
         let mut bytes = [0; NUMBER_BYTES * 64];
         match self.channel.read(&mut bytes) {

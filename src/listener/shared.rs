@@ -1,4 +1,4 @@
-//! The state that a client needs for its turn, and shares with all others.
+//! The state that all clients share, and that each one needs during its turn.
 
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::term::exit::Failure;
 
 pub(super) struct Shared<'a> {
     pub(super) options: &'a ListenOptions,
-    /// This process. A Hit ends with it, unless its connection was passed to the slot.
+    /// The identity of this process. A Hit ends when this process exits, unless its connection was passed to the slot.
     pub(super) process: Option<ProcessIdentity>,
     pub(super) brokers: SharedBrokers<'a>,
     /// Whether slots of this host can answer this process directly.

@@ -36,7 +36,7 @@ pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocke
             {
                 warn!("the members of group {group} cannot connect to the socket; add --mode 660");
             }
-            // The default of systemd is SocketMode=0666.
+            // systemd defaults to SocketMode=0666.
             if path
                 .metadata()
                 .is_ok_and(|file| file.mode() & !options.mode & OTHERS_MAY_CONNECT != 0)

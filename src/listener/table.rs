@@ -1,4 +1,4 @@
-//! The clients of one thread, with their deadlines and their entries in epoll. No operation on a client looks at the others.
+//! The clients of one thread, with their deadlines and epoll entries. An operation on one client never has to scan the others.
 //!
 //! The kernel keeps an epoll entry until *all* processes have closed the connection. For that reason, only this table changes entries, and
 //! it removes them while the client still holds the descriptor.
@@ -28,14 +28,14 @@ pub(super) struct Id(pub(super) u64);
 /// The id of events that merely interrupt a wait.
 const WAKER: Id = Id(0);
 
-/// A descriptor, and the events that need a turn. epoll adds hang-ups and errors, unless the events are `None`.
+/// A descriptor, and the events that should trigger a turn. Unless the events are `None`, epoll also reports hang-ups and errors.
 pub(super) type Descriptor<'a> = Option<(BorrowedFd<'a>, Option<EventFlags>)>;
 
 /// What the table must know about a client.
 pub(super) trait Watched {
-    /// The client's connection and one other descriptor. A client may close either itself only if no other process has a copy.
+    /// The client's connection and one other descriptor. The client may close either one on its own only if no other process has a copy.
     fn descriptors(&self) -> [Descriptor<'_>; 2];
-    /// When its next turn is due without an event.
+    /// The time of the client's next turn, unless an event arrives first.
     fn next_deadline(&self) -> Option<Moment>;
     /// Whether the table must drop the client.
     fn is_closed(&self) -> bool;
@@ -95,7 +95,7 @@ impl<T: Watched> Table<T> {
         self.entries.get_mut(&id)?.client.as_mut()
     }
 
-    /// Takes a client out for its turn. Then [put](Self::put) it back.
+    /// Takes a client out for its turn. It must be [put](Self::put) back afterwards.
     pub(super) fn take(&mut self, id: Id) -> Option<T> {
         self.entries.get_mut(&id)?.client.take()
     }
@@ -133,7 +133,8 @@ impl<T: Watched> Table<T> {
         }
     }
 
-    /// Records that the client hung up. If it is kept for its last bytes, its connection causes no further events.
+    /// Records that the client hung up. If the client is kept so that its last bytes can be read, its connection triggers no further
+    /// events.
     pub(super) fn note_hangup(&mut self, id: Id) {
         self.entries.entry(id).and_modify(|entry| entry.has_hung_up = true);
     }
@@ -193,7 +194,7 @@ fn update(
     descriptor: Descriptor<'_>,
     in_epoll: &mut Option<(RawFd, EventFlags)>,
 ) -> rustix::io::Result<()> {
-    // The kernel has removed the entry of a descriptor that was closed.
+    // If the descriptor was closed, the kernel has already removed its entry.
     in_epoll.take_if(|(number, _)| descriptor.is_none_or(|(fd, _)| fd.as_raw_fd() != *number));
     let Some((fd, wanted)) = descriptor else { return Ok(()) };
     let data = EventData::new_u64(id.0);

@@ -1,8 +1,8 @@
 //! The TCP clients of a listener.
 //!
 //! A separate thread acts as a *bridge*: it moves bytes between each TCP connection, with or without TLS, and one end of a Unix socket
-//! pair. The listener receives the other end and treats it as a local client, so it too can be passed to a local slot and lent to the
-//! slot's server.
+//! pair. The listener receives the other end and treats it as a local client, so that end can be passed to a local slot and lent to the
+//! slot's server like any other connection.
 
 mod client;
 mod tls;
@@ -33,7 +33,7 @@ use crate::term::exit::Failure;
 /// The maximum number of concurrent TCP clients. Any others wait to be accepted.
 const CLIENTS_MAX: usize = 10_000;
 
-/// A client needs its connection and both ends of its pair.
+/// Each client needs a descriptor for its TCP connection and one for each end of its socket pair.
 const DESCRIPTORS_PER_CLIENT: usize = 3;
 
 /// Descriptors that clients must leave for brokers, slots and files.
@@ -212,7 +212,7 @@ impl Bridges {
         }
     }
 
-    /// Takes new clients. Returns whether there will be no more.
+    /// Takes newly accepted clients from the channel. Returns whether the channel has been closed.
     fn take_accepted(&mut self, now: Moment) -> bool {
         loop {
             let (fd, from) = match self.accepted.try_recv() {

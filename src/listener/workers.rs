@@ -51,7 +51,8 @@ impl<'a> WatchedWorkers<'a> {
     /// Starts watching the worker that currently has this id, and returns it. Returns `None` if its death cannot be detected, as with
     /// workers in other containers.
     pub(super) fn watch(&mut self, id: WorkerId) -> Option<Member> {
-        // A dead worker's id can be reused before we notice its death. Compare processes, or the new worker's clients would be moved too.
+        // A dead worker's id can be reused before we notice its death. Compare the processes too, or we would also move the new worker's
+        // clients.
         let lock = HostLock::find(self.dir).ok()??;
         let pid = lock.process_with(Role::worker(id)).ok()??;
         let is_it = |one: &&Watched| one.worker.worker == id && one.process.pid() == pid && one.file.is_current();
@@ -61,7 +62,7 @@ impl<'a> WatchedWorkers<'a> {
         if self.unwatched.contains(&(id, pid)) {
             return None;
         }
-        // Earlier workers with this number may have left their files.
+        // Earlier workers with the same id may have left their state files behind.
         let is_it = |member: &Member| member.worker == id && life_of_worker(self.dir, *member) == Life::Runs;
         let worker = Workers::with_file(self.dir).ok()?.into_iter().find(is_it)?;
         let file = WorkerFile::open(self.dir, worker).ok()??;
@@ -69,7 +70,7 @@ impl<'a> WatchedWorkers<'a> {
             self.unwatched.insert((id, pid));
             return None;
         }
-        // This fails if no descriptor is free. The next client tries again.
+        // This fails if no descriptor is free, in which case we try again for the next client.
         let process = self.open(pid, file.state(worker)?.start_ticks).ok()?;
         self.watched.push(Watched { worker, file, process });
         Some(worker)

@@ -13,7 +13,8 @@ use crate::os::Life;
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, Workers, life_of_worker};
 
-/// The maximum number of characters taken from the socket's name. The rest of the pool name's 64 bytes is for the hash and a number.
+/// The maximum number of characters taken from the socket's name. Pool names are limited to 64 bytes, and the rest is needed for the hash
+/// and a number.
 const SOCKET_CHARS_MAX: usize = 48;
 
 /// The hash has six hexadecimal digits.

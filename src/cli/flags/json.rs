@@ -10,7 +10,7 @@ pub(in crate::cli) struct JsonArgs {
 }
 
 impl JsonArgs {
-    /// `json` if the flag is given, and otherwise `format`.
+    /// Returns `json` if `--json` was given, and `format` otherwise.
     pub(in crate::cli) fn choose<T>(&self, json: T, format: T) -> T {
         if self.json { json } else { format }
     }

@@ -166,7 +166,8 @@ impl ListenerArgs {
     }
 }
 
-/// Prefers the absolute path, which is how systemd names its sockets. In a deep directory, only a relative path is short enough.
+/// Makes a socket path absolute where possible, because systemd identifies its sockets that way. In a deeply nested directory, only the
+/// relative path is short enough.
 fn bound_address(address: ServerAddress) -> ServerAddress {
     let ServerAddress::Path(path) = address else {
         return address;

@@ -34,8 +34,8 @@ pub(super) fn is_call(request: &[u8]) -> bool {
     line.starts_with(b"{") && value_of(line, b"method").or_else(|| value_of(line, b"do")).is_some()
 }
 
-/// The request that closes the Hit, if the recorded server failed after its last reply and may not have received one. Without it, the
-/// replay would miss a crash in a destructor.
+/// Returns a request that closes the Hit, if the recorded server failed after its last reply and the record contains no such request.
+/// Without it, the replay would miss a crash in a destructor.
 pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
     let (last, Some(Reply::Answer(reply))) = record.requests.last()? else {
         return None;
@@ -61,7 +61,7 @@ impl Handles {
         self.0.extend(recorded.into_iter().map(|handle| handle.number).zip(new));
     }
 
-    /// A recorded request with the new numbers.
+    /// Rewrites a recorded request to use the new handle numbers.
     pub(super) fn translate(&self, request: &[u8]) -> Vec<u8> {
         let line = line_of(request);
         let markers = markers_of(line);
@@ -112,7 +112,8 @@ impl Answer {
             answer.body.bytes.extend(message);
             answer.body.missing = if is_known { 0 } else { reply.missing };
         } else {
-            // The pieces were too long for the record. Their lines count as missing bytes, too, so their length is unknown.
+            // The pieces were too long to record. The missing bytes also include the pieces' JSON lines, so the length of the data is
+            // unknown.
             answer.body.missing = u64::MAX;
             let is_start = |bytes: &[u8]| matches!(bytes, b"{\"value\":" | b"{\"error\":");
             let starts = reply.tail.windows(9).enumerate().filter(|(_, bytes)| is_start(bytes));
@@ -183,13 +184,13 @@ fn value_of<'a>(line: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
         .map(|scalar| scalar.value)
 }
 
-/// Where the markers of handles and generators begin.
+/// The offsets at which handle and generator markers begin.
 fn markers_of(line: &[u8]) -> BTreeSet<usize> {
     let kinds = scalars(line).filter(|scalar| scalar.key == b"$" && matches!(scalar.value, b"handle" | b"generator"));
     kinds.map(|scalar| scalar.object).collect()
 }
 
-/// `Doc` for `native:Doc`.
+/// Strips the prefix from a class name, turning `native:Doc` into `Doc`.
 fn class_name(value: &[u8]) -> String {
     text(value.rsplit(|byte| *byte == b':').next().unwrap_or_default())
 }

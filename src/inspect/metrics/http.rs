@@ -29,7 +29,7 @@ pub(super) enum HttpEndpoint {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) endpoint: HttpEndpoint,
-    /// Whether the client wants the head of the reply only.
+    /// Whether this is a HEAD request.
     is_head: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Prints the outcome of `zhit reload`: each process, and then the hosts that the rollout has left behind.
+//! Prints the outcome of `zhit reload` for each process, followed by the hosts that were not reloaded.
 
 use serde_json::json;
 use zhit_core::protocol::message::{Outcome, Reloaded};
@@ -50,7 +50,7 @@ impl Report {
         print(&mut Output::Stdout, format!("{host}: skipped: {why}\n"))
     }
 
-    /// Prints the processes of a planned host.
+    /// Prints the outcome for each process on one of the planned hosts.
     pub(super) fn add(&mut self, host: &str, processes: &[Reloaded]) -> Result<(), Failure> {
         if let Some((_, stage)) = self.hosts.iter_mut().find(|(name, _)| name == host) {
             *stage = Stage::Answered {
@@ -64,7 +64,7 @@ impl Report {
         print(&mut Output::Stdout, lines.collect::<String>())
     }
 
-    /// Prints what is left to do. `changes_keys`: whether the brokers were part of the reload.
+    /// Prints what is left to do. `changes_keys` is set if the brokers were part of the reload.
     pub(super) fn finish(&self, failure: Option<&Failure>, changes_keys: bool) -> Result<(), Failure> {
         let left = self.names(|stage| stage == Stage::Planned);
         let old_keys = self.names(|stage| !changes_keys || stage != Stage::Answered { has_new_keys: true });
@@ -75,7 +75,7 @@ impl Report {
             });
             return print(&mut Output::Stdout, json::line(&summary));
         }
-        // The error about a single host says it all.
+        // With only one host, the error already says everything.
         if self.hosts.len() < 2 {
             return Ok(());
         }
@@ -99,7 +99,8 @@ impl Report {
     }
 }
 
-/// Brokers and listeners admit guests. A worker loads the keys before it tries its new server, so a refused server does not matter.
+/// Whether this process has stopped admitting guests with the old keys. Only brokers and listeners must complete the reload for that: a
+/// worker loads the keys before it tries its new server, so it does not matter if that server is refused.
 fn has_new_keys(process: &Reloaded) -> bool {
     match process.outcome {
         Outcome::Done | Outcome::NeedsRestart | Outcome::OnTrial => true,

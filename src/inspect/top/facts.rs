@@ -14,10 +14,10 @@ use crate::inspect::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::troubles::{self, PoolState};
 use crate::term::{Cell, Paint};
 
-/// Shorter requests would flicker in and out with each refresh.
+/// Requests are shown only after running this long. Shorter ones would flicker in and out with each refresh.
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 
-/// Slots, waiting clients and requests of a pool on a host, or of several.
+/// The slots, waiting clients and requests of one pool on one host, or the sum over several.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Load {
     pub(super) state: PoolState,
@@ -34,19 +34,19 @@ pub(super) struct Host {
     pub(super) queued: u32,
     /// `None` if the host is healthy.
     pub(super) problem: Option<Cell>,
-    /// Whether its broker has answered. Otherwise, nothing but the problem is known.
+    /// Whether the host's broker has answered. If not, only `problem` is known.
     pub(super) is_reached: bool,
 }
 
-/// All facts.
+/// Everything that the screen displays.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    /// The cluster, and the pool if the facts are about one.
+    /// The cluster's name, plus the pool's name if only one pool is shown.
     pub(super) title: String,
     /// Full descriptions of the problems, worst first.
     pub(super) troubles: Vec<Cell>,
     pub(super) hosts: BTreeMap<String, Host>,
-    /// How many more hosts the cluster has, which this command cannot ask.
+    /// The number of additional hosts in the cluster that this command cannot query.
     pub(super) unasked_hosts: usize,
     /// Requests that have run for at least a second, and idle Hits in pools with waiting clients. The longest come first.
     pub(super) requests: Vec<Request>,
@@ -135,7 +135,7 @@ impl Facts {
         facts
     }
 
-    /// The note goes above all troubles, because it qualifies every figure on the screen.
+    /// Adds the note about unqueried hosts above all other problems, because it affects every figure on the screen.
     pub(super) fn add_unasked(&mut self, unasked: Unasked) {
         self.unasked_hosts = unasked.count;
         self.troubles.insert(0, Cell::painted(unasked.text, Paint::Warn));

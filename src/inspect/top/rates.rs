@@ -13,7 +13,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// Host, number and process id of a worker.
 type WorkerKey = (String, WorkerId, u32);
 
-/// The totals of each worker in the last seconds.
+/// Each worker's totals over the last few seconds.
 #[derive(Debug, Default)]
 pub(super) struct Rates(BTreeMap<WorkerKey, VecDeque<(Moment, Work)>>);
 

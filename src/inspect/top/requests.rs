@@ -13,7 +13,8 @@ use crate::inspect::inquiry::{Answer, Inquiry, Question, Recipient};
 /// The maximum number of slots asked at a time. The connected broker has to forward each question and answer.
 const ASKED_MAX: usize = 60;
 
-/// How many of those are the slots with the longest requests. They appear on screen, so they are asked in every round.
+/// How many of those queries go to the slots with the longest-running requests. These slots appear on screen, so they are queried in every
+/// round.
 const SHOWN: usize = 20;
 
 /// A running request, or the pause since a Hit's last request.
@@ -28,7 +29,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Whether the Hit has no request now.
+    /// Whether the Hit is between requests.
     pub(super) fn is_idle(&self) -> bool {
         self.state.state == WorkState::Idle
     }
@@ -66,7 +67,7 @@ impl Requests {
         }
     }
 
-    /// The requests and pauses of all Hits, the longest first. Hung requests come before all others.
+    /// Returns the running requests and idle periods of all Hits, longest first. Hung requests come before all others.
     pub(super) fn longest(&self, now: Moment) -> Vec<Request> {
         let all = self.0.iter().filter_map(|((host, question), (at, state))| {
             let (Question::Slot(slot), Some(state)) = (*question, state) else {

@@ -29,7 +29,7 @@ const POOL_COLUMN: usize = 1;
 /// The order of the rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum SortOrder {
-    /// Problems, full pools and long times first.
+    /// Problems, full pools and long-running entries first.
     #[default]
     Load,
     /// Slow pools and hosts first.
@@ -160,7 +160,7 @@ fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
     let mut hosts = Vec::new();
     for (name, host) in &facts.hosts {
         let has_text = |cell: &Cell| filter.has(cell.text());
-        // A problem can name a pool, but the numbers must then be about that pool alone.
+        // If the filter matches a pool, ignore matches in the host's problem text, so that the numbers cover only that pool.
         let has_pool = host.pools.keys().any(|pool| filter.has(pool));
         let is_wanted = filter.has_name(name) || (!has_pool && host.problem.as_ref().is_some_and(has_text));
         let wanted: Vec<_> = host
@@ -323,7 +323,7 @@ impl Section {
         }
     }
 
-    /// Number of lines that show the whole table.
+    /// The number of lines needed to show the whole table.
     pub(super) fn height(&self) -> usize {
         if self.rows.is_empty() { 1 } else { self.rows.len() + 1 }
     }

@@ -18,10 +18,10 @@ const GAP: usize = 5;
 /// terminal.
 const WIDE: usize = 80 + GAP + WITH_IDS;
 
-/// Problems may take up at most one in this many lines of the screen.
+/// Problems may take up the screen's height divided by this number, at most.
 const LINES_FOR_EACH_TROUBLE: usize = 3;
 
-/// Longest filter.
+/// The maximum length of the filter.
 const FILTER_MAX: usize = 40;
 
 /// The settings that the user has chosen with the keyboard.
@@ -36,9 +36,9 @@ pub(super) struct Choices {
 /// How the user ends the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quit {
-    /// By `q`.
+    /// The user pressed `q`.
     Done,
-    /// By Ctrl-C.
+    /// The user pressed Ctrl-C.
     Interrupted,
 }
 
@@ -159,7 +159,7 @@ pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usiz
     } else {
         vec![vec![pools, hosts], vec![requests, waiting]]
     };
-    // Empty lines between the tables, if there is room for all rows.
+    // Separate the tables with blank lines if there is still room for all rows.
     let room = height.saturating_sub(head.len() + 1);
     let wanted = |sections: &Vec<Section>| sections.iter().map(|section| section.height() + 1).sum::<usize>();
     let has_gaps = columns.iter().all(|sections| wanted(sections) <= room);
@@ -201,7 +201,7 @@ fn tables(sections: Vec<Section>, room: usize) -> Vec<Table> {
     sections.map(|(section, height)| section.table(height)).collect()
 }
 
-/// The lines of these tables.
+/// Stacks these tables vertically and returns their lines.
 fn below_each_other(tables: &[Table], width: usize, has_gaps: bool) -> Vec<Vec<Piece>> {
     let mut all = Vec::new();
     for table in tables {

@@ -29,7 +29,7 @@ pub enum Key {
     Nowhere,
 }
 
-/// How a changed key reaches a running worker.
+/// How a change to a key takes effect in a running worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A reload applies it to new Hits.
@@ -38,7 +38,7 @@ pub enum Change {
     Restart,
 }
 
-/// Which help lists a flag.
+/// Which help outputs list a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
     /// `-h` and `--help`.
@@ -58,7 +58,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Declares a setting. `name` is its key, and with hyphens its flag.
+    /// Declares a setting. `name` is the layout key, and the flag is the same name with hyphens instead of underscores.
     pub(super) fn setting(&self, name: &'static str, change: Change, field: Box<dyn Field>) -> Setting {
         Setting {
             name,
@@ -89,12 +89,12 @@ pub struct Setting {
     pub change: Change,
     /// Where its key appears in a layout.
     pub key: Key,
-    /// Whether it describes the pool's own handler. A worker that names another program does not inherit such a key.
+    /// Whether the setting describes the pool's own handler. A worker that runs a different program does not inherit such a key.
     pub belongs_to_handler: bool,
     /// Its flag.
     pub flag: Flag,
     pub(super) field: Box<dyn Field>,
-    /// How a list of changes shows it when it is unset.
+    /// The text shown for this setting in a list of changes when it is unset.
     default: Option<String>,
 }
 
@@ -106,15 +106,15 @@ pub struct Flag {
     pub roles: &'static [Role],
     /// Its section in the help.
     pub heading: Option<&'static str>,
-    /// Which help lists it.
+    /// Which help outputs list the flag.
     pub listing: Listing,
     /// The first line of its help.
     pub help: &'static str,
     /// The remaining paragraphs of its `--help` text.
     pub details: Option<&'static str>,
-    /// The id of a flag that excludes it.
+    /// The id of a flag that conflicts with this one.
     pub conflicts_with: Option<&'static str>,
-    /// The id of a flag that it needs.
+    /// The id of a flag that this one requires.
     pub requires: Option<&'static str>,
 }
 
@@ -166,7 +166,7 @@ impl Setting {
         self
     }
 
-    /// Sets the value that applies when the setting is unset, so that spelling it out does not call for a restart.
+    /// Sets the value that applies when the setting is unset, so that writing the default explicitly does not require a restart.
     pub(super) fn shown_default(mut self, text: String) -> Self {
         self.default = Some(text);
         self
@@ -192,7 +192,7 @@ impl Setting {
         self.field.read_flag(settings, text)
     }
 
-    /// Its value as the digest hashes it.
+    /// The setting's value, in the form that the digest hashes.
     pub(in crate::layout) fn exact_value(&self, settings: &Settings) -> String {
         self.field.exact(settings)
     }

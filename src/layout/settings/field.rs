@@ -29,7 +29,7 @@ pub(super) fn value<K: SettingKind>(
     Typed::<K, _>::boxed(Shape::Value(name), place)
 }
 
-/// A repeatable flag, and a key with a list.
+/// A repeatable flag, whose layout key takes a list.
 pub(super) fn list<K: SettingKind>(
     name: &'static str,
     place: fn(&mut Settings) -> &mut Vec<K::Value>,
@@ -149,7 +149,7 @@ impl<K: SettingKind, H: Holder<K::Value>> Typed<K, H> {
         Box::new(Self { shape, place, kind })
     }
 
-    /// Works on a copy, so that a declaration needs only one function to name its field.
+    /// Reads the field from a copy of the settings, so that a declaration needs only a single, mutable accessor.
     fn get(&self, settings: &Settings) -> H {
         let mut copy = settings.clone();
         std::mem::take((self.place)(&mut copy))

@@ -14,11 +14,12 @@ use crate::os::{start_dir, typed_path};
 /// The values of `--allow-read` and the like.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
-    /// Files and directories to read and run. Relative paths start in the worker's directory, as they do in its handler.
+    /// Files and directories that may be read and executed. Relative paths are resolved against the worker's directory, as in its handler.
     pub read: Vec<PathBuf>,
     /// Files and directories that may also be changed.
     pub write: Vec<PathBuf>,
-    /// Paths to read, which appear at the same place under the private directory. Relative paths start in the user's home directory.
+    /// Readable paths that appear at the same relative location in the private directory. Relative paths are resolved against the user's
+    /// home directory.
     pub home: Vec<PathBuf>,
     /// Directories that may be listed, although their files cannot be opened.
     pub list: Vec<PathBuf>,
@@ -26,7 +27,7 @@ pub struct Allowed {
     pub env: Vec<String>,
     /// Whether the sandbox may use IPv4 and IPv6.
     pub network: bool,
-    /// Whether changes to modes, owners and times report success. They never take effect.
+    /// Whether attempts to change modes, owners and times appear to succeed. They never take effect.
     pub ignores_chmod: bool,
     /// The socket of a Python pool's keeper. Each server inherits a connection to it.
     pub keeper: Option<PathBuf>,

@@ -12,7 +12,7 @@ use crate::layout::scalars::{AtLeastOne, Count, MemoryBytes, Span, SpanOrZero};
 /// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Upkeep {
-    /// The number of processes. `None` means one process, which never belongs to a Hit.
+    /// The number of processes. `None` means a single process that is never dedicated to one Hit.
     pub processes: Option<u32>,
     /// The number of processes that keep running, while the rest start on demand. With `None`, all keep running.
     pub min_processes: Option<u32>,
@@ -26,7 +26,7 @@ pub struct Upkeep {
     pub kill_memory: Option<u64>,
     /// Whether the old process stops before the new one starts, because the two cannot run at the same time.
     pub stops_first: bool,
-    /// How long a process that belongs to its Hit may keep running after a deadline.
+    /// How long a process that is dedicated to one Hit may keep running after a deadline.
     pub kill_after: Option<Duration>,
     /// Whether the processes' output reaches stderr unchanged rather than as log lines.
     pub has_plain_output: bool,

@@ -23,7 +23,7 @@ pub struct WorkerSettings {
     pub on_broadcast: Option<OsString>,
     /// Whether the server answers broadcasts.
     pub broadcast_to_server: bool,
-    /// Whether servers have unlimited time.
+    /// Whether deadlines are disabled for servers.
     pub has_no_deadlines: bool,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn declarations() -> Vec<Setting> {
 
 impl WorkerSettings {
     /// # Errors
-    /// If requests should get a newline, but no program would receive it.
+    /// If a newline is to be added to requests, but no program would receive it.
     pub fn check_newline(&self, handler: &Handler) -> Result<(), &'static str> {
         let starts_per_request = matches!(handler, Handler::Command(_) | Handler::Shell(_));
         if !self.adds_newline || starts_per_request || self.on_broadcast.is_some() {
@@ -97,7 +97,7 @@ impl WorkerSettings {
     }
 
     /// # Errors
-    /// If it is unclear what answers broadcasts, or this handler should answer them but cannot.
+    /// If the settings disagree about what answers broadcasts, or if this handler is supposed to answer them but cannot.
     pub fn check_broadcasts(&self, handler: &Handler, source: Source) -> Result<(), &'static str> {
         if !self.broadcast_to_server {
             return Ok(());

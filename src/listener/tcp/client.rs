@@ -54,7 +54,7 @@ pub(super) struct Bridge {
     stream: Stream,
     tls: Option<Box<Encryption>>,
     framing: SocketFraming,
-    /// One end of a pair. The listener has the other one.
+    /// The bridge's end of the socket pair. The listener has the other end.
     inner: Stream,
 }
 
@@ -121,7 +121,7 @@ impl Watched for Client {
             }) => {
                 let reads = |from: &Stream, to: &Stream| !from.has_ended() && to.unwritten() < CALLER_BYTES_MAX;
                 let mut outer = events((reads(stream, inner), writes(stream)));
-                // Also notice a client that leaves while nothing is read from it.
+                // Detect a disconnect even while we are not reading from the client.
                 outer.set(EventFlags::RDHUP, *framing == SocketFraming::Zhit);
                 let of_inner = events((reads(inner, stream), writes(inner)));
                 [watch(stream.as_fd(), outer), watch(inner.as_fd(), of_inner)]
@@ -190,7 +190,7 @@ impl Greeting {
             }
         }
         self.stream.flush();
-        // Health checks connect and leave, so this is not worth a log line.
+        // Health checks connect and disconnect immediately, so this is not worth a log line.
         if self.stream.has_ended() || self.stream.is_broken() {
             return (Client::Closed, None);
         }
@@ -246,7 +246,7 @@ fn leave(now: Moment, mut stream: Stream, last: Option<Bytes>) -> Client {
 }
 
 impl Bridge {
-    /// Passes one end of a new pair to the listener.
+    /// Creates a socket pair and passes one end to the listener.
     fn begin(
         now: Moment,
         stream: Stream,
@@ -288,7 +288,7 @@ impl Bridge {
         Client::Bridged(self)
     }
 
-    /// Moves bytes from the client. Returns whether it has left.
+    /// Relays bytes from the client. Returns whether the client has disconnected.
     fn move_inwards(&mut self) -> bool {
         for _ in 0..CHUNKS_PER_TURN_MAX {
             if self.inner.unwritten() >= CALLER_BYTES_MAX {
@@ -329,7 +329,7 @@ impl Bridge {
         }
     }
 
-    /// Whether the client has closed its connection while nothing is read from it.
+    /// Whether the client closed its connection while we were not reading from it.
     fn is_cut_while_full(&self) -> bool {
         let mut fds = [PollFd::new(&self.stream, PollFlags::RDHUP)];
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };

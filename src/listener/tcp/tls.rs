@@ -124,7 +124,7 @@ impl Certificates {
             self.look(now);
         }
         let mut connection = ServerConnection::new(Arc::clone(&self.current.config))?;
-        // The bridge limits what it takes from the server.
+        // No limit is needed, because the bridge already limits how much it reads from the server.
         connection.set_buffer_limit(None);
         Ok(Encryption {
             connection,
@@ -182,7 +182,8 @@ impl Encryption {
         self.connection.is_handshaking()
     }
 
-    /// Identifies the client by the name in its certificate. The entry is `None` if all of the CA's clients have the same rights.
+    /// Identifies the client by the name in its certificate. The layout entry is `None` if all clients signed by the CA have the same
+    /// rights.
     ///
     /// # Errors
     /// Why the client is refused.

@@ -106,7 +106,7 @@ impl Current {
         })?;
         let checked = self.clients.verify_client_cert(own, others, UnixTime::now());
         checked.map_err(|error| match error {
-            // A bad signature comes from a different CA with the same name.
+            // A bad signature means that the certificate was issued by a different CA with the same name.
             Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
                 "your certificate was signed by another CA than this listener's".to_owned()
             }
