@@ -35,7 +35,7 @@ const ADVICE: &str = "it runs in a sandbox; to list what this refuses: strace -f
 /// A sandbox inherits these variables, and each variable that begins with `LC_`.
 const VARIABLES: [&str; 3] = ["PATH", "LANG", "TZ"];
 
-/// The default place of the private directories. Unlike /tmp, it is on a disk, so its files take no memory.
+/// The default location of the private directories. Unlike /tmp, it is on disk, so files stored there use no memory.
 const ON_DISK: &str = "/var/tmp";
 
 /// The sandbox of a worker.
@@ -62,7 +62,7 @@ pub struct Sandbox {
 /// Everything that one process needs to enter the sandbox. Keep it until the process has started.
 #[derive(Debug)]
 pub struct Cell {
-    /// The rules, until the process takes them.
+    /// The sandbox's rules. They are taken out of here when the process starts.
     pub confinement: Option<Confinement>,
     /// Its private directory.
     pub home: Arc<Home>,
@@ -75,7 +75,7 @@ impl Cell {
         self.keeper.as_ref().map(OwnedFd::as_fd)
     }
 
-    /// The rules for files, until the process takes them.
+    /// The Landlock ruleset, or `None` once it has been taken to start the process.
     pub fn ruleset(&self) -> Option<BorrowedFd<'_>> {
         self.confinement.as_ref().map(Confinement::ruleset)
     }
@@ -84,11 +84,11 @@ impl Cell {
 /// How a server is related to the processes in other private directories.
 #[derive(Clone, Copy, Debug)]
 pub enum Role<'a> {
-    /// It has nothing to do with them.
+    /// The server is unrelated to them.
     Alone,
-    /// It may use all private directories, because its copies can only narrow its rules.
+    /// The server is a template. It may use all private directories, because its copies can only narrow the rules that they inherit.
     Template,
-    /// It may read the directory of its template, and uses the paths that the template has resolved.
+    /// The server is a copy. It may read its template's directory, and uses the paths that the template resolved.
     CopyOf(&'a Home),
 }
 
@@ -295,7 +295,7 @@ impl Sandbox {
             absolute.args(command.get_args());
             *command = absolute;
         }
-        // `env_clear` would not reach `os/exec.rs`.
+        // Remove the variables one by one, because `os/exec.rs` cannot tell that `env_clear` was called.
         for (name, _) in std::env::vars_os().filter(|(name, _)| !self.passes(name)) {
             command.env_remove(name);
         }
@@ -307,7 +307,7 @@ impl Sandbox {
             .env("ZHIT_SANDBOX", "1");
 
         let resolved = home.resolved.clone().map_or_else(|| self.resolve(), Ok)?;
-        // The first program in this directory is its server, whose symbols a debugger needs.
+        // The first program to run in this directory is the server. Keep it readable, because a debugger needs its symbols.
         let program = path_of(command.get_program()).and_then(|path| resolved.resolve(&path));
         let programs = [program.clone(), home.program.get_or_init(|| program).clone()];
         let own = [path, Path::new("/dev/null")].into_iter();
@@ -342,7 +342,7 @@ impl Sandbox {
 pub fn explain(sandbox: Option<&Arc<Sandbox>>, failure: String) -> String {
     match sandbox.filter(|sandbox| sandbox.allowed.keeper.is_none()) {
         Some(_) if failure.is_empty() => ADVICE.to_owned(),
-        // A refused template comes with its own fix.
+        // The message about a refused template already says how to fix the problem.
         Some(_) if failure.contains(" it in setup") || failure.contains(" them in setup") => failure,
         Some(_) if !failure.contains(ADVICE) => format!("{failure}; {ADVICE}"),
         _ => failure,
@@ -378,7 +378,8 @@ impl Home {
         &self.path
     }
 
-    /// For a template, the descriptor number at which it must keep this directory open. Each copy finds its own directory at that number.
+    /// For a template, the descriptor number at which it must keep this directory open. In each copy, the same descriptor refers to the
+    /// copy's own directory.
     pub const fn fd(&self) -> Option<RawFd> {
         self.fd
     }
@@ -395,7 +396,8 @@ impl Drop for Home {
         if !self.is_in_place() {
             return;
         }
-        // No loop may wait for many or large files (rule A1). Dropping the base removes any files that remain.
+        // Removing many or large files would block the loop for too long (rule A1). Any files that remain are removed when the base is
+        // dropped.
         if fs::remove_dir(&self.path).is_err() {
             let path = std::mem::take(&mut self.path);
             let _ = signals::spawn("remover", move || _ = remove_tree(&path));

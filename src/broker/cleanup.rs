@@ -21,7 +21,7 @@ use crate::runtime::{
 };
 use crate::term::exit::Failure;
 
-/// A dead worker whose processes are gone. At most its state file remains.
+/// A dead worker whose processes are gone. Nothing remains of it, except possibly its state file.
 pub(super) struct Cleared {
     pub(super) member: Member,
     /// The content of its state file; `None` if that is missing or damaged.
@@ -67,7 +67,7 @@ impl Cleanup {
         })
     }
 
-    /// Cleans up after a dead worker. [`cleared`](Self::cleared) returns it when that is done.
+    /// Queues the cleanup of a dead worker. [`cleared`](Self::cleared) returns the worker once the cleanup has finished.
     pub(super) fn clean_up_after(&self, dead: Member) {
         // The thread runs as long as `self.ended` exists, so this cannot fail.
         let _ = self.ended.as_ref().map(|ended| ended.send(dead));

@@ -24,11 +24,11 @@ const ATTEMPTS_PER_TURN_MAX: usize = 32;
 /// The connection to another host.
 struct Connection {
     dealer: Dealer,
-    /// An answer may arrive until this time.
+    /// The deadline for the answer that this broker is expecting.
     reply_until: Moment,
     /// Whether the last poll found messages here.
     is_ready: bool,
-    /// Set from the first message that was sent until the connection is found broken.
+    /// Set when the first message is sent, and cleared when the connection turns out to be broken.
     is_established: bool,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Connections {
     /// The latest GREET for each unconnected host, and how long its answer may take.
     greetings: BTreeMap<String, (Encoded, Duration)>,
     closing: Vec<Connection>,
-    /// Set once a failure to open a socket was logged, until the next success.
+    /// Set after a failure to open a socket has been logged, and cleared by the next success.
     has_warned: bool,
     /// When to next read the connections that are not polled. Their messages can wait, and polling every socket is slow.
     check_news_at: Moment,
@@ -173,7 +173,7 @@ impl Connections {
         Ok(())
     }
 
-    /// Makes the next few attempts, and closes a few sockets.
+    /// Makes the next few connection attempts, and closes a few sockets.
     pub(super) fn work(&mut self, now: Moment) -> Result<(), NetError> {
         let left = self.closing.len().saturating_sub(ATTEMPTS_PER_TURN_MAX);
         self.closing.truncate(left);
@@ -224,8 +224,8 @@ impl Connections {
         keys.collect()
     }
 
-    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may wait when
-    /// there are only a few.
+    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may stay unread
+    /// in a small cluster.
     pub(super) fn on_polled(
         &mut self,
         now: Moment,
@@ -235,7 +235,7 @@ impl Connections {
     ) -> Vec<String> {
         let checks_all = now >= self.check_news_at;
         if checks_all {
-            // A check costs system calls for every host.
+            // Each check makes system calls for every host, so larger clusters are checked less often.
             self.check_news_at = now + pause * period_factor(self.remotes.len()).min(NEWS_PAUSES_MAX);
         }
         let mut broken = Vec::new();
@@ -250,7 +250,7 @@ impl Connections {
         broken
     }
 
-    /// Why a host refuses this one, if it does and the reason is already known.
+    /// Why `host` refuses connections from this host. `None` if it accepts them, or the reason is not known yet.
     pub(super) fn refusal(&mut self, host: &str) -> Option<String> {
         let refusal = self.open.get_mut(host)?.dealer.refusal()?;
         Some(refusal.explain(host, self.main_context.public_key()))

@@ -73,7 +73,7 @@ impl FinalMessages {
         over.map(|ended| ended.worker).collect()
     }
 
-    /// When the next turn must start at the latest.
+    /// The latest time at which the next turn of the loop must start.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         self.ended.iter().map(|ended| ended.read_until).min()
     }

@@ -28,7 +28,8 @@ pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -
     if dead.is_empty() {
         return 0;
     }
-    // A worker that has left an entry may serve under a new one (rule L22), whose handlers have the same environment.
+    // A worker that gave up its entry may still be running under a new one (rule L22). Its current handlers carry the same environment
+    // variables as the old ones, so only workers that really exited are matched by environment.
     let exited = dead
         .iter()
         .filter(|worker| !(worker.left && is_running(worker.pid, worker.start_ticks)));
@@ -77,7 +78,7 @@ fn groups_of(worker: &WorkerState) -> impl Iterator<Item = Group> {
     })
 }
 
-/// Whether a dead worker's state file lists a process group, whose processes may still be running.
+/// Whether a dead worker's state file lists any process groups. If so, their processes may still be running.
 pub(super) fn has_groups(dead: &WorkerState) -> bool {
     groups_of(dead).next().is_some()
 }

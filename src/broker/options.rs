@@ -16,7 +16,7 @@ pub struct BrokerOptions {
     pub place: Place,
     /// The heartbeat interval, and how much silence counts as a failure.
     pub timing: Timing,
-    /// How long a broker that must exit waits for running Hits, if no worker would start the next broker.
+    /// How long an exiting broker waits for running Hits to finish when there is no worker to start a replacement.
     pub grace: Duration,
     /// The hosts of the cluster, and their permissions.
     pub layout: Layout,

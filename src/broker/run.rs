@@ -27,13 +27,13 @@ use crate::runtime::state::{BrokerFile, WorkerFile};
 use crate::runtime::{RuntimeDir, Workers, read_drain, store_drain};
 use crate::term::exit::Failure;
 
-/// Shortest pause between two checks of the workers' loops, however many questions arrive.
+/// The minimum time between two checks of the workers' loops, no matter how many queries arrive.
 const WORKERS_CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// A new host should appear in the name server's answers within this time, even if other servers cache old answers.
 const LISTED_WITHIN: Duration = Duration::from_secs(30);
 
-/// How long an unused broker waits for the first message of clients that have just connected.
+/// How long an idle broker that is about to exit waits for the first message from clients that have just connected.
 const LAST_CLIENTS_WITHIN: Duration = Duration::from_millis(50);
 
 /// Logs an event about another host. Some lines are rate-limited, because any process that can connect can claim to be a host and change
@@ -71,8 +71,8 @@ fn log_missing(change: &str, one: &Layout, other: &Layout) {
     }
 }
 
-/// Whether members of the services' group may send this message. They have the rights of an operator, but the machine lets
-/// them neither manage the host nor use it while it is drained.
+/// Whether members of the services' group may send this message. They have an operator's rights, except that the state machine does not let
+/// them manage the host, or use it while it is drained.
 fn may_send(frames: &Encoded) -> bool {
     let is_of_listener = |command| matches!(command, Command::Backlog | Command::Recall);
     Head::peek(&frames.header)
@@ -93,7 +93,7 @@ pub(super) struct Loop {
     /// The state files of registered workers, which show when their loops last turned.
     worker_files: HashMap<Member, WorkerFile>,
     workers_checked_at: Moment,
-    /// Whether all slots could register.
+    /// Cleared while the broker is refusing slots for lack of file descriptors, so that the warning is logged only once.
     has_room: bool,
     /// The layout, with the hosts that name servers list.
     layout: Layout,
@@ -101,7 +101,7 @@ pub(super) struct Loop {
     warn_unlisted_at: Option<Moment>,
     /// Publishes the hosts from SRV records to the other processes on this host.
     published: net::HostsFile,
-    /// An order to reread the layout. It is safe to drop, because the sender repeats it.
+    /// A pending request to reload the layout. It is safe to drop, because the sender repeats it.
     reload: Option<Manage>,
     /// When to retry if the drain could not be stored.
     store_drain_at: Moment,
@@ -153,7 +153,7 @@ impl Loop {
         &self.file
     }
 
-    /// Takes over the leases of earlier brokers, and their drain.
+    /// Restores the leases that earlier brokers granted, and the host's drained state.
     pub(super) fn recover(&mut self) -> Result<(), Failure> {
         match read_drain(&self.dir) {
             Ok(Some(drain)) => {
@@ -173,8 +173,7 @@ impl Loop {
             warn!(%error, "cannot read the state files of the workers; if a worker dies, its clients may not learn which requests ran");
             Workers::default()
         });
-        // Rule L21: treat a dead worker as alive until no process of its handlers is left. Its own process cannot be
-        // watched.
+        // Rule L21: treat a dead worker as alive until all its handlers' processes are gone. The worker's own process cannot be watched.
         for worker in &mut workers.all {
             if !worker.alive && has_groups(worker) {
                 worker.alive = true;
@@ -262,7 +261,7 @@ impl Loop {
         self.stop_leasing()?;
         let began_at = clock::now();
         loop {
-            // A refused client asks once more.
+            // A client that is refused retries once.
             let used_at = self.machine.last_used_at().max(began_at);
             let until = (used_at + LAST_CLIENTS_WITHIN).min(began_at + LAST_CLIENTS_WITHIN * 10);
             let left = until.since(clock::now());
@@ -308,7 +307,7 @@ impl Loop {
         self.wait(stop, longest)
     }
 
-    /// Tells `zhit ping` what limits this broker.
+    /// Updates the problem that `zhit ping` reports for this broker, such as slots that it had to refuse.
     fn report_trouble(&mut self) {
         let refused = self.machine.refused_slots();
         if refused == 0 {
@@ -390,9 +389,9 @@ impl Loop {
                 return Ok(());
             }
         };
-        // A stream sends a pull for every part, far too many to check all workers for each.
+        // Pulls skip the check: a stream sends one for every part, and checking all workers that often would be too slow.
         if matches!(&message, Message::Ask(ask) if ask.pull.is_none()) || matches!(message, Message::Check(_)) {
-            // The answer says whether workers hang, so it needs recent times.
+            // The answer reports hung workers, so it needs up-to-date timestamps from their loops.
             self.check_workers(WORKERS_CHECK_PAUSE);
         }
         if let (From::Host(host), Message::Greet(greeting)) = (&from, &message)
@@ -457,7 +456,7 @@ impl Loop {
             }
             Life::Ended => {}
         }
-        // The pid is 0 if only a dead worker's handlers are left, in which case the death is not news.
+        // A pid of 0 means that the worker was already known to be dead and only its handlers remain, so there is nothing to log.
         if pid > 0 {
             warn!(
                 "worker {} died before the broker could watch it (pid {pid})",
@@ -504,7 +503,7 @@ impl Loop {
         // A relayed question may take as long as its sender waits. GREET is answered immediately.
         let wait = match message {
             Message::Relay(_) => config.patience,
-            // ROOM can arrive until the other broker forgets this message.
+            // The ROOM answer may arrive at any time until the other broker forgets this WANT.
             Message::Want(_) => config.interval * 2,
             _ => config.interval / 4,
         };
@@ -555,7 +554,7 @@ impl Loop {
             .on_drain_stored(clock::now(), (operator, order), stored, &mut self.actions);
     }
 
-    /// Tries once per interval to store a drain that only this broker knows.
+    /// If the drain could not be saved to its file, retries once per interval.
     fn retry_storing_drain(&mut self) {
         let Some(drain) = self.machine.drain() else { return };
         let now = clock::now();

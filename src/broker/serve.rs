@@ -57,7 +57,8 @@ pub fn serve(
     broker.set_layout(&options.place.host, options.layout.clone())?;
     broker.recover()?;
     link_layout(dir, options.place.layout_file());
-    // Otherwise workers that voted during a slow start would see no sign of life until the first turn (rule L12).
+    // Record a turn now. Otherwise workers that voted against this broker during a slow start would see no sign of life until its first
+    // real turn (rule L12).
     broker.file().record_turn(clock::now());
     broker.file().serve(options.layout.digest());
     let (host, pid) = (&options.place.host, std::process::id());
@@ -135,7 +136,7 @@ struct RunningBroker<'a> {
 }
 
 impl RunningBroker<'_> {
-    /// Serves until a signal arrives (`true`), or the broker is unused (`false`).
+    /// Serves until a signal arrives or the broker is no longer used. Returns `false` in the latter case.
     fn serve(&mut self) -> Result<bool, Failure> {
         let mut checked_at = clock::now();
         let mut may_change_host = true;
@@ -165,7 +166,7 @@ impl RunningBroker<'_> {
                 .is_some_and(|order| self.layout.accept(&order));
             if must_reload || is_ordered {
                 let new_options = self.layout.read(|| read_for(&self.place, self.read_options));
-                // `zhit reload` never ends a process.
+                // Exit only if this reload did not come from `zhit reload`, which never stops a process.
                 if must_reload && self.has_new_key(&new_options) {
                     info!("exiting: this host has a new key, and only a new broker can use it");
                     return Ok(true);

@@ -69,7 +69,7 @@ struct Listener {
     silence_max: Duration,
     /// Where the socket listens.
     addresses: Vec<SocketAddr>,
-    /// When to next check where to listen; `None` if the addresses cannot change.
+    /// When to recheck the listening addresses; `None` if they cannot change.
     check_at: Option<Moment>,
     tries: u32,
     /// Why other hosts cannot connect to some or all of the addresses.
@@ -289,8 +289,8 @@ impl Sockets {
         (public, self.others.poll(now, poll))
     }
 
-    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may wait when
-    /// there are only a few.
+    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may stay unread
+    /// in a small cluster.
     pub(super) fn on_polled(
         &mut self,
         now: Moment,

@@ -83,7 +83,7 @@ impl WorkerExits {
         Ok(())
     }
 
-    /// The workers whose locks show that they have exited.
+    /// Returns the workers that have exited, judging by their locks.
     pub(super) fn check_locks(&self, dir: &RuntimeDir) -> Vec<Member> {
         let unseen = self.unseen.iter().copied();
         unseen

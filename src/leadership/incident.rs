@@ -43,7 +43,7 @@ pub struct Incident {
 enum Outcome {
     /// Not killed, because too few workers agree.
     NoQuorum,
-    /// Not killed, because the kernel refused it.
+    /// Not killed, because the kernel refused to deliver the signal.
     Refused,
     Killed,
 }
@@ -66,7 +66,7 @@ struct Successor {
 }
 
 impl Incident {
-    /// An incident about a hung broker, before any action was taken.
+    /// Creates an incident for a hung broker, with no action recorded yet.
     pub fn new(at: Moment, (host, pid, term): (&str, u32, Term), tally: Tally, evidence: Evidence) -> Self {
         Self {
             host: host.to_owned(),

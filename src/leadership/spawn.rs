@@ -44,7 +44,7 @@ pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> R
         .env(KEEP, "1")
         // Only this worker reports to its service manager.
         .env_remove("NOTIFY_SOCKET")
-        // This lets the worker's directory be deleted or unmounted.
+        // Do not inherit the worker's directory, so that it can still be deleted or unmounted.
         .current_dir("/")
         .stdin(Stdio::null())
         .stdout(Stdio::null())

@@ -31,9 +31,9 @@ const SIGNAL_CHECK_PAUSE: Duration = Duration::from_millis(50);
 /// How a broker was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// By hand. It runs until it receives a signal.
+    /// Started by hand. Such a broker runs until it receives a signal.
     Dedicated(Takeover),
-    /// By a worker: it makes way for a broker that is started by hand, and exits when no worker or client is left.
+    /// Started by a worker. Such a broker yields to one that is started by hand, and exits when no workers or clients are left.
     Elected,
 }
 
@@ -110,8 +110,8 @@ pub fn become_broker(
     }
 }
 
-/// Signals the broker with this pid. Returns `false` if that process is no longer the broker, or if it is not yet known whether it may be
-/// stopped.
+/// Signals the broker with this pid. Returns `false` without signalling if that process is no longer the broker, or if there is not yet
+/// enough information to decide whether stopping it is allowed.
 fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
     let process = open_broker(pid);
     let who = Broker::of(pid, dir)?;
@@ -152,7 +152,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     let who = Broker::of(pid, dir)?;
     let process = process.and_then(|process| process.signal(Signal::TERM).map(|()| process));
     let process = process.map_err(|error| cannot_end(&who, &error))?;
-    // If no worker will start the next broker, the broker lets running Hits finish first.
+    // If there is no worker to start a replacement, the broker lets running Hits finish before it exits.
     let ends_at = clock::now() + GRACE + EXIT_TIMEOUT;
     while !process.ends_within(SIGNAL_CHECK_PAUSE) && stop.stage() == 0 {
         if clock::now() >= ends_at {

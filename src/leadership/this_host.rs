@@ -223,7 +223,7 @@ impl Host for ThisHost {
         let incident = self.incident(case, served).killing();
         file.keep_incident(&incident.to_json());
         fault::at(Point::Killing);
-        // Check this last, because this worker may have been stopped since it counted the votes.
+        // Check again right before the kill, because this worker may have been suspended since it counted the votes.
         if !hangs(self) {
             file.keep_incident("");
             return debug!("not killing the broker (pid {pid}): it has recovered");

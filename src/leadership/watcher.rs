@@ -42,11 +42,11 @@ pub trait Host {
     /// Records a vote, its withdrawal or the lack of a majority in this worker's state file. `served` is the term of the last broker that
     /// served.
     fn record_action(&mut self, action: detector::Action, served: Term);
-    /// Records the kill (rule L15), and then kills the broker if it still `hangs` (rule L14).
+    /// Records the kill (rule L15), and then kills the broker if `hangs` confirms that it is still hung (rule L14).
     fn kill_broker(&mut self, case: (LastTurn, Tally, Evidence), served: Term, hangs: impl FnOnce(&Self) -> bool);
 }
 
-/// The current broker, as far as this worker knows it.
+/// What this worker knows about the current broker.
 #[derive(Debug)]
 struct Broker {
     pid: u32,
@@ -57,8 +57,8 @@ struct Broker {
 }
 
 impl Broker {
-    /// The term in which this broker serves; `None` if it is not serving yet. The file may still be the previous broker's. Only the term
-    /// reveals that, because a process can have a different pid in its own container.
+    /// The term in which this broker is serving; `None` if it is not serving yet. The state file may still describe the previous broker. We
+    /// detect that by the term rather than the pid, because a process can have a different pid inside its own container.
     fn serving_term(&self, file: &BrokerFile) -> Option<Term> {
         let state = file.state();
         (state.serves && state.term != self.previous_term).then_some(state.term)
@@ -76,7 +76,7 @@ impl Broker {
 /// Tasks for the control thread after a turn.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Due {
-    /// Register this worker: a new broker serves in this term, and does not know any workers yet.
+    /// Set to the term of a new broker. That broker does not know any workers yet, so this worker must register with it.
     pub new_broker: Option<Term>,
     /// Send a PING to the broker.
     pub ping: bool,
@@ -117,7 +117,7 @@ impl<H: Host> Watcher<H> {
         self.starter_byte.is_some()
     }
 
-    /// When to call [`turn`](Self::turn) next, at the latest.
+    /// The deadline for the next call to [`turn`](Self::turn).
     pub fn next_deadline(&self) -> Moment {
         self.starter.next_deadline().min(self.detector.next_deadline())
     }
@@ -138,7 +138,7 @@ impl<H: Host> Watcher<H> {
     /// Handles any message from the broker.
     pub fn on_answer(&mut self) {
         if self.broker.is_none() {
-            // The broker took its role after the last check. Check now, or this worker would miss its exit until the next check.
+            // A broker has started since the last check. Check again now, so that this worker notices promptly if that broker exits.
             self.starter.check_at(self.host.now());
         }
         self.ask_detector(Detector::on_answer);
@@ -246,7 +246,7 @@ impl<H: Host> Watcher<H> {
         };
         let last_turn = case.0;
         self.host.kill_broker(case, self.served, |host| {
-            // A broker that was slow to start may serve by now, although this worker has not seen its loop turn.
+            // A broker that was slow to start may be serving by now, even though this worker has not seen its loop run yet.
             let serves = || {
                 host.broker_file()
                     .is_some_and(|file| broker.serving_term(&file).is_some())

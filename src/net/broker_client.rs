@@ -35,7 +35,7 @@ pub struct BrokerClient {
     others: Others,
     /// A connection to another host counts as broken after this much silence.
     silence_max: Duration,
-    /// The host whose broker is connected; `None`: this host.
+    /// The remote host that this client is connected to, or `None` for the local broker.
     other_host: Option<String>,
     link: Link,
     is_connected: bool,
@@ -45,9 +45,9 @@ pub struct BrokerClient {
     unreachable_since: Option<Moment>,
     /// Why hosts have refused the connection or a message, and what to do about it.
     refusals: BTreeSet<String>,
-    /// When to check next whether this host was renamed; `None` if the user chose the name.
+    /// When to next check whether this host was renamed; `None` if the user chose the name.
     check_name_at: Option<Moment>,
-    /// The first answer to [`Ping::HOSTS`]: a broker's host, and the other hosts of its layout.
+    /// The first answer to [`Ping::HOSTS`]: the host of the broker that answered, and the other hosts in its layout.
     hosts_of_broker: Option<(String, Vec<String>)>,
     /// For each broker that answered PING, the other hosts that it reported as drained.
     drained: BTreeMap<String, Vec<String>>,
@@ -94,19 +94,19 @@ impl BrokerClient {
         Ok(client)
     }
 
-    /// Adds a reason why some hosts cannot be asked at all.
+    /// Records a reason why some hosts cannot be contacted at all.
     #[must_use]
     pub fn with_refusal(mut self, refusal: Option<String>) -> Self {
         self.refusals.extend(refusal);
         self
     }
 
-    /// Follows this host if it is renamed. Do not call this if the user chose the name.
+    /// Makes the client keep using this host if the host is renamed. Do not call this if the user chose the name.
     pub const fn follow_host(&mut self) {
         self.check_name_at = Some(Moment::ZERO);
     }
 
-    /// Uses the directory in which the processes of this machine run, if no worker uses the current one.
+    /// If no worker uses the current runtime directory, switches to the one that this machine's processes are using.
     fn check_name(&mut self) -> Result<(), NetError> {
         let now = clock::now();
         if self.other_host.is_some() || self.check_name_at.is_none_or(|at| now < at) {
@@ -168,7 +168,7 @@ impl BrokerClient {
         &self.others
     }
 
-    /// The host whose broker is connected, if it is another host.
+    /// The remote host that this client is connected to, or `None` for the local broker.
     pub fn other_host(&self) -> Option<&str> {
         self.other_host.as_deref()
     }
@@ -237,8 +237,8 @@ impl BrokerClient {
         Ok(())
     }
 
-    /// Connects to the broker of the next host, and after the last one to this host. Returns `false` if there
-    /// are no other hosts.
+    /// Connects to the next host's broker, wrapping around to the local one after the last host. Returns `false` if there are no other
+    /// hosts.
     pub fn connect_to_next_host(&mut self) -> Result<bool, NetError> {
         let next = {
             let mut hosts = hosts_in_turn(&self.own_host, &self.others);
@@ -337,7 +337,7 @@ impl BrokerClient {
         self.hosts_of_broker = None;
     }
 
-    /// The host of the broker that reported its hosts, and the other hosts that it listed.
+    /// The answer to [`ask_for_hosts`](Self::ask_for_hosts): the host of the broker that answered, and the other hosts that it listed.
     pub fn hosts_of_broker(&self) -> Option<(&str, &[String])> {
         let (broker, hosts) = self.hosts_of_broker.as_ref()?;
         Some((broker, hosts))
@@ -365,7 +365,7 @@ impl BrokerClient {
         if let Some(Message::Placement(placement)) = &message
             && placement.refusal == Some(RefusalReason::Leaving)
         {
-            // Another host may have taken over this one's address.
+            // A different host may now have the address that we connected to.
             self.link.dealer.dial()?;
         }
         Ok(message)
@@ -438,8 +438,8 @@ impl BrokerClient {
         self.link.has_route()
     }
 
-    /// Connects to a slot on the host whose broker is connected, and never to another host, because the client sends the
-    /// key of its Hit there. Returns `None` if the endpoint is invalid.
+    /// Connects to a slot on the same host as the connected broker. It never connects to any other host, because the client will send its
+    /// Hit's key over this connection. Returns `None` if the endpoint is invalid.
     pub fn dial_slot(&self, endpoint: &str) -> Result<Option<Link>, NetError> {
         let mut dealer = Dealer::new(self.link.dealer.context())?;
         match &self.other_host {
@@ -453,7 +453,7 @@ impl BrokerClient {
                 dealer.connect(path)?;
             }
             Some(host) => {
-                // The slot listens where its broker does, whatever address the endpoint names.
+                // A slot listens at the same IP address as its broker, so ignore the address in the endpoint.
                 let (Some(slot), Some(broker), Some(remote)) = (
                     endpoint_address(endpoint),
                     self.link.dealer.address(),

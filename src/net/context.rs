@@ -89,8 +89,7 @@ impl Context {
         self.keyring.as_ref().map(|keyring| keyring.pair.public())
     }
 
-    /// From now on, only these keys may connect, and messages with other keys are dropped. Has no effect on a context
-    /// without a key.
+    /// Restricts connections to these keys, and drops any further messages from other keys. Has no effect on a context without a key.
     pub fn admit_only(&self, keys: BTreeSet<PublicKey>) {
         if let Some(keyring) = &self.keyring {
             keyring.admit_only(keys);

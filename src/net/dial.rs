@@ -17,8 +17,8 @@ use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 use super::{Address, Interest, Poll, Unresolved};
 use crate::os::clock;
 
-/// Delay before the next address is tried while the earlier ones are silent. It is longer than most round trips, and short
-/// enough to try two addresses within [`CONNECT_TIMEOUT`].
+/// How long to wait for earlier addresses to answer before trying the next one. This is longer than most round trips, but short enough to
+/// try two addresses within [`CONNECT_TIMEOUT`].
 const NEXT_AFTER: Duration = Duration::from_millis(200);
 
 /// The maximum number of addresses to try for one name.
@@ -108,7 +108,7 @@ pub fn check(address: &Address) -> Result<Vec<SocketAddr>, Unreachable> {
 pub fn explain(host: &str, address: &Address) -> String {
     match (check(address), address) {
         (Ok(_), _) => format!("cannot reach {host} at {address}: it accepts connections, but no broker answers"),
-        // The error begins with the same address.
+        // The error text already starts with the address, so do not repeat it.
         (Err(error @ Unreachable::Tried(_)), Address::Ip(_)) => format!("cannot reach {host} at {error}"),
         (Err(error), _) => format!("cannot reach {host} at {address}: {error}"),
     }

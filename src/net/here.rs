@@ -20,7 +20,7 @@ const ANY_PORT: u16 = 9;
 pub struct Places {
     /// The addresses. An unspecified address means all of them.
     pub addresses: Vec<SocketAddr>,
-    /// Why other machines cannot connect there, and what to do.
+    /// Why other machines cannot connect to these addresses, and how to fix that.
     pub trouble: Option<String>,
 }
 
@@ -60,13 +60,13 @@ pub fn usable(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// Whether this error says nothing about the address.
+/// Whether the error was caused by a lack of resources, in which case it says nothing about the address.
 fn is_exhausted(errno: i32) -> bool {
     [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM].contains(&Errno::from_raw_os_error(errno))
 }
 
 impl Remote {
-    /// Where this machine must listen if it is this host.
+    /// The addresses on which this machine must listen in order to act as this host.
     ///
     /// # Errors
     /// Why the addresses cannot be determined, and what to do.

@@ -52,8 +52,8 @@ impl Link {
         Ok(sent)
     }
 
-    /// Returns the next message, or `None` if there is none or [`DROPPED_PER_CALL_MAX`] invalid ones were read. The next
-    /// poll reports any that remain.
+    /// Returns the next message. Returns `None` if there is none, or after dropping [`DROPPED_PER_CALL_MAX`] invalid messages in one call.
+    /// The next poll reports any messages that remain.
     pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
         for _ in 0..DROPPED_PER_CALL_MAX {
             let Some(received) = self.dealer.recv()? else { break };

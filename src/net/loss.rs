@@ -16,7 +16,7 @@ const CONNECTIONS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 /// Packets count as lost after this many consecutive retransmissions, which take more than a second.
 const REPETITIONS_MIN: u32 = 3;
 
-/// Every link carries packets of this size, so fewer unacknowledged bytes prove nothing.
+/// Any network link can carry a packet of this size, so a smaller amount of unacknowledged data does not indicate an MTU problem.
 const BYTES_MIN: u32 = 1220;
 
 /// The value of the timer column while a retransmission is pending.
@@ -47,7 +47,7 @@ pub(super) fn explain(host: &str) -> String {
     )
 }
 
-/// The peers in a list of connections that do not acknowledge large data.
+/// Finds the peers that are not acknowledging large packets in one of the kernel's connection tables.
 fn stuck_peers(list: &str) -> BTreeSet<IpAddr> {
     list.lines().filter_map(stuck_peer).collect()
 }

@@ -11,11 +11,11 @@ use zmq::{DONTWAIT, Socket, SocketEvent};
 use super::{Context, NetError};
 use crate::os::tcp;
 
-/// The maximum number of monitors that a context starts before they are asked for. Each takes two sockets, and a broker may
-/// connect to thousands of hosts at the same time.
+/// The maximum number of monitors that a context starts in advance, before anyone needs their results. Each monitor takes two sockets, and
+/// a broker may connect to thousands of hosts at the same time.
 const EARLY_MONITORS_MAX: usize = 16;
 
-/// Numbers the monitors of this process, because each needs its own endpoint.
+/// A counter that gives each of this process's monitors a unique endpoint.
 static MONITORS: AtomicU64 = AtomicU64::new(0);
 
 /// Why another host refuses the connection.
@@ -80,7 +80,8 @@ impl Monitor {
         let endpoint = format!("inproc://monitor-{}", MONITORS.fetch_add(1, Ordering::Relaxed));
         let events = context.socket(zmq::PAIR)?;
         events.set_linger(0)?;
-        // If this queue were full, libzmq would stop all connections. Each attempt to connect causes at most three events.
+        // Make the queue unbounded, because libzmq would stall all connections if it filled up. Each connection attempt produces at most
+        // three events.
         events.set_rcvhwm(0)?;
         let wanted = [
             SocketEvent::CONNECTED,

@@ -26,7 +26,7 @@ const PREFIX: &str = "failed to lookup address information: ";
 /// All addresses of each `HOST:PORT` that this process has used.
 pub(super) static ADDRESSES: Lookups<Vec<SocketAddr>> = Lookups::new(resolve);
 
-/// The address of each `HOST:PORT` that answers first; if none answers, the preferred one.
+/// For each `HOST:PORT`, the address that answered first, or the preferred address if none answered.
 pub(super) static NEAREST: Lookups<SocketAddr> = Lookups::new(find_nearest);
 
 /// The hosts in the SRV records of each name.

@@ -28,7 +28,7 @@ const FILE: &str = "hosts";
 /// Minimum interval between checks of that file or of the name server's results.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// The interval while some hosts are unknown, because a caller may be waiting for them.
+/// The shorter check interval that applies while some hosts are still unknown, because a caller may be waiting for them.
 const UNKNOWN_LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A layout entry that represents all hosts in a set of SRV records.
@@ -71,7 +71,7 @@ fn known_by_broker(home: &RuntimePath) -> Option<BTreeMap<String, Listed>> {
     serde_json::from_slice(&bytes).ok()
 }
 
-/// The file for the other processes of this host. Only its broker may write it.
+/// The file through which the broker shares the list of hosts with the other local processes. Only the broker may write it.
 #[derive(Debug, Default)]
 pub struct HostsFile {
     written: BTreeMap<String, Listed>,
@@ -120,14 +120,14 @@ fn replace(path: &Path, bytes: &[u8], group: Option<u32>) -> io::Result<()> {
 pub struct Others {
     all: BTreeMap<String, Remote>,
     own_host: String,
-    /// Those that the layout names.
+    /// The hosts that the layout names explicitly.
     fixed: BTreeMap<String, Remote>,
     listings: Vec<Listing>,
     look_at: Moment,
 }
 
 impl Others {
-    /// `fixed` are the hosts that the layout names, and `listed` those that are known from `listings`.
+    /// `fixed` contains the hosts that the layout names explicitly, and `listed` those already found through `listings`.
     pub fn new(
         own_host: &str,
         fixed: BTreeMap<String, Remote>,
@@ -173,7 +173,7 @@ impl Others {
         if is_complete {
             self.all = all;
         } else {
-            // Missing hosts may be among the unknown ones, so they stay.
+            // The list is incomplete, so a host that is missing from it may still exist. Keep the hosts that we already know.
             self.all.extend(all);
             self.look_at = now + UNKNOWN_LOOK_PAUSE;
         }

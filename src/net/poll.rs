@@ -20,7 +20,7 @@ use crate::os::clock;
 pub struct Interest(PollEvents);
 
 impl Interest {
-    /// No events. The item keeps its place, and the poll ignores it, even if the other end closes.
+    /// No events. The item keeps its position, but the poll ignores it, even if the other end closes.
     pub const NONE: Self = Self(PollEvents::empty());
     /// Data to read, or end of input.
     pub const READ: Self = Self(zmq::POLLIN);
@@ -64,7 +64,7 @@ impl<'a> From<&'a Router> for AnySocket<'a> {
 /// Something to wait for.
 struct Item<'a> {
     interest: Interest,
-    /// `None`: a file descriptor.
+    /// The libzmq socket, or `None` if this item is a plain file descriptor.
     socket: Option<&'a Polled>,
     /// The item's index in [`Poll::fds`]; `None` if the poll ignores it.
     place: Option<usize>,
@@ -179,7 +179,7 @@ impl<'a> Poll<'a> {
 }
 
 impl Item<'_> {
-    /// The events of a libzmq socket for which the poll waits.
+    /// Queries a libzmq socket with `ask`, and returns only the events that the poll is waiting for.
     fn events_by(&self, ask: fn(&Polled) -> zmq::Result<PollEvents>) -> Result<PollEvents, NetError> {
         match self.socket.map(ask) {
             None | Some(Err(zmq::Error::EINTR)) => Ok(PollEvents::empty()),

@@ -28,8 +28,7 @@ pub enum Address {
 pub struct Remote {
     /// Where its broker listens.
     pub address: Address,
-    /// The keys that it may have: two while its key is being changed. If there are none, the connection is not
-    /// encrypted.
+    /// The public keys that the host may use. There are two during a key rotation. If there are none, the connection is not encrypted.
     pub keys: Vec<PublicKey>,
 }
 

@@ -44,7 +44,7 @@ const CURVE_BYTES: usize = 64;
 /// How many connections may wait for the ROUTER to accept them. The kernel refuses any more, and libzmq retries later.
 const BACKLOG: i32 = 1024;
 
-/// After this long without a connection, a socket is given a monitor on request, however many monitors already exist.
+/// Once a socket has been unconnected for this long, a request for a monitor is always granted, no matter how many monitors already exist.
 pub(super) const MONITOR_AFTER: Duration = Duration::from_millis(50);
 
 /// The maximum number of unusable messages that one call drops, so that the loop returns to other work even if a peer
@@ -63,7 +63,7 @@ const PROCESS_PROPERTY: &str = "Peer-Address";
 /// Delay before retrying a host that refused the connection. Its layout may have changed by then.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// The error of a kernel without IPv6.
+/// The error that a kernel without IPv6 support returns.
 const NO_IPV6: i32 = Errno::AFNOSUPPORT.raw_os_error();
 
 const SCHEME: &str = "ipc://";
@@ -96,11 +96,11 @@ pub enum Received {
 /// A received message with its sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incoming {
-    /// The sender; `None`: it cannot be answered.
+    /// The sender, or `None` if there is no way to reply to it.
     pub peer: Option<Peer>,
-    /// The sender's key; `None`: the socket requires none.
+    /// The sender's key, or `None` if the socket does not require one.
     pub key: Option<PublicKey>,
-    /// Whether the sender is another user of this machine, who may connect as a member of a group.
+    /// Whether the sender is a different local user, who is allowed to connect through group membership.
     pub is_member: bool,
     /// The message.
     pub received: Received,
@@ -122,10 +122,10 @@ struct Target {
     /// When the connection last worked, or was last attempted.
     used_at: Moment,
     began_at: Moment,
-    /// Whether the first attempt has neither carried a message nor been replaced by another one.
+    /// Set during the first connection attempt, until it carries a message or a new attempt replaces it.
     is_first_attempt: bool,
     wants_monitor: bool,
-    /// Runs until the connection works.
+    /// Watches the handshake until the connection is established.
     monitor: Option<Monitor>,
 }
 
@@ -144,7 +144,7 @@ impl Dealer {
     /// [`NetError::Zmq`] if no file descriptors are left.
     pub fn new(context: &Context) -> Result<Self, NetError> {
         let zmq = make(context, zmq::DEALER)?;
-        // Without a connection, messages must not wait: they would reach the next broker.
+        // Do not queue messages while there is no connection, because they would be delivered to the next broker.
         zmq.set_immediate(true)?;
         Ok(Self {
             zmq,
@@ -208,8 +208,8 @@ impl Dealer {
         self.dial()
     }
 
-    /// Connects to the current address of the other host, if it has changed or the last attempt was long ago. libzmq
-    /// itself does not try again if the host has refused the key.
+    /// Reconnects to the other host's current address if the address has changed or the last attempt was long ago. This is needed because
+    /// libzmq does not retry after the host has refused the key.
     pub(super) fn dial(&mut self) -> Result<(), NetError> {
         let Some(target) = &mut self.target else { return Ok(()) };
         let now = clock::now();
@@ -239,7 +239,7 @@ impl Dealer {
         let Some(keyring) = &self.context.keyring else {
             return Err(NetError::NoKey(target.remote.address.clone()));
         };
-        // If two keys are listed, the host has one of them. The connection with the other key fails.
+        // If two keys are listed, try both. The host has only one of them, so the other connection will fail.
         for (key, at) in target.remote.keys.iter().zip(&endpoints) {
             self.zmq.set_curve_publickey(keyring.pair.public().as_bytes())?;
             self.zmq.set_curve_secretkey(keyring.pair.secret())?;
@@ -446,8 +446,8 @@ impl Router {
         }
     }
 
-    /// Removes the ROUTER's own socket files, so that no client connects any more. Unlike [`unbind`](Self::unbind), this also
-    /// keeps connections whose handshake has just begun.
+    /// Removes the ROUTER's own socket files, so that no new clients can connect. Unlike [`unbind`](Self::unbind), this does not drop
+    /// connections whose handshake has just begun.
     pub fn hide(&self) {
         self.bound.iter().for_each(PlacedFile::remove);
     }
@@ -543,8 +543,8 @@ pub fn endpoint_at(address: SocketAddr) -> String {
     format!("{TCP_SCHEME}{address}")
 }
 
-/// Two endpoints for the same address. A DEALER connects only once to each endpoint, but may need two connections with
-/// different keys. The second endpoint names any local address, which has no effect.
+/// Returns two different endpoints for the same address. A DEALER connects only once to each endpoint, but we may need two connections with
+/// different keys. The second endpoint adds a wildcard source address, which changes its spelling but not its meaning.
 fn endpoints_at(address: SocketAddr) -> [String; 2] {
     let any = if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     [endpoint_at(address), format!("{TCP_SCHEME}{any};{address}")]
@@ -592,8 +592,8 @@ fn prepare_tcp(zmq: &Socket, address: SocketAddr, silence_max: Duration) -> Resu
     Ok(zmq.set_heartbeat_ttl(silence_max)?)
 }
 
-/// Sends a message of one or two frames. If the first frame has a route, the second has it too. If the connection
-/// breaks in between, libzmq drops both.
+/// Sends a message of one or two frames. If the first frame can be routed, so can the second. If the connection breaks between the two,
+/// libzmq drops both.
 fn send_frames(zmq: &Socket, frames: Encoded) -> Result<Sent, NetError> {
     let Encoded { header, body } = frames;
     match body {

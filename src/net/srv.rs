@@ -36,13 +36,15 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// The maximum number of messages to read while waiting for an answer. Those that do not match belong to earlier queries.
 const MESSAGES_MAX: usize = 8;
 
-/// The maximum size of an answer over UDP, because routers may drop larger packets. For longer answers, the server asks for TCP.
+/// The maximum size of an answer over UDP, because routers may drop larger packets. If the answer is longer, the server tells us to use
+/// TCP.
 const UDP_BYTES_MAX: u16 = 1232;
 
 /// The maximum size of an answer over UDP from a server that does not support larger ones (RFC 1035).
 const CLASSIC_UDP_BYTES_MAX: u16 = 512;
 
-/// How long to wait for TCP if the answer over UDP looks complete. It is short, because some firewalls drop TCP.
+/// How long to wait for the TCP query when the UDP answer already looks complete. The timeout is short, because some firewalls drop DNS
+/// over TCP.
 const CONFIRM_WITHIN: Duration = Duration::from_millis(250);
 
 /// Ensures that a duplicate host name is logged only once, because the name server is queried every few seconds.
@@ -65,7 +67,7 @@ struct Configuration {
     servers: Vec<SocketAddr>,
     /// Domains to add to short names.
     search: Vec<String>,
-    /// A name with fewer dots is short.
+    /// Names with fewer dots than this count as short names.
     dots_min: usize,
 }
 
@@ -104,7 +106,7 @@ impl Configuration {
             match ask_all(&self.servers, &whole) {
                 Ok(listed) if listed.is_empty() => {}
                 Ok(listed) => return Ok(listed),
-                // Perhaps only this search domain does not work.
+                // The failure may affect only this search domain, so try the others.
                 Err(error) => why = error,
             }
         }
@@ -231,8 +233,8 @@ fn question(id: u16, name: &str) -> simple_dns::Result<Vec<u8>> {
     packet.build_bytes_vec()
 }
 
-/// The hosts in an answer. Records without a valid name and port are left out. Of several hosts with the same name, only the first
-/// by address counts, because name servers change the order of the records.
+/// Parses the hosts in an answer, skipping records without a valid name and port. If several hosts have the same name, this keeps the one
+/// whose address sorts first, because name servers shuffle their records.
 fn read(answer: &[u8]) -> io::Result<Listed> {
     let packet = Packet::parse(answer).map_err(io::Error::other)?;
     match packet.rcode() {

@@ -41,7 +41,8 @@ fn name_in(users: &str, uid: u32) -> Option<&str> {
     names.next().filter(|name| name.len() <= NAME_BYTES_MAX)
 }
 
-/// To keep a measurement quick, it covers at most this many processes, and follows the children of this many threads in each.
+/// To keep measurements fast, each one covers at most this many processes. A similar limit applies to the number of threads per process
+/// whose children are followed.
 const PROCESSES_MAX: usize = 256;
 const THREADS_MAX: usize = 64;
 

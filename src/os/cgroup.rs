@@ -14,7 +14,7 @@ use super::process::has_number;
 /// Where cgroup v2 is mounted, either alone or alongside v1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 
-/// The control group of killed processes. Dropping this removes the group, provided that they have exited.
+/// A control group that contains killed processes. Dropping this removes the group, provided that the processes have exited.
 pub(crate) struct KilledGroup(PathBuf);
 
 impl Drop for KilledGroup {
@@ -45,7 +45,7 @@ pub(crate) fn kill(processes: &[(u32, u64)]) -> io::Result<KilledGroup> {
     Ok(group)
 }
 
-/// How many processes of this control group the kernel has killed for lack of memory; `None`: unknown.
+/// The number of out-of-memory kills in this control group, or `None` if it is unknown.
 pub fn kills_for_memory() -> Option<u64> {
     let of_version_1 = || {
         let groups = fs::read_to_string("/proc/self/cgroup").ok()?;

@@ -23,7 +23,7 @@ pub fn system_time() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::new(unsigned(time.tv_sec), unsigned(time.tv_nsec) as u32)
 }
 
-/// Both clocks count from zero, except for a realtime clock that is set to a time before 1970.
+/// Converts part of a clock reading. Readings are never negative, unless the realtime clock is set to a time before 1970.
 fn unsigned(part: i64) -> u64 {
     u64::try_from(part).unwrap_or(0)
 }

@@ -91,15 +91,15 @@ impl Command {
             (_, _) => self.signal_once(3, Signal::KILL),
         }
         let exit = self.child.try_wait().ok().flatten().map(exit_of);
-        // A command in another process group, such as timeout(1), does not receive keyboard signals itself. In a container,
-        // the group may have no id in this namespace, which rustix does not expect.
+        // A command in another process group, such as timeout(1), does not receive keyboard signals itself. We use nix here because, in a
+        // container, the group may have no id in this namespace, and rustix does not handle that case.
         let pid = unistd::Pid::from_raw(self.child.id().cast_signed());
         let gets_typed_signals = getpgid(Some(pid)) == Ok(getpgrp());
         stop.share_terminal(exit.is_none() && gets_typed_signals);
         exit
     }
 
-    /// Sends a signal, unless this stage or a higher one was reached before.
+    /// Sends a signal, unless one has already been sent for this stage or a later one.
     fn signal_once(&mut self, stage: u8, signal: Signal) {
         if self.last_stage < stage {
             self.last_stage = stage;

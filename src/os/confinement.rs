@@ -35,11 +35,11 @@ const ASK_VERSION: libc::c_uint = 1;
 /// The rights of a sandbox for a file, or for everything below a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grant {
-    /// See the names of the files.
+    /// Permission to list file names.
     List,
-    /// Also read and run them.
+    /// Permission to list, read and execute files.
     Read,
-    /// Also create, change and remove them.
+    /// Permission to list, read, execute, create, change and remove files.
     Write,
 }
 
@@ -80,7 +80,7 @@ impl Guards {
     pub fn confine(&self, grants: &[(PathBuf, Grant)]) -> io::Result<Confinement> {
         let refused = |error: RulesetError| io::Error::other(error.to_string());
         let all = AccessFs::from_all(self.abi);
-        // By default, the crate would leave out what the kernel lacks.
+        // By default, the crate would silently skip restrictions that the kernel does not support.
         let ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
         let mut ruleset = ruleset.handle_access(all).map_err(refused)?;
         if self.stops_signals() {
@@ -158,7 +158,8 @@ pub(super) fn is_confined(pid: u32) -> bool {
     if !has_mark(pid) {
         return false;
     }
-    // Users can set the same limit. If this process has it, its handlers inherit it together with its filters.
+    // A user may have set the same limit outside any sandbox. If this process has it, every handler inherits both the limit and our
+    // filters, so only additional filters indicate a sandbox.
     let own = std::process::id();
     let inherited = has_mark(own).then(|| count_filters(own)).flatten().unwrap_or(0);
     count_filters(pid).is_none_or(|filters| filters > inherited)

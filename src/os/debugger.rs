@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::confinement::is_confined;
 
-/// A thread that has not run for this long is held. Tools such as strace stop threads only for microseconds.
+/// A stopped thread counts as held by a debugger if it has not run for this long. Tools such as strace stop threads only for microseconds.
 const HELD_MIN: Duration = Duration::from_millis(10);
 
 /// The effect of a debugger on a server.
@@ -22,7 +22,7 @@ pub enum Debugged {
 }
 
 impl Debugged {
-    /// Checks all threads of these processes. If one is stopped, this takes `HELD_MIN`.
+    /// Checks all threads of these processes. If any thread is stopped, the check takes `HELD_MIN`.
     pub fn of(processes: &[u32]) -> Self {
         let look = || -> Vec<Traced> {
             let threads = processes.iter().flat_map(|pid| threads(*pid));

@@ -5,7 +5,8 @@ use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Each server thread needs its own line and a lent connection. The rest are for its library.
+/// The number of descriptors to allow per slot. Each server thread needs its own connection to the worker and one lent connection; the rest
+/// are left for its library.
 const FILES_OF_SLOT: u64 = 8;
 
 /// The limit before this process raised it.

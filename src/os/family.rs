@@ -36,10 +36,11 @@ const OWNER: &str = "ZHIT_OWNER";
 /// How long to wait for killed processes. Slots do this in their loop (rule A1).
 const END_WAIT: Duration = Duration::from_millis(50);
 
-/// How long to wait for a starting program's environment to appear. It takes a millisecond unless the machine is busy.
+/// How long to wait for a starting program's environment to become readable. This normally takes a millisecond, but longer on a busy
+/// machine.
 const START_WAIT: Duration = Duration::from_millis(200);
 
-/// A process with this variable outlives its handler, with everything that it starts.
+/// A process with this variable set is allowed to outlive its handler, and so is everything that it starts.
 pub const KEEP: &str = "ZHIT_KEEP";
 
 /// The maximum number of attempts to read something that may change during the read.
@@ -178,8 +179,8 @@ pub fn all_processes() -> impl Iterator<Item = (u32, Stat)> {
     pids.filter_map(|pid| Some((pid, Stat::of(pid)?)))
 }
 
-/// The running processes that `leader` has started and that end with it, and whether another process of its group
-/// outlives it.
+/// Returns the running descendants of `leader` that must be killed with it. The flag is set if some other process in its group is allowed
+/// to outlive it.
 fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
     static LISTS_CHILDREN: LazyLock<bool> = LazyLock::new(|| adopted().is_some());
     if *LISTS_CHILDREN {
@@ -223,7 +224,7 @@ fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<
     (found, keeps_some)
 }
 
-/// The running processes that `leader` has started and that end with it.
+/// The running descendants of `leader`, except those that are allowed to outlive it.
 pub fn started_by(leader: u32) -> Vec<u32> {
     descendants(leader).0.into_iter().map(|(pid, _)| pid).collect()
 }
@@ -297,14 +298,14 @@ pub fn has_orphans_in(group: u32) -> bool {
         .any(|pid| pid != group && group_of(pid) == Some(group))
 }
 
-/// A process of such a group that still runs, and will not outlive the handler.
+/// Finds a running process in the group of a handler that has exited, ignoring processes that are allowed to outlive the handler.
 pub fn member_of(group: u32) -> Option<u32> {
     let is_member = |pid| Stat::of(pid).is_some_and(|stat| stat.group == group && !stat.has_ended());
     let mut all = orphans().into_iter();
     all.find(|pid| *pid != group && is_member(*pid) && !outlives_handler(*pid))
 }
 
-/// Whether this process of a handler outlives it.
+/// Whether this process is allowed to keep running after its handler exits.
 pub fn outlives_handler(pid: u32) -> bool {
     Marks::of_started(pid).is_some_and(|marks| marks.keep)
 }
@@ -321,8 +322,8 @@ pub fn leaders() -> MutexGuard<'static, BTreeSet<u32>> {
     LEADERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether only `leader` can have started this orphan, because all other handlers, and all processes that outlive their
-/// handlers, are younger than it.
+/// Whether `leader` is the only possible ancestor of this orphan. That is the case if the orphan is older than all other handlers, and
+/// older than all processes that outlive their handlers.
 fn is_only_of(leader: u32, orphan: u32, orphans: &BTreeSet<u32>) -> bool {
     let Some(started) = start_ticks(orphan) else {
         return false;
@@ -352,7 +353,7 @@ fn holds_one_of(pid: u32, pipes: &[BorrowedFd<'_>]) -> bool {
     })
 }
 
-/// The processes that one handler has started. Its own process, the leader of its group, is not among them.
+/// The processes that one handler has started. This does not include the handler's own process, which leads the group.
 #[derive(Clone, Debug)]
 pub struct Family {
     /// The value of [`OWNER`].
@@ -364,7 +365,7 @@ pub struct Family {
 }
 
 impl Family {
-    /// Marks the process of `command` and all that it starts.
+    /// Marks the process that `command` starts, and through it all of its descendants.
     pub fn mark(command: &mut Command) -> Self {
         static WORKER: LazyLock<(u32, u64)> = LazyLock::new(|| {
             let pid = std::process::id();
@@ -373,7 +374,7 @@ impl Family {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let (worker, started) = *WORKER;
         let mark = format!("{worker}-{started}-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        // Even if this worker outlives the handler that started it, its own handlers must not inherit that.
+        // This worker may itself be marked to outlive the handler that started it. Its own handlers must not inherit that mark.
         command.env(OWNER, &mark).env_remove(KEEP);
         Self {
             mark,
@@ -400,7 +401,7 @@ impl Family {
         let (found, keeps_some) = descendants(leader);
         for (pid, stat) in found {
             if stat.group == leader && !keeps_some {
-                // Remember it: the kernel may refuse to kill it with the group.
+                // Remember the process, because the kernel may refuse to deliver the group signal to it.
                 self.found.insert((pid, stat.start_ticks), None);
             } else {
                 self.signal_one((pid, stat.start_ticks), signal);
@@ -409,7 +410,7 @@ impl Family {
         !keeps_some
     }
 
-    /// The processes of `leader` whose parents have exited, except those that outlive it.
+    /// The orphaned descendants of `leader`, except those that are allowed to outlive it.
     pub fn orphans(&self, leader: u32) -> impl Iterator<Item = u32> {
         let all = adopted().into_iter().flatten().chain(adopted_by_others().into_keys());
         all.filter(move |pid| {
@@ -499,7 +500,8 @@ impl Family {
     /// Kills all processes found so far, and returns those that will exit. If the kernel refuses a signal, this falls back
     /// to a control group and returns that too.
     fn kill(&mut self) -> (Vec<Signalled>, Option<KilledGroup>) {
-        // A shell forks first, and only then gives the new process its command's variables.
+        // Check the marks again: a shell forks first and sets the command's variables only afterwards, so a process may have been marked
+        // since it was found.
         self.found
             .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
         let found: Vec<_> = self.found.keys().copied().collect();
@@ -509,7 +511,7 @@ impl Family {
             return (ending, None);
         }
         let ids: Vec<_> = refused.iter().map(Signalled::id).collect();
-        // If this is not allowed, `Display` names the processes.
+        // If we may not use a control group, the processes survive and the `Display` implementation lists them.
         let group = cgroup::kill(&ids).ok();
         if group.is_some() {
             ending.extend(refused);

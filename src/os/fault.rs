@@ -54,7 +54,8 @@ pub fn at(point: Point) {
         } else {
             Signal::SIGSTOP
         };
-        // A signal to the whole process could wait for another thread while this one continues. The call cannot fail.
+        // Signal this thread directly. A signal sent to the process might be left for another thread to handle while this one keeps
+        // running. The call cannot fail.
         let _ = raise(signal);
     }
 }

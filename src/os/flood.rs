@@ -8,7 +8,8 @@ use zhit_core::protocol::Moment;
 
 /// The maximum number of such lines per second.
 const LINES_MAX: u64 = 5;
-/// The limit for lines about clients that were refused a slot or lost one. When a worker dies, each of its slots can lose a client.
+/// The separate limit for log lines about clients that were refused a slot or lost one. It is higher because every slot of a dying worker
+/// can lose a client.
 const CLIENT_LINES_MAX: u64 = 1024;
 const SECOND_MICROS: u64 = 1_000_000;
 
@@ -39,7 +40,7 @@ impl Limit {
         self.lines <= self.lines_max
     }
 
-    /// Starts the next second if it is time. Returns how many lines were omitted in the last one.
+    /// Starts a new one-second window if the current one is over. Returns the number of lines omitted in the window that ended.
     fn pass(&mut self, now: Moment) -> u64 {
         let second = now.as_micros() / SECOND_MICROS;
         if second == self.second {

@@ -1,4 +1,4 @@
-//! Reads from `/proc` the descriptors, memory and threads that matter for the forks of another process.
+//! Inspects another process through `/proc`, to find the descriptors, memory mappings and threads that would affect its forks.
 
 use std::fs;
 use std::io;
@@ -30,11 +30,11 @@ pub struct Descriptor {
 /// How a process can use a descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// No use affects another process.
+    /// Using the descriptor cannot affect any other process.
     Stateless,
-    /// It only reads a file or a directory.
+    /// The descriptor is only for reading a file or directory.
     Reads,
-    /// It only appends to a file.
+    /// The descriptor is only for appending to a file.
     Appends,
     /// Any other use.
     Other,
@@ -49,7 +49,7 @@ impl Descriptor {
         let entries = fs::read_dir(format!("/proc/{pid}/fd"))?.flatten();
         let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let all = numbers.map(|number| Self::of(pid, number));
-        // Another thread may close one meanwhile.
+        // Skip descriptors that another thread closes while we list them.
         all.filter(|one| !one.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound))
             .collect()
     }
@@ -67,7 +67,7 @@ impl Descriptor {
         let flags = OFlags::from_bits_retain(value("flags:", 8)? as u32);
         let target = fs::read_link(&link)?;
         let device = (major(file.rdev()), minor(file.rdev()));
-        // Some descriptors without a file, for example for inotify, claim to have one.
+        // Some descriptors that have no file, such as those for inotify, still report the type of a regular file.
         let is_file = target.is_absolute() && (file.is_file() || file.is_dir());
         let usage = match flags & OFlags::ACCMODE {
             _ if flags.contains(OFlags::PATH) => Usage::Stateless,
@@ -86,7 +86,7 @@ impl Descriptor {
         })
     }
 
-    /// Whether the process may still have this file under this number.
+    /// Whether the process may still have the same file open at this descriptor number.
     pub fn is_open(&self) -> bool {
         match fs::metadata(&self.link) {
             Ok(file) => (file.dev(), file.ino()) == self.file,
@@ -113,7 +113,7 @@ impl Descriptor {
 /// # Errors
 /// If the process has ended, or hides its memory.
 pub fn shared_memory(pid: u32, could_write: bool) -> io::Result<Option<String>> {
-    // The kernel walks through all pages for `smaps`.
+    // Read `smaps` only if necessary, because the kernel walks all pages to produce it.
     let maps = fs::read(format!("/proc/{pid}/{}", if could_write { "smaps" } else { "maps" }))?;
     let maps = String::from_utf8_lossy(&maps);
     let mut name = "";

@@ -12,7 +12,7 @@ use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
 const WORD_BYTES: usize = size_of::<AtomicU64>();
 
-/// Most numbers in a file: 64 MiB. A broker's state file has 1.5 MiB.
+/// The maximum number of 64-bit values in a file, which amounts to 64 MiB. A broker's state file takes 1.5 MiB.
 const WORDS_MAX: usize = 1 << 23;
 
 /// 64-bit numbers in native order, either a whole file or a part of it. Clones share the same numbers. Other processes
@@ -101,7 +101,7 @@ impl Words {
         self.source.all()[self.first + index].store(value, Ordering::SeqCst);
     }
 
-    /// Stores a number, unless another process has changed it since it was `from`. Returns whether it was stored.
+    /// Stores `to` if the current value is still `from` (compare-and-swap). Returns whether the value was stored.
     ///
     /// # Panics
     /// If the index is too high.
@@ -119,7 +119,7 @@ impl Words {
         self.source.all()[self.first + index].swap(0, Ordering::SeqCst)
     }
 
-    /// The bytes of at most `count` numbers from this index on, up to the first zero byte.
+    /// Reads bytes from at most `count` words, starting at index `first` and stopping at the first zero byte.
     pub fn until_zero(&self, first: usize, count: usize) -> Vec<u8> {
         let bytes = (first..first + count).flat_map(|index| self.load(index).to_ne_bytes());
         bytes.take_while(|byte| *byte > 0).collect()
@@ -184,7 +184,7 @@ impl Drop for Map {
 
 #[cfg(test)]
 thread_local! {
-    /// How many more stores this thread's writer survives. Later stores are lost.
+    /// Simulates a writer that dies: the number of further stores that succeed on this thread. Any later stores are lost.
     pub(crate) static STORES_LEFT: std::cell::Cell<usize> = const { std::cell::Cell::new(usize::MAX) };
 }
 

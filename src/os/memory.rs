@@ -15,7 +15,8 @@ use super::about::{is_dumping_core, with_descendants};
 use super::family::outlives_handler;
 use super::process::Stat;
 
-/// A measurement covers at most this many processes, and follows the children of this many threads in each.
+/// A measurement covers at most this many processes. A similar limit applies to the number of threads per process whose children are
+/// followed.
 const PROCESSES_MAX: usize = 4096;
 const THREADS_MAX: usize = 1024;
 
@@ -59,9 +60,9 @@ pub fn note_end(pid: u32) {
 /// The counters of a process.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counters {
-    /// Anonymous, shared and swapped bytes: at least what the process has allocated.
+    /// The total of anonymous, shared and swapped bytes. This is an upper bound on what the process has allocated.
     bytes: u64,
-    /// The same without shared memory, which may be a mapped file.
+    /// Like `bytes`, but without shared memory, which may be a mapped file.
     anonymous_bytes: u64,
     file_bytes: u64,
     /// Peak resident bytes since the last `exec`, plus swapped bytes.
@@ -81,8 +82,8 @@ impl Counters {
         })
     }
 
-    /// Whether both describe the same memory, as between `vfork` and `exec`, when even the exact sizes count each page
-    /// twice. A real fork starts without file-backed pages.
+    /// Whether these counters and the parent's appear to describe one address space, as they do between `vfork` and `exec`. In that state
+    /// even the exact sizes count each page twice. A real fork differs from its parent because it starts without file-backed pages.
     const fn is_same_memory(self, parent: Self) -> bool {
         self.file_bytes == parent.file_bytes && self.bytes.abs_diff(parent.bytes) <= parent.bytes / 16
     }
@@ -112,10 +113,11 @@ type Marks = BTreeMap<u32, (u64, u64)>;
 /// Measures one family of processes repeatedly.
 #[derive(Debug, Default)]
 pub struct Meter {
-    /// The last exact size, and the marks from before it.
+    /// The last exact measurement, and the counters that were read just before it.
     last: Option<(u64, Marks)>,
     tree: Tree,
-    /// Whether the family is a template. Its other processes are new copies, which share its memory and soon leave the family.
+    /// Whether the family belongs to a template. If so, its other processes are new copies, which share the template's memory and soon
+    /// leave the family.
     pub is_template: bool,
 }
 
@@ -129,7 +131,7 @@ struct Tree {
 }
 
 impl Tree {
-    /// Returns the processes, searching again unless no process has started since the last search.
+    /// Returns the processes. The cached list is reused only if no process has started since the last search.
     fn current(&mut self, roots: &[u32]) -> &[(u32, u32)] {
         let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let now = (
@@ -150,7 +152,7 @@ impl Meter {
     /// Measures these processes and their descendants. Leaves out processes that outlive their handler.
     pub fn measure(&mut self, roots: &[u32], limit: u64) -> Usage {
         let mut usage = self.measure_once(roots, limit);
-        // If a fork exits during a measurement, its share of the pages can count again for the others.
+        // If a fork exits during a measurement, its share of the pages may be counted a second time for the remaining processes.
         if matches!(&usage, Usage::Exceeded(_, processes) if processes.len() > 1) {
             self.tree.uses_left = 0;
             usage = self.measure_once(roots, limit);
@@ -162,7 +164,8 @@ impl Meter {
         let tree = self.tree.current(roots).to_vec();
         let mut all = BTreeMap::new();
         for (pid, parent) in &tree {
-            // Ask before reading the counters. Otherwise an exec in between would count the memory of the parent twice.
+            // Check for a shared address space before reading the counters. Otherwise an exec between the two steps would cause the
+            // parent's memory to be counted twice.
             let is_same = all.contains_key(parent).then(|| has_memory_of(*pid, *parent)).flatten();
             let seems_same = |own: &Counters| all.get(parent).is_some_and(|parent| own.is_same_memory(*parent));
             let is_own = |own: &Counters| !is_same.unwrap_or_else(|| seems_same(own));
@@ -233,7 +236,7 @@ fn exact_share(pid: u32) -> Option<u64> {
     let of = |name| bytes_of(&totals, name);
     let anonymous = of("Pss_Anon:")?.saturating_sub(of("LazyFree:")?) + of("SwapPss:")?;
     Some(match of("Pss_Shmem:")? {
-        // This is not worth a second walk through all pages.
+        // So little shared memory does not justify a second walk through all pages.
         small @ ..0x10_0000 => anonymous + small,
         // Mapped files in a tmpfs are shared memory, too.
         shared => anonymous + shared.min(without_files(&read(pid, "smaps"))),

@@ -49,7 +49,7 @@ pub fn notify(state: &[u8]) {
     let Some(socket) = std::env::var_os(VARIABLE).filter(|socket| !socket.is_empty()) else {
         return;
     };
-    // Without this message, the service manager waits until its own timeout. This process continues.
+    // If the message is lost, the service manager waits until its own timeout, but this process keeps running.
     if let Err(error) = send(&socket, state) {
         warn!(%error, "cannot notify the service manager");
     }

@@ -37,7 +37,7 @@ const STAT_BYTES_MAX: usize = 2048;
 pub struct Stat {
     /// As in ps(1): `R` running, `S` sleeping, `D` waiting in the kernel, `T` stopped, `Z` exited but not yet reaped.
     pub state: char,
-    /// Process id of the parent; 0 if that runs outside this container.
+    /// The parent's pid; 0 if the parent runs outside this container.
     #[serde(skip)]
     pub parent: u32,
     /// Process group.
@@ -126,7 +126,8 @@ pub fn moment_of(ticks: u64) -> Moment {
     Moment::from_micros(ticks.saturating_mul(1_000_000) / per_second)
 }
 
-/// The start time of a process in clock ticks since boot; `None` if it does not exist. Pids are reused, but never with the same start time.
+/// The start time of a process in clock ticks since boot; `None` if it does not exist. A pid can be reused, but the new process never has
+/// the same start time.
 pub fn start_ticks(pid: u32) -> Option<u64> {
     Some(Stat::of(pid)?.start_ticks)
 }
@@ -231,7 +232,7 @@ impl WatchedProcess {
     /// `ESRCH` if it does not exist. Any other error means that it cannot be opened and may be running.
     pub fn open(pid: u32) -> io::Result<Self> {
         let pidfd = pidfd_open(number(pid).ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
-        // Read this after opening, so that the start time belongs to the opened process or to none.
+        // Read the start time after opening the pidfd, so that it either belongs to the opened process or is missing.
         let Some(start_ticks) = start_ticks(pid) else {
             let has_ended = ends_within(&pidfd, Duration::ZERO);
             let hidden = || io::Error::other(HIDDEN);
@@ -270,7 +271,7 @@ impl WatchedProcess {
         is_it.then_some(process).ok_or_else(|| Errno::SRCH.into())
     }
 
-    /// Opens a process that has described itself.
+    /// Opens a process from the identity that it reported.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -315,8 +316,8 @@ impl WatchedProcess {
         self.ends_within(Duration::ZERO)
     }
 
-    /// Returns `None` while a child is running, and then whether its exit code was 0. Do not call this again after it
-    /// returns `Some`, because that releases the pid.
+    /// Returns `None` while the child is running. Once it has exited, returns whether its exit code was 0. Do not call this again after it
+    /// returns `Some`, because the pid has then been released.
     pub fn exited(&self) -> Option<bool> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
         let status = waitid(WaitId::Pid(number(self.pid)?), options).transpose()?;

@@ -11,7 +11,8 @@ use super::signals::{self, Stop};
 use crate::term::exit::Failure;
 
 thread_local! {
-    /// Releases the command that waits for this thread's role to be ready. Dropping it, at the thread's end, does so too.
+    /// Unblocks the command that is waiting for this thread's role to become ready. The command is also unblocked when the thread exits and
+    /// drops the sender.
     static READY: Cell<Option<mpsc::Sender<()>>> = const { Cell::new(None) };
 }
 
@@ -49,7 +50,7 @@ impl RoleThread {
             let result = panic::catch_unwind(AssertUnwindSafe(|| serve(&own_stop)));
             let result = result.unwrap_or_else(|_| Err(format!("the {name} panicked; please report this").into()));
             let has_failed = result.is_err();
-            // This fails if the command has given up.
+            // This fails if the command is no longer waiting for the result.
             let _ = sender.send(result);
             if has_failed && own_command.stage() == 0 {
                 own_command.raise(SIGTERM);

@@ -86,7 +86,7 @@ pub enum Unfinished {
     Signalled(i32),
 }
 
-/// The requests that signals have made to a role. All its threads share them.
+/// The stop and reload requests that a role has received through signals. They are shared by all of the role's threads.
 #[derive(Debug, Default)]
 pub struct Stop(Mutex<Requests>);
 
@@ -95,7 +95,7 @@ pub struct Stop(Mutex<Requests>);
 struct Requests {
     stage: u8,
     signal: i32,
-    /// Set if stage 1 was reached without a signal.
+    /// Set if shutdown began without a signal, so that the first real SIGTERM does not count as a second request.
     expects_sigterm: bool,
     shares_terminal: bool,
     has_reload_request: bool,
@@ -156,7 +156,8 @@ impl Stop {
         requests.wake();
     }
 
-    /// Asks the role to finish, as the first SIGTERM does. If that signal arrives before or after this, both count as one request.
+    /// Asks the role to finish, as the first SIGTERM does. A real SIGTERM that arrives before or after this call does not count as a second
+    /// request.
     pub fn finish(&self) {
         let mut requests = self.requests();
         if requests.stage == 0 {
@@ -174,7 +175,7 @@ impl Stop {
         requests.wake();
     }
 
-    /// Wakes the role without a request.
+    /// Wakes the role without asking it to stop or reload.
     pub fn wake(&self) {
         self.requests().wake();
     }
@@ -207,8 +208,8 @@ where
 {
     // A worker starts a broker as /proc/self/exe, and the kernel would name that process "exe".
     let _ = rustix::thread::set_name(c"zhit");
-    // With a handler, SIGPIPE has its default effect again in programs that this process starts. If it were ignored,
-    // they would inherit that. Nothing reads the flag.
+    // Install a handler for SIGPIPE instead of ignoring it. Programs that we start would inherit an ignored signal, whereas a handler is
+    // reset to the default action. Nothing reads the flag.
     signal_hook::flag::register(SIGPIPE, Arc::new(AtomicBool::new(false)))?;
     // Signals that arrive now wait until they are unblocked below.
     let before = block_handled()?;
@@ -240,7 +241,7 @@ where
             match signal {
                 SIGCHLD => while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG | OWN_CHILDREN) {},
                 SIGHUP if hangup == Hangup::Reload => stop.reload(),
-                // A signal from the keyboard has the kernel as its cause.
+                // Signals from the keyboard are reported as coming from the kernel.
                 SIGINT if cause == Cause::Kernel && stop.requests().shares_terminal => {}
                 _ if is_another(&mut last, clock::now(), signal) => stop.raise(signal),
                 _ => {}
@@ -262,7 +263,7 @@ fn is_another(last: &mut (i32, Moment), now: Moment, signal: i32) -> bool {
     is_another
 }
 
-/// Starts a thread that blocks signals. Its own threads inherit that.
+/// Starts a thread with signals blocked. Any threads that it starts inherit the mask.
 ///
 /// # Errors
 /// If the system cannot start another thread.
@@ -271,7 +272,7 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    // Block them before the start, so that the thread never runs without the mask.
+    // Block the signals before starting the thread, so that it never runs without the mask.
     let before = block_handled()?;
     let thread = thread::Builder::new().name(name.to_owned()).spawn(work);
     before.thread_set_mask()?;
@@ -298,8 +299,8 @@ pub fn keep_exit_statuses() -> io::Result<()> {
     signal_hook::flag::register(SIGCHLD, Arc::new(AtomicBool::new(false))).map(drop)
 }
 
-/// The signals that this process handles. Signals that were ignored at the start stay ignored, because `nohup` and `&`
-/// of a shell rely on that. SIGTERM is always handled, so `kill -9` is never necessary.
+/// The signals that this process handles. Signals that were ignored at startup stay ignored, because `nohup` and the shell's `&` rely on
+/// that. SIGTERM is always handled, so `kill -9` is never necessary.
 fn handled_signals() -> Vec<i32> {
     let ignored = ignored_at_start().unwrap_or(0);
     let mut caught = vec![SIGTERM, SIGINT, SIGHUP];

@@ -37,13 +37,13 @@ const INHERITED_MAX: u32 = 64;
 /// The first file descriptor after the three standard ones and the one for control lines.
 pub const FIRST_OTHER_FD: RawFd = 4;
 
-/// Names the descriptor through which a server borrows connections.
+/// The environment variable that names the descriptor through which a server borrows connections.
 pub const LENDING_VARIABLE: &str = "ZHIT_LEND";
 
-/// Names the descriptor that connects a sandboxed server to the keeper of its Python pool.
+/// The environment variable that names the descriptor connecting a sandboxed server to its Python pool's keeper.
 pub const KEEPER_VARIABLE: &str = "ZHIT_KEEPER_FD";
 
-/// Names the descriptor through which a template receives its orders.
+/// The environment variable that names the descriptor on which a template receives commands.
 pub const TEMPLATE_VARIABLE: &str = "ZHIT_TEMPLATE";
 
 /// A path that starts the program of this process, even if its file has been replaced since.
@@ -129,7 +129,7 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         }
         setpgid(None, None)?;
         if outfit.allows_debuggers {
-            // Kernels without this rule refuse the call.
+            // The call fails on kernels that do not restrict ptrace in this way, which is harmless.
             let _ = set_ptracer(PTracer::ProcessID(parent));
         }
         if let Some(limit) = outfit.core_files {

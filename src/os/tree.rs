@@ -10,7 +10,8 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
-/// Each level needs a descriptor and some stack, so deeper directories are moved to the top.
+/// The recursion limit. Each level needs a descriptor and some stack space, so directories below this depth are moved to the top level
+/// first.
 const DEPTH_MAX: usize = 32;
 
 /// Removes a directory and its contents, if it exists. Never follows symlinks: if `path` is one, only the link is removed.
@@ -68,7 +69,7 @@ fn open(parent: &impl std::os::fd::AsFd, name: impl rustix::path::Arg) -> io::Re
     Ok(openat(&found, c".", flags, Mode::empty())?)
 }
 
-/// Another thread or process may remove the same files.
+/// Treats a missing file as success, because another thread or process may be removing the same files.
 fn ignore_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),

@@ -55,7 +55,7 @@ pub fn path_of(program: &OsStr) -> Option<PathBuf> {
             .map(|dir| dir.join(program))
             .filter(|path| path.is_file())
     };
-    // As in execvp(3), a file that may not be executed does not end the search.
+    // Like execvp(3), keep searching if a file is not executable.
     let may_run = |path: &PathBuf| rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok();
     files().find(may_run).or_else(|| files().next())
 }

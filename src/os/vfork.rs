@@ -16,7 +16,7 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use super::exec::Image;
 use super::signals;
 
-/// The stack of the child. It needs a few KiB, and twice the longest path.
+/// The size of the child's stack. The child needs a few KiB, plus twice the maximum path length.
 const STACK_BYTES: usize = 96 * 1024;
 
 /// The exit code of a child whose program failed to start.
@@ -35,7 +35,7 @@ struct Child<'a> {
 /// `prepare` shares this process's memory while the other threads keep running. It must not allocate, lock or panic.
 pub(super) unsafe fn start(image: Image, prepare: &dyn Fn() -> io::Result<()>) -> io::Result<Pid> {
     let (mut failures, failure) = io::pipe()?;
-    // The size of this type is the alignment of a stack.
+    // `u128` is used because its size matches the alignment that a stack requires.
     let mut stack = Vec::<u128>::with_capacity((STACK_BYTES + image.argument_bytes()) / size_of::<u128>());
     let top = stack.spare_capacity_mut().as_mut_ptr_range().end.cast();
     let mut child = Child {
@@ -44,7 +44,7 @@ pub(super) unsafe fn start(image: Image, prepare: &dyn Fn() -> io::Result<()>) -
         failure,
     };
     let pid = signals::unblocked(|| {
-        // No handler of this process may run in the child. `unblocked` restores the mask.
+        // Block all signals, because this process's signal handlers must not run in the child. `unblocked` restores the mask.
         SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD;
         // SAFETY: this thread waits until the child has run its program or has exited. So `stack` and `child` live long enough, and

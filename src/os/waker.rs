@@ -18,7 +18,7 @@ pub struct Waker(Arc<OwnedFd>);
 pub struct NoEventfd(std::io::Error);
 
 impl Waker {
-    /// A waker that is not awake.
+    /// Creates a waker that has not been woken yet.
     ///
     /// # Errors
     /// If no file descriptor is free.
@@ -29,7 +29,7 @@ impl Waker {
 
     /// Interrupts the other thread's current or next wait. Never blocks.
     pub fn wake(&self) {
-        // This fails only if the counter is full, and then the waker is awake already.
+        // This fails only if the counter is full, in which case the waker has already been woken.
         let _ = rustix::io::write(&self.0, &1u64.to_ne_bytes());
     }
 

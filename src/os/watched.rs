@@ -40,7 +40,7 @@ pub struct Change {
 #[derive(Debug)]
 pub struct WatchedFiles {
     paths: Vec<PathBuf>,
-    /// Files and directories to which this process writes.
+    /// Files and directories that this process writes to, which the scan ignores.
     outputs: Vec<PathBuf>,
     /// The files of stdout and stderr.
     streams: Vec<FileId>,
@@ -144,7 +144,7 @@ fn id_of(found: &Metadata) -> FileId {
     (found.dev(), found.ino())
 }
 
-/// Whether a file or directory with this name is not code.
+/// Whether to skip a file or directory with this name because it does not contain code.
 fn is_ignored(name: &str) -> bool {
     name.starts_with('.') || IGNORED_NAMES.contains(&name) || IGNORED_ENDS.iter().any(|end| name.ends_with(end))
 }

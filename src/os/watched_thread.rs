@@ -12,7 +12,7 @@ pub struct WatchedThread {
     has_ended: Arc<AtomicBool>,
 }
 
-/// Reports the end when it is dropped, which includes a panic.
+/// Reports that the thread has finished when this value is dropped, even during a panic.
 struct End {
     has_ended: Arc<AtomicBool>,
     watcher: Waker,

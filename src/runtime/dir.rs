@@ -129,7 +129,7 @@ fn name_of(level: Option<&Path>) -> &str {
 pub struct RuntimeDir {
     place: RuntimePath,
     dir: Arc<File>,
-    /// The directories above and below it. They are kept open for their locks; see [`open`](Self::open).
+    /// The directories above and below the runtime directory. They are kept open to hold their locks; see [`open`](Self::open).
     locked: Vec<Arc<File>>,
 }
 
@@ -146,7 +146,7 @@ impl RuntimeDir {
             let made = DirBuilder::new().recursive(true).mode(0o700).create(parent);
             made.map_err(|error| RuntimeError::Refused("create", parent.to_owned(), error))?;
         }
-        // Another process may remove a directory between two levels. Then try again.
+        // Retry if another process removes a directory while we are descending through the levels.
         let found = (0..TRIES).find_map(|_| Self::find(place, true).transpose());
         let refused = |doing, errno: Errno| RuntimeError::Refused(doing, place.path().to_owned(), errno.into());
         let mut dir = found.unwrap_or_else(|| Err(refused("create", Errno::NOENT)))?;
@@ -163,7 +163,7 @@ impl RuntimeDir {
     fn lock_for_cleaners(&self) {
         let give_up_at = clock::now() + CLEANER_WAIT;
         for level in self.locked.iter().chain([&self.dir]) {
-            // A program that cleans up locks the directory itself. Wait until it has finished.
+            // A cleanup program holds its own lock on the directory while it works. Wait until it has finished.
             while let Err(TryLockError::WouldBlock) = level.try_lock_shared() {
                 if clock::now() >= give_up_at {
                     return tracing::warn!(
@@ -215,8 +215,8 @@ impl RuntimeDir {
         self.place.base()
     }
 
-    /// A path that always leads to the open directory. If the directory was removed, [`path`](Self::path) may lead to a
-    /// new one with the files of other processes.
+    /// A path that always refers to the directory that we opened. If that directory was removed, [`path`](Self::path) may refer to a new
+    /// one that contains other processes' files.
     pub(super) fn open_path(&self) -> PathBuf {
         PathBuf::from(format!("/proc/self/fd/{}", self.dir.as_raw_fd()))
     }

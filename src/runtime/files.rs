@@ -20,7 +20,7 @@ pub(super) fn open(dir: impl AsFd, name: &str, flags: OFlags) -> io::Result<Opti
     let file = match openat(dir, name, flags, OWNER_ONLY) {
         Ok(file) => File::from(file),
         Err(Errno::NOENT) => return Ok(None),
-        // A FIFO without a reader, or a socket; a symbolic link; a directory.
+        // These errors mean a FIFO without a reader or a socket (NXIO), a symlink (LOOP), or a directory (ISDIR).
         Err(Errno::NXIO | Errno::LOOP | Errno::ISDIR) => return Err(not_a_file()),
         Err(errno) => return Err(errno.into()),
     };
@@ -37,7 +37,7 @@ pub(super) fn create<T>(dir: impl AsFd, name: &str, fill: impl FnOnce(&File) -> 
         Ok(()) | Err(Errno::EXIST) => Ok(made),
         Err(errno) => Err(errno.into()),
     });
-    // If this fails, the file stays under its random name, where it does not matter.
+    // If this fails, the file is left behind under its random name, which is harmless.
     let _ = unlinkat(&dir, &hidden, AtFlags::empty());
     made
 }
@@ -79,8 +79,8 @@ impl PlacedFile {
         }
     }
 
-    /// Removes the file, unless the path leads to another one by now. If that fails, the next process that needs the
-    /// path replaces the file.
+    /// Removes the file, unless the path now refers to a different one. If the removal fails, the next process that needs the path replaces
+    /// the file.
     pub fn remove(&self) {
         if self.is_in_place() {
             let _ = fs::remove_file(&self.path);

@@ -29,7 +29,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// A host whose directory has its own name.
+    /// Creates the identity of a host whose runtime directory is named after it.
     pub fn new(host: String) -> Self {
         Self {
             dir: host.clone(),
@@ -76,14 +76,14 @@ impl Identity {
         for other in others.into_iter().flatten().flatten() {
             let is_record = other.file_name().to_string_lossy().starts_with(RECORD);
             if is_record && Self::read(&other.path()).is_none() {
-                // If this fails, the record stays, and nobody uses it.
+                // If this fails, the stale record remains, but nothing uses it.
                 let _ = fs::remove_file(other.path());
             }
         }
     }
 }
 
-/// The record of this machine.
+/// The path of this machine's record.
 fn record(place: &RuntimePath) -> PathBuf {
     let namespace = fs::metadata("/proc/self/ns/net").map_or(0, |namespace| namespace.ino());
     place.base().join(format!("{RECORD}{}-{namespace}", place.cluster()))

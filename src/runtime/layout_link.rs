@@ -1,4 +1,4 @@
-//! A symbolic link to the layout of a host's broker. Commands that lack this layout name it in their advice.
+//! A symlink to the layout file that a host's broker uses. Commands that were run without this layout mention the file in their advice.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -18,7 +18,7 @@ pub fn link_layout(dir: &RuntimeDir, file: Option<&Path>) {
     }
 }
 
-/// The layout of this host's broker. `None`: it has no file that this process can see.
+/// The path of the layout that this host's broker uses. `None` if there is no such file, or this process cannot see it.
 pub fn layout_of_broker(place: &RuntimePath) -> Option<PathBuf> {
     let dir = RuntimeDir::open_readable(place).ok()??;
     dir.path().join(LINK).read_link().ok().filter(|file| file.is_file())

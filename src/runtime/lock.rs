@@ -32,7 +32,7 @@ const STARTERS_MAX: u32 = 15;
 /// Byte 16 would be worker 0. Workers are numbered from 1.
 const WORKER_0: u32 = STARTERS_MAX + 1;
 
-/// A role of a process on its host, as the number of its byte.
+/// A role that a process can hold on its host, identified by its byte offset in the lock file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Role(u32);
 
@@ -150,7 +150,7 @@ impl HostLock {
         Ok(self.lock_in(1, STARTERS_MAX)?.is_some())
     }
 
-    /// Whether any process has a role. The roles are the first bytes.
+    /// Whether any process holds a role. The roles occupy the first bytes of the file.
     fn is_in_use(self) -> Result<bool, RuntimeError> {
         Ok(!self.own_bytes().is_empty() || self.lock_in(0, Role::worker(WorkerId(WORKERS_MAX)).0)?.is_some())
     }
@@ -223,7 +223,7 @@ pub(super) fn range(kind: i32, first: u32, last: u32) -> libc::flock {
 /// Whether this host has a broker, or a process that may start one. If not, there is no point in waiting for its broker.
 pub fn expects_broker(place: &RuntimePath) -> Result<bool, RuntimeError> {
     if place.socket_for_member().is_some() {
-        // This process cannot see the locks, so there may be one.
+        // This process cannot see the locks, so assume that there may be a broker.
         return Ok(true);
     }
     let dir = RuntimeDir::open_existing(place)?;
@@ -241,7 +241,7 @@ pub fn has_workers(place: &RuntimePath) -> Result<bool, RuntimeError> {
 
 /// Whether a process is listening on this socket. A killed process leaves the file behind.
 fn is_served(socket: &Path) -> bool {
-    // If the process does not accept connections, connecting would wait for it.
+    // A blocking connect would hang if the process is not accepting connections.
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let tried = SocketAddrUnix::new(socket).and_then(|address| {
         let stream = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;

@@ -42,7 +42,7 @@ impl HostLog {
         self.file.metadata().is_ok_and(|found| found.len() >= LOG_BYTES_MAX)
     }
 
-    /// Opens the next file if this one is full, or if another process has renamed or removed it.
+    /// Reopens the log if the current file is full, or if another process has renamed or removed it.
     fn renew(&mut self) -> io::Result<()> {
         let own = fstat(&self.file)?;
         let found = statat(&self.dir, LOG, AtFlags::SYMLINK_NOFOLLOW);

@@ -17,7 +17,7 @@ use super::state::{WorkerFile, WorkerInfo, worker_name, worker_of};
 use crate::os::Life;
 use crate::os::clock::pause;
 
-/// How many attempts to make on files that another process is changing at the same time.
+/// How many times to try an operation on files that another process is changing at the same time.
 const TRIES: u32 = 5;
 
 /// The entry of this process as a worker. Dropping it removes the entry.
@@ -226,7 +226,7 @@ fn remove(path: &Path, shown: &Path) {
     }
 }
 
-/// The worker to which a socket of this name belongs: `w3.2` and `w3.2.01ab` of a slot, `w3.s1` of a server.
+/// The worker that owns the socket with this name. Slot sockets are named like `w3.2` or `w3.2.01ab`, and server sockets like `w3.s1`.
 fn socket_of(name: &str) -> Option<WorkerId> {
     let (id, slot) = name.strip_prefix('w')?.split_once('.')?;
     let slot = slot.split_once('.').map_or(slot, |(slot, _)| slot);

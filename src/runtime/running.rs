@@ -87,7 +87,7 @@ impl Running {
     /// different files at the same path. Returns `None` if the directory is visible but no broker or worker uses it.
     fn with_path_here(self, socket: &Path) -> Option<(Self, Sight)> {
         let runs_in = |base: &Path| expects_broker(&RuntimePath::new(Some(base), &self.cluster, &self.host)?);
-        // If the directory belongs to another user, this is an error.
+        // The check returns an error if the directory belongs to another user.
         if !matches!(runs_in(&self.base), Ok(false)) {
             return Some((self, Sight::Plain));
         }
@@ -105,8 +105,8 @@ impl Running {
         })
     }
 
-    /// The start of a command with which user `us` can use this host instead of `place`. `owner` is the user who runs the
-    /// host's processes, if known. Without the broker's `layout`, the command would not reach other hosts.
+    /// Builds the start of a command that lets user `us` reach this host instead of `place`. `owner` is the user who runs the host's
+    /// processes, if known. The command includes the broker's `layout`, because it could not reach other hosts without it.
     fn command(&self, place: &RuntimePath, layout: Option<&Path>, owner: Option<(u32, String)>, us: u32) -> String {
         let mut words = Vec::new();
         if let Some((uid, name)) = owner
@@ -131,14 +131,14 @@ impl Running {
     }
 }
 
-/// Whether this process can use the runtime directory of a host.
+/// How this process can reach a host's runtime directory, if at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sight {
-    /// At its own path.
+    /// The directory is reachable at its usual path.
     Plain,
-    /// Through `/proc/PID/root` of a process that runs there.
+    /// The directory is reachable through `/proc/PID/root` of one of the host's processes.
     ThroughProcess,
-    /// Not through any path that this user may follow.
+    /// The directory is not reachable by any path that this user can access.
     Hidden,
 }
 
@@ -210,7 +210,7 @@ pub fn running_clusters(place: &RuntimePath) -> Vec<String> {
     here.map(|running| running.cluster).collect()
 }
 
-/// For a host with an address: a warning if processes with another runtime directory serve it, too.
+/// Returns a warning if processes with a different runtime directory also serve this host. Use this only for hosts that have an address.
 pub fn rivals(place: &RuntimePath) -> Option<String> {
     let mut all = Running::all().ok()?.into_keys();
     let is_rival =

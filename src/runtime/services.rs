@@ -29,7 +29,8 @@ const BASE: &str = "/run/zhit";
 /// The user ids that systemd gives to services with `DynamicUser=yes`.
 const DYNAMIC_USERS: RangeInclusive<u32> = 61_184..=65_519;
 
-/// A file in the base directory of a user. Workers and brokers lock it until other processes can see their role.
+/// A file in the user's base directory. Workers and brokers hold a lock on it while they start, until their role is visible to other
+/// processes.
 const STARTING: &str = ".starting";
 
 /// How long a client waits for workers of its user that are starting.
@@ -39,7 +40,7 @@ const START_WITHIN: Duration = Duration::from_secs(5);
 /// together, and a worker that was started just before needs a few milliseconds to lock the file.
 const PAUSES_IN_TERMINAL: u32 = 4;
 
-/// The lock of this process.
+/// This process's lock on the `STARTING` file.
 static START: Mutex<Option<File>> = Mutex::new(None);
 
 /// The metadata of `base`, if it is the services' directory and exists.
@@ -111,8 +112,8 @@ fn wait_for_starts(own: &RuntimePath) -> bool {
 }
 
 impl RuntimePath {
-    /// The path for a process that only sends requests. Without `$ZHIT_RUNTIME_DIR`, this process uses the workers of its
-    /// user if there are any or if some are starting, and otherwise the services of this machine if it may.
+    /// The path for a process that only sends requests. Without `$ZHIT_RUNTIME_DIR`, the process prefers its own user's workers, whether
+    /// they are running or still starting. If there are none, it uses this machine's services, provided that it has permission.
     pub fn for_client(cluster: &str, host: &str) -> Result<Self, RuntimeError> {
         let own = Self::from_env(cluster, host)?;
         let base = Path::new(BASE);
@@ -149,7 +150,8 @@ impl RuntimeDir {
     }
 }
 
-/// The command that gives this process access to the services in this directory; `None` if group membership is not what it lacks.
+/// The command that would add this process's user to the group of the services in this directory. `None` if joining the group would not
+/// help.
 pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let found = found(base).filter(|found| serves_group(found) && !is_ours(found) && !may_enter(base))?;
     let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;

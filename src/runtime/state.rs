@@ -59,7 +59,7 @@ struct StateFile {
 }
 
 impl StateFile {
-    /// Writes the sizes into new words.
+    /// Initialises a new file by writing the sizes of its parts.
     fn begin(words: Words, shape: Shape) -> Self {
         words.store(head::HEADER, shape.header as u64);
         words.store(head::RECORD, shape.record as u64);
@@ -170,7 +170,7 @@ impl StateFile {
 
 /// Values that need more than one word.
 impl Words {
-    /// A key or digest of two words.
+    /// Reads a key or digest that occupies two words.
     fn bytes(&self, word: usize) -> [u8; 16] {
         (u128::from(self.load(word)) << 64 | u128::from(self.load(word + 1))).to_be_bytes()
     }

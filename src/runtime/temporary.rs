@@ -55,7 +55,7 @@ impl TemporaryBase {
         Self::create(parent, SANDBOX_PREFIX, random_name(SANDBOX_PREFIX)?)
     }
 
-    /// Tries `name` first.
+    /// Creates the directory. Tries `name` first, and random names after that.
     fn create(parent: &Path, prefix: &str, mut name: String) -> io::Result<Self> {
         for _ in 0..TRIES {
             if let Some(made) = LockedDir::make(parent.join(&name), |dir| dir.try_lock_shared().is_ok())? {
@@ -114,7 +114,7 @@ fn clear(path: &Path, name: &str, pid: u32) {
     }
 }
 
-/// Whether a process of a handler still uses this directory.
+/// Whether any process started by a handler is still using this directory.
 fn has_handlers(name: &str) -> bool {
     let inside = format!("/{name}/");
     let is_inside = |variable: &[u8]| {
@@ -123,7 +123,7 @@ fn has_handlers(name: &str) -> bool {
     };
     let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     processes.any(|process| {
-        // This is empty for other entries, and for processes of other users.
+        // The result is empty for `/proc` entries that are not processes, and for other users' processes.
         let variables = fs::read(process.path().join("environ")).unwrap_or_default();
         variables.split(|byte| *byte == 0).any(is_inside)
     })

@@ -4,8 +4,9 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-/// Programs, libraries, and the files that they read. Not all of /usr, /opt or /etc, because applications keep secrets there. A missing
-/// file can change a result silently: without its folder, `convert` has no security policy.
+/// Programs, libraries, and the files that they read. The list does not cover all of /usr, /opt or /etc, because applications keep secrets
+/// there. Omitting a file can silently change a program's behaviour: for example, `convert` runs without its security policy if it cannot
+/// read its configuration directory.
 const SYSTEM: &str = "
     /bin /sbin /lib* /usr/bin /usr/sbin /usr/lib* /usr/share /usr/local/bin /usr/local/sbin /usr/local/lib* /usr/local/share
     /etc/ld.so.cache /etc/localtime /etc/timezone /etc/locale.alias /etc/passwd /etc/group /etc/nsswitch.conf /etc/os-release
@@ -69,7 +70,7 @@ pub(super) fn resolve(path: &Path, writable: &[PathBuf]) -> Option<PathBuf> {
     Some(done)
 }
 
-/// A link in the private directory: its name, and the directory in which its target has the same name.
+/// A symlink to create in the private directory: its name, and the directory that contains its target under the same name.
 pub(super) type Link<'a> = (PathBuf, &'a Path);
 
 /// Keeps only the links that are not below another one, so zhit never writes through its own links.
@@ -79,7 +80,7 @@ pub(super) fn outermost(mut links: Vec<Link<'_>>) -> Vec<Link<'_>> {
     links
 }
 
-/// The links for those of `paths` that are relative. They are resolved against `dir`.
+/// Builds the symlinks for the relative paths in `paths`, which are resolved against `dir`.
 pub(super) fn links<'a, 'b>(paths: impl Iterator<Item = &'a PathBuf>, dir: &'b Path) -> Vec<Link<'b>> {
     let mut names = Vec::new();
     for path in paths {

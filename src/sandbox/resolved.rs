@@ -1,4 +1,4 @@
-//! Where the allowed paths lead at one moment.
+//! A snapshot of the targets that the allowed paths resolve to.
 //!
 //! A copy can only narrow the rules of its template. If it followed a link that has moved since, it could read neither target, so a template
 //! and its copies share one result.
@@ -39,8 +39,9 @@ impl Resolved {
         self.targets.iter().map(|(_, target, grant)| (target.clone(), *grant))
     }
 
-    /// Where this path led, if it is one of the allowed paths and nothing else grants its old or its current target. If something does,
-    /// such as a folder of releases or a readable `system` path, the link moves within the template's rules, so copies follow it.
+    /// The target that this allowed path had when the snapshot was taken. Returns `None` if the path is not an allowed path, or if another
+    /// rule, such as a directory of releases or a readable `system` path, covers its old or current target. In the latter case the link
+    /// moves within the template's rules, so copies can follow it.
     pub(super) fn target_of(&self, path: &Path, system: &[PathBuf]) -> Option<&PathBuf> {
         let (_, target, grant) = self.targets.iter().find(|(allowed, ..)| allowed == path)?;
         let system = if matches!(grant, Grant::Write) { &[] } else { system };
@@ -54,7 +55,7 @@ impl Resolved {
         (!follows).then_some(target)
     }
 
-    /// Where another path leads now. See [`paths::resolve`].
+    /// Resolves a path to its current target, without using the snapshot. See [`paths::resolve`].
     pub(super) fn resolve(&self, path: &Path) -> Option<PathBuf> {
         paths::resolve(&self.dir.join(path), &self.writable)
     }

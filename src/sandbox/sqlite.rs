@@ -29,7 +29,7 @@ pub(super) fn may_redirect(allowed: &Allowed) -> bool {
     !is_passed_on && (is_python_pool || allowed.write.is_empty())
 }
 
-/// Reserves the descriptor's number in the worker, so that nothing else that a template inherits can have it.
+/// Reserves the descriptor number in the worker, so that no other descriptor that a template inherits can use it.
 #[derive(Debug)]
 pub(super) struct ReservedNumber(OwnedFd);
 
@@ -45,7 +45,7 @@ impl ReservedNumber {
     }
 }
 
-/// The value of [`VARIABLE`] for a process that has its private directory open under this number.
+/// The value of [`VARIABLE`] for a process whose private directory is open as file descriptor `number`.
 pub(super) fn path_of(number: RawFd) -> String {
     format!("/proc/self/fd/{number}")
 }

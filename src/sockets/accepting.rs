@@ -11,7 +11,7 @@ use super::Listening;
 /// The pause after accept(2) fails, usually for lack of file descriptors.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// A listening socket, and whether to accept clients there.
+/// A listening socket, and whether this process is still accepting clients on it.
 pub struct Acceptor {
     /// `None` once this process has stopped accepting clients.
     socket: Option<Listening>,
@@ -93,7 +93,7 @@ impl Acceptor {
         self.socket.is_none()
     }
 
-    /// The descriptor that reports new clients, unless accepting pauses after an error.
+    /// The descriptor to poll for new clients. `None` if the socket is closed, or accepting is paused after an error.
     pub fn watched(&self, now: Moment) -> Option<BorrowedFd<'_>> {
         if now < self.accept_at {
             return None;

@@ -44,10 +44,10 @@ pub struct Caller {
     remarks: [BytesMut; 2],
     /// Why a received frame is invalid.
     wrong: Option<String>,
-    /// The last progress that was sent, and its request.
+    /// The last progress report sent to the client, and the number of the request that it belongs to.
     told: Option<(u64, Progress)>,
     stops: Stops,
-    /// When the last request or reply moved.
+    /// When request or reply data was last transferred.
     active_at: Moment,
     /// End the Hit after this long without a request.
     idle_max: Option<Duration>,
@@ -73,7 +73,7 @@ struct Stops {
     /// The numbers of the last stopped request, and of the last request whose stop the slot has confirmed.
     asked: u64,
     confirmed: u64,
-    /// Whether a stopped request has been cut short. Its server may be dead, so the Hit ends.
+    /// Whether a stopped request was aborted before it finished. Its server may have been killed, so the Hit ends.
     has_ended_hit: bool,
 }
 
@@ -105,7 +105,7 @@ fn over(session: &Session, exit: Exit, text: String) -> Over {
 }
 
 impl Caller {
-    /// Takes a connection after the client's options, if it has sent any, and before its first request.
+    /// Wraps a connection whose options, if any, have already been read, but whose first request has not.
     pub fn new(now: Moment, connection: OwnedFd, framing: SocketFraming, idle_max: Option<Duration>) -> Self {
         Self {
             stream: Stream::new(connection),
@@ -168,7 +168,7 @@ impl Caller {
         if let Some(upload) = &mut self.upload
             && session.is_answered_early()
         {
-            // At its own deadline, the slot ends the Hit, and names the method.
+            // If the slot's own deadline expired, leave it to the slot, which ends the Hit with a message that names the method.
             upload.has_failed = status != Status::Deadline && (has_raised || status != Status::Ok);
         }
     }
@@ -189,7 +189,8 @@ impl Caller {
         }
     }
 
-    /// The client may be silent for at most this long until its first request is complete. With `raw`, that would be the whole Hit.
+    /// Limits how long the client may stay silent before its first request is complete. This has no effect with `raw`, where the first
+    /// request lasts for the whole Hit.
     pub fn expect_request_within(&mut self, limit: Duration) {
         if self.framing == SocketFraming::Zhit {
             self.first_idle_max = Some(self.idle_max.map_or(limit, |idle_max| idle_max.min(limit)));
@@ -201,8 +202,8 @@ impl Caller {
         self.active_at = at;
     }
 
-    /// For unread bytes that were only [copied](super::copy_first_bytes): removes them from the connection and resumes reading. Returns
-    /// false if another process has read them.
+    /// Consumes bytes that were only [peeked at](super::copy_first_bytes) and are therefore still in the socket, then resumes reading.
+    /// Returns false if another process has read them.
     pub fn remove_copied(&mut self, count: usize) -> bool {
         self.under_way_max = CALLER_BYTES_MAX;
         self.stream.remove(count)
@@ -245,7 +246,7 @@ impl Caller {
             self.close();
         }
         session.on_tick(now, out);
-        // The client gets all replies before the reason.
+        // Deliver all replies to the client before telling it why the Hit ended.
         let (unread, ..) = session.buffered();
         if session.outcome().is_some() && !self.is_over() && (unread == 0 || self.stream.is_broken()) {
             let wrong = self.wrong.take().map(|error| over(session, Exit::Usage, error));
@@ -361,7 +362,7 @@ impl Caller {
                     session.stop_request(self.stops.asked);
                     session.flush(now, out);
                 }
-                // The listener has read the options. Other frames are for clients.
+                // The listener has already read the options, and the other frame types are only ever sent to clients.
                 Ok(_) => {}
                 Err(error) => {
                     self.wrong = Some(error);
@@ -379,12 +380,13 @@ impl Caller {
         session.room().map_or(0, |room| room.min(free))
     }
 
-    /// If the client has closed the connection for writing between two requests, there are no more requests.
+    /// Handles a client that has shut down its write side. If that happens between two requests, no more requests will follow.
     fn notice_end(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if !self.stream.has_ended() || session.is_complete() || session.outcome().is_some() {
             return;
         }
-        // The client closed with unread bytes, which a poll no longer shows. Before its first request, it is sent only the key.
+        // A reset means that the client closed the connection without reading everything, which poll no longer reports. Before its first
+        // request we send it only the key, so it must have missed the key.
         if self.stream.error() == Some(Errno::CONNRESET) && session.ledger().maybe == 0 {
             session.on_key_missed();
         }
@@ -409,8 +411,8 @@ impl Caller {
             if self.stream.unwritten() >= CALLER_BYTES_MAX {
                 self.stream.flush();
             }
-            // Bytes that stay in the session give the handler no new credit. When the reply is complete, take all of it, so
-            // that the Hit can end before a slow client has read it.
+            // Leaving bytes in the session applies backpressure, because the handler gets no new credit for them. Once the reply is
+            // complete, take all of it, so that the Hit can end before a slow client has read it.
             let is_last = session.outcome().is_some() || self.has_whole_reply(session);
             if self.stream.unwritten() >= CALLER_BYTES_MAX && !is_last {
                 break;
@@ -482,7 +484,7 @@ impl Caller {
         }
     }
 
-    /// Sends the progress, or drops it if it would have to wait.
+    /// Sends a progress report, or drops it if it cannot be sent immediately.
     fn tell_progress(&mut self, session: &Session) {
         let held = session.is_held_by_debugger().then(|| Progress {
             done: 0,
@@ -538,9 +540,9 @@ impl Caller {
         }
     }
 
-    /// When the next turn is due without an event.
+    /// When to call `turn` next if no event occurs before then.
     pub fn next_deadline(&self, session: &Session) -> Option<Moment> {
-        // No poll reports the last bytes of a client that has left.
+        // Once the client has disconnected, a poll no longer reports the bytes that remain to be read.
         let has_last_bytes = self.has_left() && self.interests(session).0;
         let at_once = has_last_bytes.then_some(Moment::ZERO);
         let others = earliest(self.idle_at(session), self.last_bytes_until());

@@ -61,7 +61,7 @@ pub struct Handover {
     pub label: String,
     /// The caller's trace. Leave it empty unless the slot's offer has `takes_trace`.
     pub trace: TraceId,
-    /// Who the client is, if it has connected over TCP, such as `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
+    /// Identifies a client that connected over TCP, for example `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
     /// `takes_origin`.
     pub origin: String,
     /// How many milliseconds the client has waited in the listener. Leave it 0 unless the slot's offer has `takes_wait`.
@@ -211,24 +211,24 @@ pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitK
 }
 
 fn send(path: &Path, connection: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()> {
-    /// Creating a socket takes longer than sending.
+    /// Reuse one socket, because creating a socket takes longer than sending a message.
     static SENDER: OnceLock<UnixDatagram> = OnceLock::new();
     let address = SocketAddrUnix::new(path)?;
     let send = |socket: &UnixDatagram| send_to(socket, Some(&address), connection, bytes);
     match SENDER.get().map(send) {
         Some(Ok(())) => return Ok(()),
-        // Messages that suspended processes have not read can fill the socket's buffer.
+        // The shared socket's buffer can fill up with messages that suspended processes have not read.
         Some(Err(Errno::AGAIN)) | None => {}
         Some(Err(error)) => return Err(error.into()),
     }
     let socket = UnixDatagram::unbound()?;
     send(&socket)?;
-    // This fails if there is one already.
+    // This fails if a socket has already been stored, which is fine.
     let _ = SENDER.set(socket);
     Ok(())
 }
 
-/// Sends a connection to this address, or to the one with which the socket is connected.
+/// Sends a connection to this address or, if there is none, to the address that the socket is connected to.
 fn send_to(
     socket: &UnixDatagram,
     address: Option<&SocketAddrUnix>,
@@ -256,7 +256,7 @@ const DROPPED_PER_CALL_MAX: usize = 16;
 pub struct Inbox {
     socket: UnixDatagram,
     file: PlacedFile,
-    /// If the process has no other free descriptor, this one is closed to make room for a connection.
+    /// A spare descriptor. If the process runs out of descriptors, it closes this one to make room for a connection.
     spare: Option<OwnedFd>,
     /// Set while a connection is waiting for a free descriptor.
     is_stuck: bool,
@@ -284,7 +284,7 @@ impl Inbox {
         self.file.path()
     }
 
-    /// Whether there is no file at its path.
+    /// Whether the socket's file has been deleted.
     fn is_deleted(&self) -> bool {
         self.path().try_exists().is_ok_and(|exists| !exists)
     }
@@ -312,8 +312,8 @@ impl Inbox {
         for _ in 0..DROPPED_PER_CALL_MAX {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
             let mut rights = RecvAncillaryBuffer::new(&mut space);
-            // If there is no free descriptor, the kernel closes the connection that it delivers. With PEEK, the connection stays in
-            // the socket's queue.
+            // If no descriptor is free, the kernel closes the connection instead of delivering it. Peek first, so that the connection stays
+            // in the socket's queue in that case.
             let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC | RecvFlags::PEEK;
             let buffer = &mut [IoSliceMut::new(bytes)];
             let received = retry_on_intr(|| rustix::net::recvmsg(&self.socket, buffer, &mut rights, flags)).ok()?;
@@ -337,7 +337,7 @@ impl Inbox {
     }
 }
 
-/// Another descriptor of this socket.
+/// Duplicates the socket's descriptor, for use as a spare.
 fn spare_of(socket: &UnixDatagram) -> Option<OwnedFd> {
     socket.try_clone().ok().map(OwnedFd::from)
 }
@@ -441,7 +441,7 @@ impl AsFd for ListenerInbox {
 #[derive(Debug, Default)]
 pub struct ListenerSender {
     socket: Option<UnixDatagram>,
-    /// The process with which the socket is connected.
+    /// The pid of the listener that the socket is connected to.
     pid: Option<u32>,
 }
 
@@ -461,7 +461,7 @@ impl ListenerSender {
             self.pid = connected.ok().map(|()| pid);
             result = self.pid.map(|_| send());
         }
-        // After other errors, the process gets the message from the broker, if that knows the Hit.
+        // After any other error, the listener still receives the message through the broker, provided that the broker knows the Hit.
         result != Some(Err(Errno::AGAIN))
     }
 

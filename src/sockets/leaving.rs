@@ -15,14 +15,14 @@ use super::stream::Stream;
 /// How long the client may take to close the connection after it has read everything.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// If too many clients still read their last replies, a client that has read nothing for this long is disconnected.
+/// If too many clients are still reading their last replies, any client that has read nothing for this long is disconnected.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
 /// The maximum number of reads per turn.
 const READS_MAX: usize = 4;
 
-/// A connection whose client may still read its last reply. Bytes that the client still sends are read and dropped: if the
-/// connection were closed with unread bytes, the client would lose the reply.
+/// A connection whose client may still be reading its last reply. Anything that the client sends is read and discarded, because closing a
+/// connection with unread input would make the client lose the reply.
 #[derive(Debug)]
 pub struct Leaving {
     stream: Stream,
@@ -64,12 +64,12 @@ impl Leaving {
         self.stream.is_broken() || (is_told && self.stream.has_ended()) || is_late
     }
 
-    /// When to close the connection, even if the client does not. This never cuts off a reply that is read slowly.
+    /// When to close the connection if the client has not closed it by then. This never cuts off a reply that is being read slowly.
     pub fn next_deadline(&self) -> Option<Moment> {
         (self.stream.unwritten() == 0).then_some(self.moved_at + LINGER)
     }
 
-    /// Whether the client has not read everything.
+    /// Whether part of the reply is still waiting for the client to read it.
     pub const fn is_unread(&self) -> bool {
         self.stream.unwritten() > 0
     }
@@ -79,7 +79,8 @@ impl Leaving {
         self.stream.unwritten()
     }
 
-    /// Whether the client may lose the rest of its reply to make room for others. A `raw` client cannot notice this loss.
+    /// Whether the client has stalled and may be disconnected to make room for others, losing the rest of its reply. A `raw` client cannot
+    /// detect this loss.
     pub fn is_stalled(&self, now: Moment) -> bool {
         self.is_unread() && now.since(self.moved_at) >= STALLED_AFTER
     }

@@ -30,10 +30,10 @@ const BACKLOG: i32 = 4096;
 /// The time limit for resolving a name.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// The prefix of the name under which a process passes on a socket that it created. The id of the socket's file follows.
+/// When a process passes on a socket that it created itself, the socket's name is this prefix followed by the id of its file.
 const CREATED: &str = "zhit-created-";
 
-/// The name under which a process passes on a socket of the service manager.
+/// The name that a process uses when it passes on a socket that came from the service manager.
 const OF_SERVICE_MANAGER: &str = "zhit-inherited";
 
 /// Why a process cannot listen on a socket.
@@ -89,8 +89,8 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Listens on `path`. If another process has passed a socket for this path to this one, that is used. Otherwise this
-    /// creates a socket with this mode and group, and replaces the socket of a dead process.
+    /// Listens on `path`. Uses an inherited socket for this path if there is one. Otherwise creates a socket with the given mode and group,
+    /// replacing any socket left by a dead process.
     pub fn new(
         path: &Path,
         mode: u32,
@@ -104,11 +104,11 @@ impl Listening {
         Ok(listening)
     }
 
-    /// Listens on a TCP port. If another process has passed a socket for it to this one, that is used.
+    /// Listens on a TCP port. Uses an inherited socket for this port if there is one.
     pub fn on_port(address: SocketAddr, inherited: Vec<InheritedSocket>) -> Result<Self, ListenError> {
         let is_ours = |socket: &InheritedSocket| {
             let at = getsockname(&socket.socket).and_then(SocketAddr::try_from);
-            // A socket unit with only a port listens on all addresses.
+            // A systemd socket unit that specifies only a port listens on all addresses.
             let is_there =
                 |at: SocketAddr| at.port() == address.port() && (at.ip() == address.ip() || at.ip().is_unspecified());
             socket.name == OF_SERVICE_MANAGER || at.is_ok_and(is_there)
@@ -133,8 +133,8 @@ impl Listening {
         }
     }
 
-    /// Whether a predecessor passed on a socket with a different address: not `path` or, if there is no path, not `port`. Port 0 matches
-    /// any port.
+    /// Whether the listening address has changed, so that the predecessor's socket is not at `path` or, if there is no path, not on `port`.
+    /// Port 0 matches any port.
     pub fn has_moved(inherited: &[InheritedSocket], path: Option<&Path>, port: u16) -> bool {
         inherited.iter().any(|InheritedSocket { name, socket }| {
             let address = getsockname(socket);
@@ -160,7 +160,7 @@ impl Listening {
     fn inherit(path: &Path, InheritedSocket { name, socket }: InheritedSocket) -> Option<Self> {
         let address = getsockname(&socket).and_then(SocketAddrUnix::try_from).ok()?;
         let file = created_file(path, &name);
-        // The kernel knows only the path at which a socket was created, and `create` renames its file.
+        // The kernel reports only the path at which a socket was first bound, but `create` renames the file afterwards.
         let is_at_path = SocketAddrUnix::new(path) == Ok(address);
         let is_passed_on = file.is_some() || name == OF_SERVICE_MANAGER;
         let is_ours = is_passed_on || is_at_path;
@@ -288,7 +288,7 @@ fn claim(path: &Path, new: &Path) -> Result<PlacedFile, ListenError> {
     name.push(path.file_name().unwrap_or_default());
     let lock_path = path.with_file_name(name);
     let flags = OFlags::RDONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    // Another user must be able to open a file that a killed listener has left behind.
+    // Make the lock file readable by everyone, so that another user can open it if a killed listener leaves it behind.
     let lock = rustix::fs::open(&lock_path, flags, Mode::RUSR | Mode::RGRP | Mode::ROTH);
     let lock = File::from(lock.map_err(RuntimeError::io("create", &lock_path))?);
     let found = lock
@@ -328,7 +328,7 @@ fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Resul
     let cannot_make = |error: io::Error| ListenError::from(RuntimeError::io("create the socket", path)(error));
     let bind = || {
         let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        // The file gets the mode of the socket, so no other process can connect yet.
+        // The file inherits the socket's mode, so clearing the mode first keeps other processes from connecting too early.
         fchmod(&socket, Mode::empty())?;
         rustix::net::bind(&socket, &SocketAddrUnix::new(new)?)?;
         io::Result::Ok(socket)
@@ -362,7 +362,7 @@ fn listen_on(address: SocketAddr) -> io::Result<OwnedFd> {
         AddressFamily::INET6
     };
     let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    // Otherwise a port cannot be used again for a minute after its last connection.
+    // Without this option, the port could not be reused for a minute after its last connection.
     sockopt::set_socket_reuseaddr(&socket, true)?;
     rustix::net::bind(&socket, &address)?;
     rustix::net::listen(&socket, BACKLOG)?;

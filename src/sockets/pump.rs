@@ -24,7 +24,7 @@ const PIECE_BYTES: usize = 16 * 1024;
 /// The maximum number of events per wait.
 const EVENTS_MAX: usize = 64;
 
-/// Two connected sockets, and what has moved between them.
+/// Two sockets between which the pump forwards data, and a record of what it has forwarded.
 #[derive(Debug)]
 struct Pair {
     ends: [Arc<OwnedFd>; 2],
@@ -38,13 +38,13 @@ struct Pair {
 pub struct Moved {
     /// The number of bytes read from each stream.
     pub bytes: [u64; 2],
-    /// Bytes that were read, and that the other stream has not taken.
+    /// Bytes that were read from one stream but could not be written to the other.
     pub unsent: [Bytes; 2],
-    /// When bytes last moved, or `None` if none did.
+    /// When data was last forwarded, or `None` if there has been none.
     pub at: Option<Moment>,
 }
 
-/// The pairs of this process.
+/// All socket pairs that this process is forwarding.
 #[derive(Debug)]
 struct Pump {
     epoll: OwnedFd,
@@ -72,8 +72,8 @@ pub struct Pumping {
     id: u64,
 }
 
-/// Forwards all bytes between these streams until [`Pumping::end`]. Wakes the owner if one of them ends or is full: the pump
-/// then leaves both alone. Returns `None` if the owner must forward the bytes itself.
+/// Forwards all bytes between these streams until [`Pumping::end`]. If either stream ends or becomes full, the pump stops forwarding for
+/// both and wakes the owner. Returns `None` if the owner must forward the bytes itself.
 pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
     let pump = PUMP.as_ref()?;
     let ends = streams.map(Stream::share);
@@ -91,7 +91,7 @@ pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
     for (end, data) in ends.iter().zip([id * 2, id * 2 + 1]) {
         let events = EventFlags::IN | EventFlags::RDHUP;
         if epoll::add(&pump.epoll, end, EventData::new_u64(data), events).is_err() {
-            // The owner takes the streams back, with what the pump may have read meanwhile.
+            // Wake the owner so that it takes the streams back, along with anything that the pump has read in the meantime.
             owner.wake();
         }
     }

@@ -11,7 +11,7 @@ use super::caller::keep_tail;
 /// The maximum number of bytes to record from a reply. A slot keeps them in memory until the reply is complete.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// How much of the end of a longer reply is also kept, because a call's handles come after its pieces.
+/// If a reply exceeds the limit, this many bytes from its end are kept as well, because a call's handles come after its pieces.
 const TAIL_BYTES: usize = 64 * 1024;
 
 /// The size limit for reading a file, which fits a Hit recorded with the highest `--record-max`.
@@ -104,7 +104,7 @@ impl RecordedHit {
                 CUT => match payload.try_get_u64() {
                     Ok(0) => {
                         record.is_cut = true;
-                        // If frames follow, they may be the end of a body whose beginning is missing.
+                        // Any frames that follow may be the end of a body whose beginning is missing.
                         body.missing = body.missing.max(1);
                     }
                     Ok(missing) => body.missing = body.missing.saturating_add(missing),
@@ -118,7 +118,7 @@ impl RecordedHit {
                     (Frame::Over(over), _) => record.over = Some(over),
                     _ => return Err("it contains a reply without a request".to_owned()),
                 },
-                // A later release may have more types.
+                // Ignore unknown frame types, which a later release may have added.
                 _ => {}
             }
         }

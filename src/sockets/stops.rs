@@ -48,7 +48,7 @@ pub fn announce() -> bool {
     true
 }
 
-/// Notices that the client of one connection has named its socket.
+/// Detects when a connection's client requests a stop by binding its socket to a name.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     /// The number of stops at the last check.
@@ -57,7 +57,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Asks the kernel only after a new stop.
+    /// Whether the client has requested a stop. This queries the kernel only if a new stop was announced since the last check.
     pub(super) fn is_stopped(&mut self, connection: impl AsFd) -> bool {
         let count = COUNT.load(Ordering::Acquire);
         if std::mem::replace(&mut self.seen, count) != count && !self.is_stopped {

@@ -25,19 +25,19 @@ const PIECES_PER_WRITE_MAX: usize = 16;
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about the socket")]
 pub struct Stream {
-    /// Shared with the [pump](super::pump) while that forwards the bytes.
+    /// The socket. It is shared with the [pump](super::pump) while the pump is forwarding its data.
     fd: Arc<OwnedFd>,
     buffer: ReadBuffer,
     output: VecDeque<Bytes>,
     /// Bytes in `output`.
     unwritten: usize,
-    /// Whether the last read has emptied the socket. Then the next read needs no system call.
+    /// Whether the last read emptied the socket, in which case the next read can skip the system call.
     is_drained: bool,
-    /// Whether this holds for all reads until the next [poll](Self::on_polled).
+    /// Whether `is_drained` stays set until the next [poll](Self::on_polled), rather than for just one read.
     is_polled: bool,
     /// Whether the other end has closed the connection for writing.
     has_ended: bool,
-    /// Number of bytes that the socket has taken.
+    /// The number of bytes written to the socket so far.
     written: u64,
     /// Why writing has failed.
     error: Option<Errno>,
@@ -120,7 +120,7 @@ impl Stream {
         self.closes = true;
     }
 
-    /// Writes as much as the socket takes.
+    /// Writes as much as the socket accepts without blocking.
     pub fn flush(&mut self) {
         while !self.output.is_empty() && self.error.is_none() {
             let mut pieces = [IoSlice::new(&[]); PIECES_PER_WRITE_MAX];
@@ -177,7 +177,7 @@ impl Stream {
         self.unwritten
     }
 
-    /// Whether the socket has taken any bytes. Otherwise the other end has received nothing.
+    /// Whether any bytes have been written to the socket. If not, the other end has received nothing.
     pub const fn has_written(&self) -> bool {
         self.written > 0
     }
@@ -219,7 +219,7 @@ pub fn take_first_bytes(socket: impl AsFd) -> Bytes {
 pub fn discard_input(socket: impl AsFd) {
     // This fails if the other end has closed the connection.
     let _ = rustix::net::shutdown(&socket, Shutdown::Read);
-    // One call takes all bytes, so no other process can read between two of them.
+    // Read everything in a single call, so that no other process can read some of the bytes in between.
     let mut bytes = vec![0; rustix::io::ioctl_fionread(&socket).unwrap_or(0) as usize];
     let _ = rustix::net::recv(&socket, &mut bytes, RecvFlags::DONTWAIT);
 }
@@ -268,7 +268,7 @@ impl ReadBuffer {
     pub fn read(&mut self, source: &impl Source, room: usize) -> rustix::io::Result<(Bytes, bool)> {
         self.bytes.clear();
         if self.size == FIRST_READ_BYTES {
-            // Most connections never need memory for a buffer.
+            // Start with a stack buffer, because most connections never need to allocate one.
             let space = &mut [MaybeUninit::uninit(); FIRST_READ_BYTES][..room.min(FIRST_READ_BYTES)];
             let (filled, rest) = source.read(space)?;
             return Ok(self.grow_if(Bytes::copy_from_slice(filled), rest.is_empty()));

@@ -30,7 +30,8 @@ pub fn fold(names: &[String]) -> String {
 /// Folds the names of one cluster, so that each list selects exactly its workers.
 #[derive(Clone, Debug, Default)]
 pub struct Folder {
-    /// The hosts that no range can select alone, because ranges ignore leading zeros: `web1` beside `web01`.
+    /// Hosts that a range cannot select on their own, because ranges ignore leading zeros. For example, a range that matches `web1` also
+    /// matches `web01`.
     lookalikes: BTreeSet<String>,
 }
 
@@ -47,7 +48,7 @@ impl Folder {
     pub fn fold(&self, names: &[String]) -> String {
         let mut patterns = Vec::new();
         let mut workers_by_host: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        // The key is what follows the host: nothing, or a slash and its workers.
+        // Group the hosts by what follows the host name: either nothing, or a slash and a list of workers.
         let mut hosts_by_ending: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for name in names {
             if name.contains('[') {

@@ -71,7 +71,7 @@ pub fn flush(limit: Duration) {
     drop(WRITER_EXITS.wait_timeout_while(lock(), limit, |state| state.has_writer));
 }
 
-/// Whether a write of [`AT_ONCE_BYTES_MAX`] would not block.
+/// Whether [`AT_ONCE_BYTES_MAX`] bytes can be written without blocking.
 pub fn takes_at_once(stream: impl AsFd) -> bool {
     let mut fds = [PollFd::new(&stream, PollFlags::OUT)];
     let ready = poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));

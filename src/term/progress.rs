@@ -21,7 +21,7 @@ const APPEARS_AFTER: Duration = Duration::from_secs(1);
 /// If nothing is transferred yet, the bar appears after this time and shows the reason.
 const WAIT_APPEARS_AFTER: Duration = Duration::from_secs(2);
 
-/// Without a terminal, a single line explains after this long why nothing has been transferred yet.
+/// If stderr is not a terminal and nothing has been transferred after this long, a single line explains why.
 const WAIT_NOTED_AFTER: Duration = Duration::from_secs(10);
 
 /// Minimum interval between redraws.
@@ -39,7 +39,7 @@ const WORKING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {eta} left  {elapsed}
 /// When to show a progress bar on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Progress {
-    /// On a terminal, after a second. Elsewhere, a single line if the process has to wait for long.
+    /// Show the bar after a second on a terminal. Otherwise print a single line if the process has to wait for a long time.
     #[default]
     Auto,
     /// On a terminal, immediately. Elsewhere, one line per second.
@@ -63,11 +63,11 @@ impl Choice for Progress {
 /// How much of its input a client has finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// The answered requests; `None`: there is only one.
+    /// The number of answered requests, or `None` if there is only one request.
     pub answered: Option<u64>,
     /// The number of all requests, if it is known.
     pub requests: Option<u64>,
-    /// The finished bytes of a file, and its size.
+    /// The number of bytes of the input file that have been processed, and the file's size.
     pub bytes: Option<(u64, u64)>,
     /// All requests are answered, and someone may be typing the next one into a pipeline.
     pub is_idle: bool,
@@ -83,7 +83,7 @@ impl Extent {
     /// A text such as `25%  9.0s left  3 of 12 requests  `.
     fn text(&self, elapsed: Duration) -> String {
         let share = self.share().map(|(done, total)| {
-            // This fails while nothing is done.
+            // The estimate is unavailable until some progress has been made, because it divides by `done`.
             let left = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (total - done) as f64 / done as f64);
             let left = left.map(|left| format!("{} left  ", human::span(left)));
             format!("{}%  {}", done.saturating_mul(100) / total, left.unwrap_or_default())
@@ -106,7 +106,7 @@ enum Place {
     Screen(ProgressBar),
     /// Each update is a new line that begins with this label.
     Lines(String),
-    /// A single line that begins with this label, printed only if the wait lasts long.
+    /// A single line that begins with this label, printed only after a long wait.
     Note(String),
 }
 
@@ -118,7 +118,7 @@ pub struct Bar {
     /// When the wait for a slot ended.
     began_at: Moment,
     is_in_foreground: fn() -> bool,
-    /// Stdout leads to the same terminal.
+    /// Whether stdout goes to the same terminal as the bar.
     shares_stdout: bool,
     sent: u64,
     received: u64,
@@ -128,7 +128,7 @@ pub struct Bar {
     work: Option<(u64, u64, String)>,
     next_draw_at: Moment,
     wait_appears_at: Moment,
-    /// The last output had no newline at its end. The bar would overwrite it.
+    /// Whether the last output ended without a newline, in which case drawing the bar would overwrite it.
     is_line_open: bool,
 }
 
@@ -227,7 +227,7 @@ impl Bar {
                 if (self.is_in_foreground)() {
                     let (done, total) = match &self.work {
                         Some((done, total, _)) if *total > 0 => (*done, *total),
-                        // Without any total, the larger direction counts.
+                        // If no total is known, show the number of bytes sent or received, whichever is larger.
                         _ => self.extent.share().unwrap_or((self.sent.max(self.received), 0)),
                     };
                     bar.set_style(style(template));
@@ -323,7 +323,7 @@ fn feeds_pipeline() -> bool {
         .is_ok_and(|stat| matches!(FileType::from_raw_mode(stat.st_mode), FileType::Fifo | FileType::Socket))
 }
 
-/// Whether this process may write to the terminal. In the background, another process uses it.
+/// Whether this process is in the foreground. A background process must not draw, because another process is using the terminal.
 fn is_in_foreground() -> bool {
     rustix::termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
 }

@@ -13,7 +13,8 @@ pub struct Statistics {
     sum: Duration,
     min: Duration,
     max: Duration,
-    /// Number of answers for each time, in microseconds with three significant digits: a few thousand entries at most.
+    /// A histogram of round-trip times. The keys are microseconds, rounded to three significant digits, so there are at most a few thousand
+    /// entries.
     counts: BTreeMap<u64, u64>,
 }
 

@@ -82,8 +82,8 @@ pub fn share(wanted: &[usize], mut room: usize) -> Vec<usize> {
     shares
 }
 
-/// Truncates a text that is wider than `columns`. A trailing part in parentheses is kept, because that is where a client's
-/// user and process follow its label.
+/// Truncates a text that is wider than `columns`. A trailing part in parentheses is kept, because it shows the user and process after a
+/// client's label.
 fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     if measure_text_width(text) <= columns {
         return text.into();
@@ -111,7 +111,7 @@ pub(super) fn start_within(text: &str, columns: usize) -> &str {
 /// Columns between two cells.
 const GAP: usize = 2;
 
-/// Cells of this width are never cut. It is the length of a Hit's id.
+/// Cells up to this width are never truncated. It is the length of a Hit's id.
 const WHOLE: usize = 16;
 
 /// Rows below a heading.
@@ -147,7 +147,7 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// Whether the row has only one cell, which then needs no column.
+    /// Whether the row is a single cell that is printed as a plain line, outside the columns.
     fn is_line(&self, row: &[Cell]) -> bool {
         row.len() == 1 && self.alignments.len() > 1
     }

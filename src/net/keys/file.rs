@@ -19,7 +19,7 @@ const NAME: &str = "zhit/key";
 
 const BYTES_MAX: u64 = 4096;
 
-/// Permission bits of users who are neither the owner nor in the group. A secret key must have none of them.
+/// The permission bits for users other than the owner and the group. None of them may be set on a secret key's file.
 const OTHER_USERS: u32 = 0o007;
 
 /// Why a key file cannot be used.
@@ -41,7 +41,7 @@ pub enum KeyFileError {
     /// A directory, or a file such as a FIFO, which could block the reader.
     #[error("cannot read the key {}: it is not a regular file; save the key in a regular file and pass its path to --key", .0.display())]
     NoFile(PathBuf),
-    /// The path is not shown, because the key can be secret.
+    /// The message omits the supplied value, because it may be a secret key.
     #[error(
         "cannot read the key: $ZHIT_KEY and --key take the path of a key file, not the key itself; if this was a secret key, \
          other programs may have seen it, so replace it with zhit keygen"

@@ -14,7 +14,8 @@ use seccompiler::{
 /// System calls numbered 424 and up have the same number on all architectures.
 const SYS_FCHMODAT2: c_long = 452;
 
-/// The newest call that this list has considered: mseal(2). Higher numbers include new ways to change attributes, and all calls of x32.
+/// The newest system call that was reviewed for this filter: mseal(2). Higher numbers include new ways to change file attributes, and all
+/// x32 calls.
 const NEWEST_KNOWN: c_long = 462;
 
 /// These change the modes, owners and times of files.
@@ -23,23 +24,23 @@ const CHMODS: &[c_long] = &[
     libc::SYS_fchmod, libc::SYS_fchmodat, SYS_FCHMODAT2, libc::SYS_fchown, libc::SYS_fchownat, libc::SYS_utimensat,
 ];
 
-/// Their older forms, which Arm lacks.
+/// Older variants of the same calls, which do not exist on Arm.
 #[rustfmt::skip]
 #[cfg(target_arch = "x86_64")]
 const OLD_CHMODS: &[c_long] = &[libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown, libc::SYS_utime, libc::SYS_utimes, libc::SYS_futimesat];
 #[cfg(target_arch = "aarch64")]
 const OLD_CHMODS: &[c_long] = &[];
 
-/// These change the attributes of files, and so their access control lists.
+/// These calls change extended attributes, which include a file's access control list.
 #[rustfmt::skip]
 const OF_ATTRIBUTES: &[c_long] = &[
     libc::SYS_setxattr, libc::SYS_lsetxattr, libc::SYS_fsetxattr, libc::SYS_removexattr, libc::SYS_lremovexattr, libc::SYS_fremovexattr,
 ];
 
-/// These are refused with any arguments, too.
+/// Other calls that are always refused, regardless of their arguments.
 #[rustfmt::skip]
 const REFUSED: &[c_long] = &[
-    // Data of other processes.
+    // Calls that give access to other processes' data.
     libc::SYS_add_key, libc::SYS_request_key, libc::SYS_keyctl, libc::SYS_mq_open, libc::SYS_mq_unlink,
     libc::SYS_shmget, libc::SYS_shmat, libc::SYS_shmctl, libc::SYS_msgget, libc::SYS_msgsnd, libc::SYS_msgrcv, libc::SYS_msgctl,
     libc::SYS_semget, libc::SYS_semop, libc::SYS_semtimedop, libc::SYS_semctl,
@@ -59,7 +60,7 @@ const OPENS: &[(c_long, u8)] = &[
     (libc::SYS_open, 1),
 ];
 
-/// These act on the calling process only if their first argument is 0.
+/// These calls can target any process. They affect only the caller if their first argument is 0.
 const OF_ANY_PROCESS: [c_long; 5] = [
     libc::SYS_prlimit64,
     libc::SYS_sched_setaffinity,
@@ -68,7 +69,7 @@ const OF_ANY_PROCESS: [c_long; 5] = [
     libc::SYS_sched_setscheduler,
 ];
 
-/// New namespaces, and children that the worker would have to reap.
+/// Flags that create new namespaces, or children that the worker would have to reap.
 const CLONE_FLAGS: [c_int; 8] = [
     libc::CLONE_NEWCGROUP,
     libc::CLONE_NEWIPC,
@@ -109,7 +110,7 @@ impl Filter {
     }
 }
 
-/// Each entry refuses its call if all its tests hold.
+/// Lists the calls to refuse. An entry applies only if all of its argument tests match.
 fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<Test>)> {
     let always = [CHMODS, OLD_CHMODS, OF_ATTRIBUTES, REFUSED].concat();
     let mut all: Vec<_> = always.into_iter().map(|call| (call, vec![])).collect();
@@ -146,7 +147,7 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
     for family in FILE_SYSTEM_IOCTLS {
         refuse(libc::SYS_ioctl, &[(1, MaskedEq(0xff00), c_int::from(family) << 8)]);
     }
-    // These watch a directory, and delay each process that opens a file.
+    // These commands let a process watch a directory, or delay other processes that open a file.
     for command in [libc::F_NOTIFY, libc::F_SETLEASE, F_SETDELEG] {
         refuse(libc::SYS_fcntl, &[(1, Eq, command)]);
     }
@@ -188,7 +189,8 @@ fn compile(refusals: Vec<(c_long, Vec<Test>)>) -> Result<BpfProgram, BackendErro
     SeccompFilter::new(rules, SeccompAction::Allow, refusal, std::env::consts::ARCH.try_into()?)?.try_into()
 }
 
-/// The start of the filter, which `seccompiler` cannot express: calls that return something other than `EPERM`. None of them is executed.
+/// The start of the filter, which handles the calls that return something other than `EPERM`, because `seccompiler` cannot express that.
+/// None of these calls is actually executed.
 fn other_answers(ignores_chmod: bool) -> BpfProgram {
     let instruction = |code: u32, k, jf| sock_filter {
         code: code as u16,

@@ -28,7 +28,7 @@ const LAYOUT: usize = 11;
 const SERVES: usize = 13;
 /// The last incident with a broker (`leadership/incident.rs`), as a string.
 const INCIDENT: usize = 14;
-/// How many leases all brokers of this file have recorded.
+/// The total number of leases that brokers have recorded in this file.
 const LEASES: usize = INCIDENT + INCIDENT_WORDS;
 
 /// The words of a lease.
@@ -99,7 +99,7 @@ impl BrokerFile {
         self.0.header().store(SERVES, 1);
     }
 
-    /// Stores a term that others have mentioned, so that the next broker's term is higher.
+    /// Stores a term that another process reported, so that the next broker chooses a higher one.
     pub fn raise_term(&self, known: Term) {
         self.0.header().store(TERM, known.0);
     }

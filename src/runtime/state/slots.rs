@@ -30,7 +30,7 @@ const ANSWERED: usize = 8;
 const GROUP: usize = 9;
 /// How many Hits have ended on this slot.
 const ENDED: usize = 11;
-/// Process groups of spare processes (`--warm`), in the form of `GROUP`; 0: the place is free.
+/// The process groups of spare processes (`--warm`), in the same format as `GROUP`. An entry of 0 is free.
 const AHEAD: usize = 12;
 /// One more entry than there are spare processes, because a process keeps its entry while it serves a Hit.
 const AHEAD_PLACES: usize = WARM_MAX as usize + 1;
@@ -39,10 +39,10 @@ const CLIENT: usize = AHEAD + AHEAD_PLACES * 2;
 /// The label that the client gave its Hit, as a string.
 const LABEL: usize = CLIENT + 1;
 const LABEL_WORDS: usize = 1 + LABEL_BYTES_MAX.div_ceil(8);
-/// How many requests have ended for the client, but are still running or unread in the server.
+/// The number of requests that are over from the client's point of view, but that the server is still running or has not read yet.
 const LATE: usize = LABEL + LABEL_WORDS;
-/// The process group of the last handler that is ending or has ended, and when it began to end, in microseconds since boot.
-/// The time is 0 while the newest Hit is still active.
+/// The process group of the most recent handler to shut down, and the time when its shutdown began, in microseconds since boot. The time is
+/// 0 while the newest Hit is still active.
 const ENDED_GROUP: usize = LATE + 1;
 const ENDED_AT: usize = ENDED_GROUP + 1;
 /// The trace id of the client's web request, two words.
@@ -62,13 +62,13 @@ impl SlotFile {
         let slot = &self.0;
         match step {
             Step::Leased { key, ttl, attach } => {
-                // Until the last store, this slot has no newest Hit. That is true, because the new one has not begun,
-                // and the broker knows how the last one ended.
+                // Until the final store below, the file shows no Hit for this slot. That is safe, because the new Hit has not begun and the
+                // broker already knows how the previous one ended.
                 slot.store(STATE, 0);
                 slot.store_bytes(KEY, *key.as_bytes());
                 slot.store(TTL_MS, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
                 slot.store(ATTACH, attach.0.into());
-                // The group stays: the slot connects to a server before it accepts the Hit.
+                // Do not clear the process group, because the slot connects to a server before it accepts the Hit.
                 for word in [STARTED, ANSWERED, CLIENT, LABEL, LATE, ENDED_AT, TRACE, TRACE + 1] {
                     slot.store(word, 0);
                 }
@@ -137,11 +137,12 @@ impl SlotFile {
         has_just_ended.then_some(ServedHit { stage, ..hit })
     }
 
-    /// The slot's newest Hit, at the stage that it has reached in its handler, even if it has ended for the slot.
+    /// The slot's newest Hit, with the stage that it has reached in the handler. The Hit is returned even if the slot already regards it as
+    /// ended.
     pub fn newest(&self) -> Option<ServedHit> {
         let state = read_slot(&self.0);
         let last = state.last?;
-        // The server's thread is still in the first of these requests.
+        // If several requests are unfinished, the server's thread is still working on the oldest one.
         let unfinished = self.0.load(LATE) + u64::from(last.started > last.answered);
         Some(ServedHit {
             hit: last.key.id(),
@@ -239,14 +240,14 @@ pub(super) fn read_slot(slot: &Words) -> SlotState {
     let state = slot.load(STATE);
     let last = LastHit {
         key: HitKey::from_bytes(slot.bytes(KEY)),
-        // No client can have a larger number. It counts as unknown.
+        // No client uses a number that is too large for `u32`, so treat such a value as unknown.
         attach: Attach(u32::try_from(slot.load(ATTACH)).unwrap_or(0)),
         ttl_ms: u32::try_from(slot.load(TTL_MS)).unwrap_or(u32::MAX),
         started: slot.load(STARTED),
         answered: slot.load(ANSWERED),
         over: state
             .checked_sub(OVER)
-            // A later release may have more reasons. The Hit has ended anyway.
+            // A later release may record reasons that we do not know. The Hit has ended either way.
             .map(|reason| ClosedReason::from_number(reason).unwrap_or(ClosedReason::Done)),
         owner: String::new(),
         cause: String::new(),

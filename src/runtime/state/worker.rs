@@ -17,7 +17,7 @@ use crate::runtime::{RuntimeDir, RuntimeError};
 const MAGIC: u64 = 0x5a48_4954_5752_4b01;
 
 const INCARNATION: usize = 8;
-/// 1: the worker votes on its broker.
+/// 1 if the worker takes part in votes on whether the broker is hung.
 const VOTES: usize = 9;
 /// 1 if the worker exited cleanly.
 const LEFT: usize = 10;
@@ -34,13 +34,13 @@ const INCIDENT: usize = VOTE + 1;
 const BROADCAST_GROUP: usize = INCIDENT + INCIDENT_WORDS;
 /// How many broadcasts the worker has started.
 const BROADCASTS: usize = BROADCAST_GROUP + 2;
-/// The last broadcasts, with three words each: the id, and 1 if it has finished.
+/// The most recent broadcasts. Each takes three words: two for its id, and one that is 1 once it has finished.
 const BROADCAST: usize = BROADCASTS + 1;
-/// Process groups of the last servers, in the form of `BROADCAST_GROUP`.
+/// The process groups of the most recent servers, in the same format as `BROADCAST_GROUP`.
 const SERVER_GROUP: usize = BROADCAST + BROADCASTS_IN_STATE_FILE * 3;
 /// The container in which these pids are valid; 0 if the file comes from a release that did not record it.
 const CONTAINER: usize = SERVER_GROUP + SERVERS_IN_STATE_FILE * 2;
-/// 1: another worker has logged the Hits that this one served when it died.
+/// 1 once another worker has logged the Hits that this worker was serving when it died.
 const LOGGED: usize = CONTAINER + 1;
 const HEADER: usize = LOGGED + 1;
 
@@ -56,7 +56,7 @@ pub struct WorkerInfo {
     pub slots: u32,
     /// Name of the pool.
     pub pool: String,
-    /// Whether the worker votes on its broker.
+    /// Whether the worker takes part in votes on whether the broker is hung.
     pub votes: bool,
 }
 
@@ -74,7 +74,7 @@ impl WorkerInfo {
         header.store(INCARNATION, incarnation.0);
         header.store(VOTES, self.votes.into());
         header.store(SESSION, Stat::own().map_or(0, |stat| stat.session.into()));
-        // All bits set: unknown, and so never equal to a container.
+        // If the container is unknown, store all ones, which never matches a real container.
         let container = Container::of_this_process().unwrap_or(Container(u64::MAX));
         header.store(CONTAINER, container.0);
         header.store_text(POOL, POOL_WORDS, &self.pool);
@@ -171,7 +171,7 @@ impl WorkerFile {
         self.0.turned_at()
     }
 
-    /// Whether the worker votes on its broker.
+    /// Whether the worker takes part in votes on whether the broker is hung.
     pub fn is_voter(&self) -> bool {
         self.0.header().load(VOTES) != 0
     }
@@ -208,7 +208,8 @@ impl WorkerFile {
         self.0.header().store_text(INCIDENT, INCIDENT_WORDS, text);
     }
 
-    /// Claims the job of logging this dead worker's Hits, and returns whether the caller was first. Older releases log none.
+    /// Claims the job of logging this dead worker's Hits, and returns whether the caller was the first to claim it. Older releases do not
+    /// log such Hits.
     pub fn may_log_hits(&self) -> bool {
         self.0.shape.header > LOGGED && self.0.header().replace(LOGGED, 0, 1)
     }
@@ -243,7 +244,8 @@ impl WorkerFile {
         self.0.words.part(BROADCAST_GROUP, 2)
     }
 
-    /// The words for a server's group and start time: the first free entry, or else that of an earlier server.
+    /// The words in which to record a server's process group and start time. Uses the first free entry, or overwrites an earlier server's
+    /// entry if none is free.
     pub fn server_group(&self, number: u64) -> Words {
         let place = |place| self.0.words.part(SERVER_GROUP + place * 2, 2);
         let mut places = (0..SERVERS_IN_STATE_FILE).map(place);
@@ -311,7 +313,7 @@ impl WorkerFile {
             state.slots.iter_mut().for_each(|slot| slot.group = None);
         }
         let alive = match life_of_worker(dir, member) {
-            // The broker has cleaned up after this worker, and a later one may have its number.
+            // The broker has cleaned up after this worker and a newer worker may have taken its number, so check the process itself.
             Life::Unknown(_) if file.is_in_this_container() => is_running(state.pid, state.start_ticks),
             life => life != Life::Ended,
         };

@@ -6,7 +6,7 @@ use std::io::{BufRead, Read};
 /// The maximum number of queued bytes: enough for a burst of 50,000 lines of 600 bytes. Further lines are dropped and counted in a note.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The queue keeps this much memory after a burst.
+/// How much memory the queue keeps allocated after a burst.
 const KEPT_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) struct Queue {
     text: VecDeque<u8>,
     /// Number of lines that were dropped since the last note.
     dropped: u64,
-    /// Whether the latest text lacks its line feed.
+    /// Whether the most recent text ended without a newline.
     is_within_line: bool,
     pub(super) marks_own_lines: bool,
 }
