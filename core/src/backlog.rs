@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::protocol::Moment;
 use crate::protocol::limits::PERMIT_LIFETIME;
 
-/// How far a caller has come in its search for a slot.
+/// A caller's progress in its search for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Waiting in the listener, unknown to any broker.
@@ -65,7 +65,7 @@ impl<K> Default for Backlog<K> {
 }
 
 impl<K: Copy + Ord> Backlog<K> {
-    /// The broker permits the listener to keep a backlog.
+    /// Records that the broker has permitted the listener to keep a backlog.
     pub fn on_permit(&mut self, now: Moment) {
         self.permit_until = now + PERMIT_LIFETIME;
     }
@@ -78,7 +78,7 @@ impl<K: Copy + Ord> Backlog<K> {
     /// Decides what a new caller does. `None` means that it enters the backlog.
     pub fn arrival(&self, now: Moment, has_offer: bool) -> Option<Turn> {
         let has_permit = now < self.permit_until;
-        // A permit means that all slots were busy, so any offer shows that the broker's queue has emptied since.
+        // A permit is granted only when all slots are busy, so an offer proves that the broker's queue has emptied in the meantime.
         let is_first = self.callers.is_empty() && (has_permit || self.queued == 0);
         if has_offer && is_first {
             Some(Turn::Offer)
@@ -125,7 +125,7 @@ impl<K: Copy + Ord> Backlog<K> {
         self.callers.is_empty() && self.asking.is_empty() && self.permit_until <= now
     }
 
-    /// When to call [`next`](Self::next) if nothing happens.
+    /// When to call [`next`](Self::next) if no event occurs before then.
     pub fn next_deadline(&self) -> Option<Moment> {
         (!self.callers.is_empty()).then_some(self.permit_until)
     }

@@ -172,8 +172,9 @@ impl Machine {
         });
     }
 
-    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a full disk needs it
-    /// most. A resume does not, since the next broker would silently drain the host again.
+    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a full disk is the one
+    /// most in need of draining. A resume that could not be stored has no effect, since the next broker would silently drain the host
+    /// again.
     pub fn on_drain_stored(
         &mut self,
         now: Moment,
@@ -221,7 +222,7 @@ impl Machine {
     }
 
     /// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may already have
-    /// a slot (rule O6), so it only loses its pin.
+    /// a slot (rule O6), so it is unpinned instead of refused.
     fn refuses_pin(&mut self, from: Peer, message: &mut Message) -> bool {
         let Message::Open(open) = message else { return false };
         let is_first = !open.resume && open.age_ms == 0 && self.leasing.owner_of(open.hit).is_none();
@@ -250,7 +251,8 @@ impl Machine {
         })
     }
 
-    /// Call this before CLOSED is [routed](Self::route), so that a client that misses it still learns the cause, and which requests ran.
+    /// Records a slot's CLOSED. Call this before the message is [routed](Self::route), so that a client that misses it can still learn why
+    /// the Hit ended and which requests ran.
     pub fn on_closed(&mut self, from: Peer, closed: crate::protocol::message::Closed) {
         self.leasing.on_closed(&self.shared, from, closed);
     }
@@ -269,7 +271,7 @@ impl Machine {
 
     fn dispatch(&mut self, from: Peer, message: Message) {
         let shared = &mut self.shared;
-        // A listener alone does not keep a broker running.
+        // A listener's heartbeats are not enough to keep a broker running.
         if !matches!(message, Message::Listens(_)) {
             self.last_used_at = shared.now;
         }
@@ -336,8 +338,7 @@ impl Machine {
     fn on_open(&mut self, from: Peer, owner: String, open: Open) {
         self.last_used_at = self.shared.now;
         if open.attach == Attach(0) {
-            // Attach number 0 means that the Hit has no client. Then the slot could not answer, and no client's silence
-            // would end the Hit.
+            // Attach number 0 would open a Hit without a client. The slot would have nobody to answer, and the Hit would never time out.
             return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));
         }
         if self.shared.registry.hides(&open.pool, from) {
@@ -489,7 +490,7 @@ impl Machine {
         });
     }
 
-    /// Takes over the leases of earlier brokers. Call this first.
+    /// Takes over the leases of earlier brokers. Call this before handling any event.
     pub fn recover(&mut self, now: Moment, earlier: &EarlierState<'_>, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             let members = &mut machine.members;
@@ -568,7 +569,7 @@ impl Machine {
                     open.waited_ms = 0;
                 }
                 if guest.hits_max.is_some() && !open.resume && !machine.leasing.knows_all_hits(shared.now) {
-                    // The limit counts the guest's Hits, and some slots have not reported theirs yet. The guest repeats
+                    // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will repeat
                     // OPEN.
                     return;
                 }
@@ -599,8 +600,8 @@ impl Machine {
                     self.dispatch_relayed(from, sender, &relay);
                 }
             }
-            // Without a return path, this comes from a process that has no broker. Brokers forward each message only
-            // once.
+            // A RELAY without a return path comes from a process that has no broker of its own. A message that another broker has already
+            // forwarded is never forwarded again.
             Message::Relay(relay) if relay.path.0.is_empty() => self.mesh.forward(shared, from, relay),
             Message::Relay(relay) => {
                 let note = format!(
@@ -609,8 +610,8 @@ impl Machine {
                 );
                 shared.send(from, mesh::undeliverable(relay.host, relay.path, note));
             }
-            // The client will try another host and resolve the address again. A Hit that it wants to resume is lost, because its host is
-            // gone.
+            // The client will try another host and resolve the address again. If it was trying to resume a Hit, that Hit is lost, because
+            // the Hit's host is gone.
             Message::Open(open)
                 if !open.resume && !open.wanted_host.is_empty() && open.wanted_host != shared.config.host =>
             {
@@ -679,8 +680,8 @@ impl Machine {
         self.mesh.wrap_for_relay(&self.shared.config, to, message)
     }
 
-    /// Records when each of a worker's loops last turned, and whether its handler is hung. The control thread comes first, followed by the
-    /// slots.
+    /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control thread comes first,
+    /// followed by the slots.
     pub fn on_loop_turns(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
         self.shared.registry.set_loops(id, loops);
     }
@@ -782,7 +783,7 @@ impl Machine {
         self.last_used_at
     }
 
-    /// Whether this broker was started by a worker and has been unused for long enough to exit.
+    /// Whether this broker should exit because it has been unused for too long. Applies only to brokers that a worker started.
     pub fn is_unused(&self, now: Moment) -> bool {
         let (registered, leases, queued, _) = self.counts();
         self.shared.config.started_by_worker

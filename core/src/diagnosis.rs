@@ -11,15 +11,15 @@ use crate::protocol::message::ServerState;
 use crate::protocol::{Status, Timing};
 use crate::text::human::size;
 
-/// A new server may need a minute before it accepts connections, which is this multiple of the patience. After that, clients without
-/// `--wait` stop waiting for it.
+/// How long a new server may take to accept connections, as a multiple of the patience. Some servers need a minute. After this time,
+/// clients without `--wait` stop waiting for the server.
 pub const START_PATIENCES: u32 = 12;
 
 /// Once a debugger has held a server for this many intervals, waiting Hits move to another server. Tools that only read the stacks, such as
 /// `pstack`, finish sooner.
 const HELD_INTERVALS: u32 = 2;
 
-/// The server that shows a symptom, and how long its worker waits for it.
+/// Facts about the server that shows a symptom, including how long its worker waits for it.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// Its number in the fleet.
@@ -56,19 +56,19 @@ pub enum Symptom {
         waited: Duration,
         /// Whether the server has accepted the connection, and must close it.
         must_close: bool,
-        /// Whether a debugger holds the server.
+        /// Whether a debugger has paused the server.
         is_held: bool,
     },
     /// The server closed the test connection immediately.
     Closes,
-    /// The process is not accepting connections, although no debugger holds it.
+    /// The process is not accepting connections, although no debugger has paused it.
     HitsWait {
         /// How long connections have waited.
         waited: Duration,
         /// How long ago a debugger last held the process, if ever.
         held_ago: Option<Duration>,
     },
-    /// A debugger holds the process while connections wait.
+    /// A debugger has paused the process while connections are waiting.
     Held {
         /// How long the process has been held.
         held_for: Duration,
@@ -122,7 +122,7 @@ pub struct Remedy {
     pub reads_stacks: bool,
     /// The event for the fleet.
     pub event: Option<Event>,
-    /// The message to report if the event is [news](Fleet::on).
+    /// The message to report if the fleet considers the event [news](Fleet::on).
     pub if_news: Option<(Level, String)>,
     /// The message to report if the event is not news, or if there is no event.
     pub otherwise: Option<(Level, String)>,
@@ -224,7 +224,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             let text = format!("{any_process} closes each connection at once; check its output or log");
             Remedy::always(unusable, FAILED, text)
         }
-        // The patience starts over when a debugger releases the server.
+        // The timeout starts over when a debugger releases the server.
         Symptom::HitsWait { waited, held_ago } if held_ago.map_or(waited, |ago| ago.min(waited)) < patience => {
             Remedy::default()
         }

@@ -36,7 +36,7 @@ use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SlotId, SocketFraming};
 use crate::slot::{End, Next, Reply, Resume};
 
-/// The minimum time between checks for whether a debugger still holds the server.
+/// The minimum time between two checks of whether the server is still paused by a debugger.
 const HELD_PAUSE: Duration = Duration::from_millis(500);
 
 /// If a server crashes during an upload, the caller has this long to send the rest for the recording.
@@ -44,7 +44,8 @@ pub const REST_WITHIN: Duration = Duration::from_secs(10);
 
 /// A [`Dialogue`]'s access to the server and its socket. Some queries take milliseconds, so the dialogue makes them only when needed.
 pub trait Line {
-    /// Writes part of a request. The line keeps a copy for another server until this one has received something.
+    /// Writes part of a request. The line keeps a copy until the server has received something, in case the Hit must move to another
+    /// server.
     fn write(&mut self, bytes: Bytes);
     /// Writes a frame immediately, without keeping a copy.
     fn write_now(&mut self, frame: Bytes);
@@ -69,7 +70,7 @@ pub trait Line {
     /// Whether the server has sent anything, or has taken a loan.
     fn has_replied(&self) -> bool;
 
-    /// After the server closed the line: whether it certainly ran nothing (rule O3).
+    /// Whether the server is certain to have run nothing (rule O3). Call this after the server has closed the line.
     fn has_run_nothing(&self) -> bool;
     /// Moves the Hit to another server, because this one ran nothing. `is_complete` says whether the first request is complete. Returns
     /// true if the Hit continues, even if it is still waiting for a server.
@@ -97,11 +98,12 @@ pub trait Line {
     fn method(&self) -> String;
     /// Builds a message from the server's name and what it did.
     fn describe(&self, done: impl Display) -> String;
-    /// Explains why the server closed the line. Returns `None` if the server is still exiting and the worker will soon know how.
+    /// Explains why the server closed the line. Returns `None` if the server is still exiting, because the worker will soon know its exit
+    /// status.
     fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String>;
 }
 
-/// What a server has done.
+/// Something that a server did, which the worker must be told about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum News {
     /// A request has succeeded.
@@ -128,7 +130,7 @@ pub struct Dialogue {
     /// The last label sent to the server, or `None` before the first frame.
     label: Option<String>,
     late: Option<Late>,
-    /// When the server counts as hung, unless it first replies, resumes reading, or closes the line of a finished Hit.
+    /// The deadline by which the server must reply, resume reading, or close the line of a finished Hit. After that, it is considered hung.
     give_up_at: Option<Moment>,
     /// Whether a debugger has delayed the end of the current request.
     is_overdue: bool,
@@ -190,9 +192,9 @@ impl Dialogue {
         }
     }
 
-    // Requests.
+    // Methods for sending requests and receiving replies.
 
-    /// Begins the next request, which may have begun earlier, during a loan.
+    /// Begins the next request. The server may already have started on it during a loan.
     pub fn begin(&mut self, began_at: Moment, asker: Asker<'_>, timeout: Option<Duration>, line: &mut impl Line) {
         self.phase = Phase::Replying(Request {
             options: self.introduce(asker, line),
@@ -209,8 +211,8 @@ impl Dialogue {
         self.is_overdue = false;
     }
 
-    /// Builds the frames that precede a request. Before the first request, they say what the line is for. Each caller of a kept Hit has its
-    /// own label.
+    /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for. In a kept Hit, each
+    /// caller sends its own label.
     fn introduce(&mut self, asker: Asker<'_>, line: &impl Line) -> Option<Bytes> {
         if !matches!(self.phase, Phase::Idle) || self.framing != SocketFraming::Zhit {
             return None;
@@ -222,7 +224,7 @@ impl Dialogue {
         };
         // A server that runs elsewhere may be a listener, which refuses options that it does not know.
         let has_options = is_first && line.is_own_process();
-        // After a loan, the server already has its options and ignores these. They are for the next server, in case the Hit moves.
+        // After a loan, the server already has its options and ignores these. They are needed only if the Hit moves to another server.
         let options = has_options.then(|| frame::options_of_hit(slot, label));
         let is_new = match &self.label {
             Some(known) => known != label,
@@ -281,7 +283,7 @@ impl Dialogue {
         Some(end)
     }
 
-    /// A turn between two requests. Returns how the Hit ends, if the line can no longer be used.
+    /// Runs a turn between two requests. If the line can no longer be used, returns how the Hit ends.
     fn turn_idle(&mut self, now: Moment, line: &mut impl Line) -> Option<Next> {
         if !self.is_watched() {
             return None;
@@ -293,7 +295,7 @@ impl Dialogue {
                     let why = line.describe("replied without a request, so its replies cannot be trusted");
                     return Some(Next::Nothing(why));
                 }
-                // After the Hit, output does not matter.
+                // Output that arrives after the Hit has ended is ignored.
                 Ok(Some(_)) => {}
                 Ok(None) => break,
                 Err(why) => return Some(Next::Nothing(why)),
@@ -303,7 +305,7 @@ impl Dialogue {
             // The server crashed while freeing the Hit's state, which the recording must show.
             (true, true) if self.recorded_bytes > 0 && line.has_process_ended() => line.describe_loss(now, ""),
             (true, true) => return Some(Next::Done),
-            // Before the first request, the Hit has lost nothing: the request goes to another server.
+            // Nothing is lost if the line closes before the first request, because that request will go to another server.
             (true, false) if self.has_begun(line) => line.describe_loss(now, ""),
             _ => self.give_up_if_due(now, line),
         };
@@ -331,7 +333,7 @@ impl Dialogue {
         line.next(room)
     }
 
-    // Loans.
+    // Methods for connections that are lent to the server.
 
     /// Records that the server was given a loan with this label in its options.
     pub fn on_loan(&mut self, label: &str) {
@@ -351,7 +353,7 @@ impl Dialogue {
         };
     }
 
-    // Cancelling, and the end of the Hit.
+    // Methods for cancelling a request and ending the Hit.
 
     /// Cancels the request once the server has received all of it. A truncated request would force the server to end the Hit.
     pub fn cancel_after_end(&mut self, now: Moment, line: &mut impl Line) {
@@ -436,22 +438,22 @@ impl Dialogue {
         Some(with_report(text, report.as_deref()))
     }
 
-    /// Returns the new end of an expired timeout of length `span` if a debugger held the server in the meantime. The timeout is suspended
-    /// while the server is held, and starts over when it is released.
+    /// If a debugger paused the server during an expired timeout of length `span`, returns the new deadline. The timeout is suspended while
+    /// the server is paused, and starts over when the debugger releases it.
     fn delay(&mut self, now: Moment, span: Duration, line: &impl Line) -> Option<Moment> {
         let at = line.held_at(now)? + span.max(HELD_PAUSE);
         self.is_overdue |= at > now;
         (at > now).then_some(at)
     }
 
-    /// Call this when the slot drops the line. If the server may still be running the Hit, returns until when it may do so.
+    /// Call this when the slot drops the line. If the server may still be running the Hit, returns the time by which it must have finished.
     pub fn busy_until(&self, now: Moment, line: &impl Line) -> Option<Moment> {
         let has_ended = line.is_closed() || matches!(self.phase, Phase::Finished);
         let is_busy = self.has_begun(line) && !has_ended && !self.is_cut_off;
         is_busy.then(|| self.give_up_at.unwrap_or(now + self.grace))
     }
 
-    // Queries.
+    // Methods that only read the state.
 
     const fn request(&self) -> Option<&Request> {
         match &self.phase {
@@ -479,7 +481,7 @@ impl Dialogue {
         }
     }
 
-    /// Whether the next turn would read, with this `room` for the reply.
+    /// Whether the next turn would read from the server, given this much `room` for the reply.
     pub fn listens(&self, room: usize) -> bool {
         match self.phase {
             Phase::Replying(_) => room > 0 || self.late.is_some(),
@@ -508,7 +510,7 @@ impl Dialogue {
         self.is_replying() && self.wanted().is_none()
     }
 
-    /// Whether [`cancel_after_end`](Self::cancel_after_end) still waits for the end of the request.
+    /// Whether [`cancel_after_end`](Self::cancel_after_end) is still waiting for the end of the request.
     pub fn is_cancel_due(&self) -> bool {
         self.request().is_some_and(|request| request.cancel == Cancel::Due)
     }
@@ -519,7 +521,7 @@ impl Dialogue {
             .is_some_and(|request| request.is_complete || self.framing != SocketFraming::Zhit)
     }
 
-    /// Whether plain bytes pass in both directions, in the middle of a request.
+    /// Whether a request is in progress with unframed bytes flowing in both directions.
     pub fn is_streaming(&self) -> bool {
         let is_open = |request: &Request| !request.is_complete && request.has_reply_begun;
         self.framing == SocketFraming::Raw && self.wanted().is_some_and(is_open)
@@ -545,7 +547,7 @@ impl Dialogue {
         self.requests_sent
     }
 
-    /// How long the server has for each obligation.
+    /// The grace period that the server has for each of its obligations.
     pub const fn grace(&self) -> Duration {
         self.grace
     }

@@ -60,7 +60,7 @@ pub enum Action {
 pub enum Event {
     /// The server accepts connections.
     Works,
-    /// The server has been starting for so long that it will probably never finish. It may keep trying.
+    /// The server has been starting for so long that it will probably never finish. It is allowed to keep trying.
     Stalled,
     /// The server began its first reply in a Hit.
     Replied,
@@ -72,9 +72,9 @@ pub enum Event {
     KilledRequest,
     /// The connection of a Hit is closed.
     Released,
-    /// A Hit is over but may still be running in the server. Precedes `Released`.
+    /// A Hit is over but may still be running in the server. This event precedes `Released`.
     PlaceKept,
-    /// The server finished a Hit that had kept its place.
+    /// The server finished a Hit that was over but still occupied a place.
     PlaceFreed,
     /// The server answered a broadcast, or no longer needs to.
     BroadcastEnded,
@@ -86,11 +86,11 @@ pub enum Event {
     Silent,
     /// The server left one Hit open but still serves others. It is replaced once its successor works.
     StuckHit,
-    /// A debugger holds the server. It is replaced once its successor works, unless only one may run at a time.
+    /// A debugger has paused the server. The server is replaced once its successor works, unless only one may run at a time.
     Held,
     /// The server was due to be stopped or killed, but a debugger is attached. It stops after the debugger detaches.
     Debugged,
-    /// The server belongs to its Hit and did not end it in time. It is aborted, and its successor starts immediately.
+    /// The server is dedicated to one Hit and did not finish that Hit in time. The server is aborted, and its successor starts immediately.
     Overdue,
     /// The server has reached its limit of Hits, or has grown too large.
     WornOut,
@@ -107,7 +107,7 @@ pub struct Policy {
     pub max_hits: Option<u32>,
     /// The old server ends before the new one starts (`--stop-first`).
     pub stops_first: bool,
-    /// Each process has one slot, and zhit may end it because of its Hit (`--processes`).
+    /// Set if each process has a single slot, so that zhit may kill the process because of that slot's Hit (`--processes`).
     pub belongs_to_hit: bool,
     /// The time between SIGTERM and SIGKILL. With `stops_first`, running Hits also have this long to finish before SIGTERM.
     pub grace: Duration,
@@ -139,7 +139,7 @@ pub struct Summary {
 #[derive(Debug)]
 pub struct Fleet {
     positions: Vec<Position>,
-    /// The canary of the first position, in which a new version is tried while all positions run the `fallback`.
+    /// A stand-in for the first position, in which a new version is tried while all regular positions run the `fallback`.
     canary: Position,
     /// The canary's first server of the latest version.
     candidate: Option<ServerId>,
@@ -148,7 +148,7 @@ pub struct Fleet {
     fallback: Option<Version>,
     /// Each position's first server of the latest version, or `None` if it has not been renewed yet. Empty if no server is wanted.
     renewed: Vec<Option<ServerId>>,
-    /// The position that took its turn most recently, and its first server of that version.
+    /// The position that was most recently allowed to upgrade, and its first server on that version.
     turn: Option<(usize, ServerId)>,
     /// `None` once a request has succeeded on the latest version, or if that version needs no trial.
     trial: Option<Trial>,
@@ -283,7 +283,7 @@ impl Fleet {
         self.all_mut().for_each(|position| position.hurry(now, grace));
     }
 
-    /// The least busy server with room for a Hit. `left` is the server that the Hit is leaving, if any.
+    /// The least busy server with room for a Hit. If the Hit is moving, `left` is the server that it is moving away from.
     pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
         // Beyond the minimum, fill the first positions completely so that the others can sleep.
         let shared = self.minimum().saturating_sub(1);
@@ -307,13 +307,13 @@ impl Fleet {
         Some(id)
     }
 
-    /// Begins a broadcast and returns the servers that must answer it, namely all that have started. They stay until the
+    /// Begins a broadcast and returns the servers that must answer it, which are all those that have started. They keep running until the
     /// [end](Event::BroadcastEnded) of the broadcast, even if their last Hit ends earlier.
     pub fn begin_broadcast(&mut self) -> Vec<ServerId> {
         self.all_mut().flat_map(Position::begin_broadcast).collect()
     }
 
-    /// A server that takes Hits.
+    /// A server that is accepting Hits, if there is one.
     pub fn current(&self) -> Option<ServerId> {
         self.all().find_map(Position::current)
     }
@@ -351,7 +351,7 @@ impl Fleet {
         self.go_on_renewing(now, out);
         let earlier = out.len();
         self.all_mut().for_each(|position| position.on_tick(now, out));
-        // A server may just have begun to serve, which gives the next position its turn.
+        // A server may have just begun to serve, in which case the next position may upgrade.
         if self.renewed.contains(&None) {
             self.go_on_renewing(now, out);
         }

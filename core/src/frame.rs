@@ -47,7 +47,7 @@ pub enum Frame {
     Body {
         /// The bytes.
         bytes: Bytes,
-        /// Whether the body ends with them.
+        /// Whether these are the last bytes of the body.
         last: bool,
     },
     /// `C`: cancel the request with this number.
@@ -67,7 +67,7 @@ pub enum Frame {
     Method(Bytes),
     /// `R`: the name of the error that the method raised.
     Raised(Bytes),
-    /// `K`: the name of the Hit, by which a later connection can continue it.
+    /// `K`: the Hit's name, which a later connection can use to continue the Hit.
     Key(String),
     /// `X`: the Hit is over.
     Over(Over),
@@ -80,9 +80,9 @@ pub enum Frame {
 pub struct Over {
     /// The exit code of `zhit client` in the same case.
     pub code: u32,
-    /// The last request that was answered; 0: none.
+    /// The last request that was answered, or 0 if none was.
     pub answered: u64,
-    /// The last request that may have run; 0: none.
+    /// The last request that may have run, or 0 if none did.
     pub maybe: u64,
     /// A human-readable reason.
     pub text: String,
@@ -138,11 +138,11 @@ pub struct Decoder(State);
 
 #[derive(Debug)]
 enum State {
-    /// In the five bytes before a payload.
+    /// Reading the five bytes that precede a payload.
     Head([u8; HEAD_BYTES], usize),
-    /// In a body, or in a frame of an unknown type. `left` bytes are missing.
+    /// Reading a body or a frame of an unknown type, with `left` bytes still to come.
     Passing { kind: u8, left: usize },
-    /// In a payload that must be buffered completely before it is parsed.
+    /// Reading a payload that must be buffered completely before it is parsed.
     Whole { kind: u8, length: usize, payload: BytesMut },
 }
 
@@ -239,8 +239,9 @@ pub fn is_one_method(bytes: &[u8]) -> bool {
     matches!(bytes, [METHOD, 0, 0, 0, length, name @ ..] if name.len() == usize::from(*length))
 }
 
-/// Compares `count` bytes with one request. Returns `Less` if they are only its beginning, and `Greater` if something follows it or they
-/// are not a request. `first` is a prefix of those bytes; if it does not show where the request ends, the request may be complete.
+/// Checks whether `count` bytes form exactly one request. Returns `Less` if they are only the beginning of a request, and `Greater` if more
+/// data follows the request or they are not a request at all. `first` is a prefix of those bytes; if the prefix does not show where the
+/// request ends, the request may be complete.
 pub fn compare_with_request(first: &[u8], count: usize) -> Ordering {
     let mut end = 0;
     while let Some(&kind) = first.get(end) {

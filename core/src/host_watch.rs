@@ -19,7 +19,7 @@ const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
 struct Host {
-    /// The pools in its last answer.
+    /// The pools listed in the host's last answer.
     pools: BTreeSet<String>,
     ask_at: Moment,
     owes_since: Option<Moment>,
@@ -89,7 +89,7 @@ impl HostWatch {
         }
     }
 
-    /// Handles a new connection to this host, on which its broker does not know the listener yet.
+    /// Handles a new connection to this host. The host's broker does not know the listener on that connection yet.
     pub fn on_connected(&mut self, now: Moment, name: &str) {
         if let Some(host) = self.hosts.get_mut(name) {
             host.ask_at = now;

@@ -36,9 +36,9 @@ const HIT_MAX: u64 = u64::MAX >> (PHASE_BITS + REQUEST_BITS);
 pub enum Phase {
     /// Nobody is serving the connection any more.
     Over,
-    /// The thread may take it.
+    /// The server's thread may take the connection.
     Lent,
-    /// The thread is reading. The word's request has been answered, or is 0 if there was none.
+    /// The thread is waiting to read a request. The request number in the word is the last one answered, or 0 if there was none.
     Idle,
     /// The thread is reading the rest of the request.
     Read,
@@ -46,9 +46,9 @@ pub enum Phase {
     Run,
     /// The thread is writing a frame of the reply.
     Write,
-    /// The slot has taken it back.
+    /// The slot has taken the connection back.
     Back,
-    /// The thread has given it back.
+    /// The thread has given the connection back.
     Given,
 }
 
@@ -122,14 +122,14 @@ pub enum Cause {
     Late,
     /// The client has sent no request for too long.
     Idle,
-    /// The Hit can only continue through the worker, or the worker needs it. Also used if the deadline is near and the thread has not taken
-    /// the connection.
+    /// The Hit can only continue through the worker, or the worker needs the connection. Also used if the deadline is near and the thread
+    /// has not taken the connection.
     Needed,
     /// The server corrupted the shared memory, so any request may have run.
     Damage,
     /// The thread has given the connection back.
     GivenBack,
-    /// The thread has answered all requests of the client, and has ended the Hit.
+    /// The thread has answered all of the client's requests and has ended the Hit.
     Finished,
 }
 
@@ -138,7 +138,7 @@ pub enum Cause {
 pub struct Requests {
     /// The last request that was answered. The client may have received one more reply.
     pub answered: u64,
-    /// The request after it, if it has begun.
+    /// The next request, if it has begun.
     pub begun: Option<Begun>,
 }
 
@@ -202,7 +202,7 @@ impl LoanEnd {
         if self.goes_on() { Phase::Back } else { Phase::Over }
     }
 
-    /// If the slot must end the Hit immediately even though the server may still be using it, describes what the server did.
+    /// If the slot must end the Hit immediately, even though the server may still be using the connection, describes what the server did.
     pub fn why_lost(self) -> Option<&'static str> {
         match self.cause {
             _ if self.goes_on() || self.has_caller_left() => None,
@@ -230,8 +230,8 @@ pub struct View {
     pub has_line_ended: bool,
     /// Whether the client has closed its connection.
     pub has_client_left: bool,
-    /// Whether the client has sent bytes that are still unread. Between requests, this is also set if the server's process is stopped,
-    /// because it may have read some.
+    /// Whether the client has sent bytes that are still unread. Between requests, this is also set if the server's process is suspended,
+    /// because the server may have read some bytes just before.
     pub has_unread: bool,
     /// Whether only the worker can continue, because the client sent something after its request or a debugger holds the server during a
     /// call.
@@ -244,15 +244,15 @@ pub struct View {
 #[derive(Clone, Debug)]
 pub struct Lender {
     word: Word,
-    /// When the request of this word began or ended.
+    /// When the request recorded in the shared word began or ended.
     since: Moment,
     moved: (u64, u64),
     /// When bytes of a request or reply last moved, or were waiting for the thread.
     active_at: Moment,
-    /// When the server last sent something, unless that was already reported.
+    /// When the server last sent something, or `None` if that has already been reported.
     output_at: Option<Moment>,
-    /// Since when the thread has been overdue with a read, or with a write after a deadline. In `Lent`, since when the client's first
-    /// request has been waiting.
+    /// When the thread became overdue with a read, or with a write after a deadline. In `Lent`, when the client's first request began to
+    /// wait.
     stuck_since: Option<Moment>,
     /// When the client closed its connection.
     left_at: Option<Moment>,
@@ -350,7 +350,7 @@ impl Lender {
         self.since
     }
 
-    /// Whether this word can follow the last one. A faulty server can write anything into the memory.
+    /// Whether this word is a valid successor to the last one. A faulty server can write anything into the shared memory.
     pub fn is_possible(&self, word: Word) -> bool {
         let is_old = word.phase == Phase::Back
             || (word.phase == Phase::Lent && (self.word.phase != Phase::Lent || word.request > 0));
@@ -403,7 +403,7 @@ impl Lender {
             return Some(cause);
         }
         if view.has_client_left || word.phase == Phase::Over {
-            // The thread notices this, too, and then ends the line.
+            // The thread also notices the disconnect, and then closes the line.
             let left_at = *self.left_at.get_or_insert(now);
             return (now.since(left_at) >= LOOK_EVERY).then_some(Cause::ClientLeft);
         }
@@ -412,10 +412,12 @@ impl Lender {
         }
         let passed = |since: Moment, limit: Option<Duration>| limit.is_some_and(|limit| now.since(since) >= limit);
         if word.phase == Phase::Lent && view.has_unread {
-            // While the server prepares itself, the request stays in the client's connection, and can still move to another server.
+            // While the server is still preparing, the request stays unread in the client's connection, so it can still move to another
+            // server.
             self.stuck_since.get_or_insert(now);
         }
-        // Only the worker can fail the request at its deadline. It must have read the whole request by then, or the Hit would end too.
+        // Only the worker can fail the request at its deadline. The worker must have read the whole request by then, or the entire Hit
+        // would be lost.
         let is_late_soon = |at| self.is_late(now + self.look_every(), at);
         let needs_worker = view.needs_worker || self.asked_at().is_some_and(is_late_soon);
         match word.phase {
@@ -430,7 +432,7 @@ impl Lender {
             }
             Phase::Read | Phase::Run if passed(self.since, self.timeout) => Some(Cause::Late),
             Phase::Lent | Phase::Read => passed(self.active_at, self.idle_max()).then_some(Cause::Idle),
-            // The thread needs microseconds for a frame, unless its process is stopped.
+            // Writing a frame takes the thread only microseconds, unless its process is suspended.
             Phase::Write | Phase::Given if passed(self.since, self.timeout) && moved == view.moved => {
                 let since = *self.stuck_since.get_or_insert(now);
                 (now.since(since) >= WRITE_MAX).then_some(Cause::Late)

@@ -96,7 +96,7 @@ pub struct SlotRecord {
 enum State {
     Offered,
     Leased,
-    /// The broker does not know this offered Hit: either not yet, or no longer.
+    /// The broker does not know this offered Hit. Either it has not heard of the Hit yet, or it has already forgotten it.
     InDoubt,
     /// The broker can notice a worker's death before the listener does, and before the worker's servers exit.
     Orphaned {
@@ -171,7 +171,8 @@ impl PassedConnection {
         self.watched
     }
 
-    /// Whether the listener still needs its copy of the connection. A copy hides the death of the worker from the client.
+    /// Whether the listener still needs its copy of the connection. While the copy is open, the client cannot notice that the worker has
+    /// died.
     pub const fn keeps_copy(&self) -> bool {
         self.keeps_copy
     }
@@ -224,7 +225,8 @@ impl PassedConnection {
             Some(started) if is_silent && started != SEQ_UNKNOWN && !was_stopped => Event::WorkerStopped {
                 has_started: started > 0,
             },
-            // A watched worker produces `Event::WorkerEnded` once its servers are dead too. The caller must stay until then.
+            // For a watched worker, `Event::WorkerEnded` follows once its servers are dead too. The listener must keep the caller until
+            // then.
             _ => Event::Tick {
                 has_turned: (record.has_ended && self.watched.is_none()) || record.turned_at > self.passed_at,
             },
@@ -275,7 +277,7 @@ impl PassedConnection {
         match &self.state {
             State::Orphaned { since, closed } => (now.since(*since) >= self.interval).then(|| self.end(closed, look)),
             _ if now.since(self.passed_at) < self.interval => None,
-            // The broker would answer that an unknown Hit has ended.
+            // Do not ask yet, because the broker would report a Hit that it does not know as ended.
             State::Offered if !has_turned => None,
             State::Offered | State::Leased | State::InDoubt => {
                 self.state = State::Leased;
@@ -287,8 +289,8 @@ impl PassedConnection {
     fn end(&self, closed: &Closed, look: impl Fn() -> Look) -> Action {
         let is_loss = match closed.reason {
             ClosedReason::Done | ClosedReason::Unknown | ClosedReason::Superseded | ClosedReason::HolderGone => false,
-            // A client that left before its worker died has missed nothing. In all other cases the slot knows whether the client had left,
-            // and it may have left because it received the error.
+            // A client that left before its worker died has lost nothing. For any other reason, the slot already knows whether the client
+            // had left, and a client that is gone now may have left only because it received the error.
             ClosedReason::WorkerDied if self.keeps_copy && look().has_left => false,
             // With `raw`, a server ends its reply by closing the connection.
             _ => self.framing != SocketFraming::Raw || closed.answered == 0,

@@ -11,9 +11,9 @@ use crate::protocol::head::Command;
 /// The role of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AccessRole {
-    /// A guest: Hits in the pools that the layout names, and `zhit ping`.
+    /// A guest, which may open Hits in the pools that the layout lists for it, and run `zhit ping`.
     Client,
-    /// A guest with `operator: true`: Hits in all pools, broadcasts, reloads and drains.
+    /// A guest with `operator: true`, which may open Hits in all pools, broadcast, reload and drain.
     Operator,
     /// The broker of a host.
     Host,

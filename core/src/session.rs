@@ -90,7 +90,7 @@ pub struct Config {
     pub is_listener: bool,
     /// The random number of this listener, if the caller can take an offer (rule O7); otherwise 0.
     pub listener: u64,
-    /// The first request starts before its first byte, because its server speaks first.
+    /// Whether the first request starts before any of its bytes are sent, because the server speaks first.
     pub server_speaks_first: bool,
     /// Whether the user numbers its requests from 1, even in a Hit that earlier clients have used.
     pub counts_from_one: bool,
@@ -158,7 +158,7 @@ impl Config {
         self.interval * self.liveness
     }
 
-    /// How long to look for a slot that does not answer.
+    /// How long to keep trying to reach a slot that does not answer.
     fn silence_before_loss(&self) -> Duration {
         match self.leave {
             Leave::Close | Leave::Detach => self.ttl,
@@ -211,10 +211,10 @@ impl Config {
 /// Methods that take `&self` are queries and may be called at any time.
 #[derive(Debug)]
 pub struct Session {
-    /// The options. Another Hit of the same client can use them, too.
+    /// The options. They can be reused for another Hit of the same client.
     pub config: Config,
     key: HitKey,
-    /// Counts the clients of the Hit, from 1. A holder has the number 0.
+    /// This client's position among the Hit's successive clients, starting at 1. A holder has the number 0.
     attach: Attach,
     /// The random id of a client that takes over the Hit, or 0 for the client that opened it.
     client: u64,
@@ -222,7 +222,7 @@ pub struct Session {
     attempt: Attempt,
     exchange: Exchange,
     selector: HostSelector,
-    /// The last messages to a host that the client has left.
+    /// The final messages for a host that the client has left.
     farewell: Option<Farewell>,
     /// How many slots were lost before the Hit began (rule O3).
     slots_ended: u32,
@@ -248,7 +248,7 @@ impl Session {
         // Slots accept no shorter ttl.
         config.ttl = config.ttl.max(config.interval);
         let mut exchange = Exchange::new(1, FIRST_CREDIT_BYTES, config.replies_max);
-        // Other clients may know the host of a Hit that outlives this one, so it should stay there.
+        // A Hit that outlives this client must stay on its host, because other clients may already know that host.
         exchange.requests.keep_beginning(config.leave == Leave::Close);
         Self {
             key,
@@ -312,8 +312,8 @@ impl Session {
         self.phase = Phase::Asking(Asking::new(now, waited));
     }
 
-    /// The client waits in its listener, so its time counts as a wait in a queue. It joins the broker's queue with its first OPEN, because
-    /// the broker leases slots again right after a recall.
+    /// Records that the client is waiting in its listener's backlog, which counts as time in a queue. The client joins the broker's queue
+    /// with its first OPEN, because the broker resumes leasing slots right after a recall.
     pub const fn on_backlog(&mut self) {
         self.selector.joins_queue = true;
         if let Phase::Asking(asking) = &mut self.phase {
@@ -473,8 +473,8 @@ impl Session {
         !self.is_opener() && !self.config.counts_from_one
     }
 
-    /// Records that the user did not receive the Hit's key. If this client opened the Hit, no other client can continue it, so it ends with
-    /// this one.
+    /// Records that the user did not receive the Hit's key. If this client opened the Hit, no other client can continue it, so the Hit ends
+    /// when this client does.
     pub const fn on_key_missed(&mut self) {
         if self.is_opener() {
             self.config.leave = Leave::Close;
@@ -488,14 +488,15 @@ impl Session {
         is_silent && self.is_opener() && self.phase.waited(self.checked_at).is_some() && !is_off(Rule::O3)
     }
 
-    // Time, connections, and decisions of the user.
+    // Methods that handle timer, connection and user events.
 
-    /// A broker is connected again, so the next message can be sent now.
+    /// Handles a new connection to a broker, so that the next message is sent immediately.
     pub const fn on_route(&mut self, now: Moment) {
         self.send_at = now;
     }
 
-    /// Whether the client could use hosts that have joined since it began. It cannot while a broker may have its OPEN (rule O6).
+    /// Whether the client could use hosts that have joined since it started. This is not the case while a broker may have its OPEN (rule
+    /// O6).
     pub fn wants_hosts(&self) -> bool {
         self.config.hosts.may_join && self.wait_reason().is_some() && self.sent().is_none()
     }
@@ -532,8 +533,9 @@ impl Session {
         if awaits_answer { self.host() } else { None }
     }
 
-    /// Restarts the clocks if this process was stopped, before it judges others (rule A3). A running client calls this at least every
-    /// interval, so a gap of two intervals shows a stop. The user's `--wait` and `--timeout` keep running.
+    /// Restarts the clocks if this process was suspended, so that it does not blame others for the silence (rule A3). A running client
+    /// calls this at least once per interval, so a gap of two intervals indicates a suspension. The user's `--wait` and `--timeout` keep
+    /// running.
     fn check_clock(&mut self, now: Moment) {
         if self.outcome().is_some() {
             return;
@@ -547,7 +549,7 @@ impl Session {
         self.checked_at = now;
     }
 
-    /// The slot has sent a message.
+    /// Records that the slot sent a message.
     fn on_slot_message(&mut self, now: Moment) {
         self.silent_lease = None;
         self.restart_silence(now);
@@ -581,7 +583,7 @@ impl Session {
                 self.attempt.0 -= 1;
                 self.exchange.requests.rewind();
             } else if asking.step == Step::Withdrawing && !sent.may_have_run {
-                // The broker has exited, and its queue with it. No request can run.
+                // The broker exited and its queue is gone, so no request can run.
                 asking.why = NoSlot::Refused(RefusalReason::Leaving);
                 return self.end_without_slot();
             }
@@ -592,14 +594,14 @@ impl Session {
         }
     }
 
-    /// The broker or the slot does not answer, or its connection broke. The client asks again.
+    /// Handles a broken connection, or a broker or slot that does not answer, by asking again.
     fn on_route_lost(&mut self, now: Moment) {
         match &mut self.phase {
             // The broker may have leased a slot since its last message.
             Phase::Asking(asking) if asking.step == Step::Waiting => asking.step = Step::Opening,
             Phase::Open(hit) if !hit.is_resuming => {
                 hit.is_resuming = true;
-                // The client asks the broker only now, so the broker gets an interval to answer, even if the ttl is short.
+                // The client has not asked the broker until now, so give the broker a full interval to answer, even if the ttl is short.
                 let asks_at = (now + self.config.interval).before(self.config.ttl);
                 self.silent_since = hit.last_message_at.max(asks_at);
             }
@@ -608,8 +610,8 @@ impl Session {
         self.send_at = now;
     }
 
-    /// There has been no connection to the broker of [`host`](Self::host) for some time. The client asks another host, unless this one may
-    /// be running its request (rule O6).
+    /// Handles a prolonged failure to connect to the broker of [`host`](Self::host). The client asks another host, unless this one may be
+    /// running its request (rule O6).
     pub fn on_unreachable(&mut self, now: Moment, out: &mut Outbox) {
         if self.phase.step() != Some(Step::Withdrawing) {
             self.leave_host(now);
@@ -725,7 +727,8 @@ impl Session {
         self.flush(now, out);
     }
 
-    /// How long a broker may take to answer OPEN. If the client could ask a third host, this must leave time for that within `--wait`.
+    /// How long a broker may take to answer OPEN. If there is a third host to try, the limit must leave enough of `--wait` to ask that host
+    /// too.
     fn answer_within(&self) -> Duration {
         let interval = self.config.interval;
         match self.config.wait {
@@ -734,8 +737,7 @@ impl Session {
         }
     }
 
-    /// The wait for a slot is over. If a broker may have leased a slot, the client must first withdraw its OPEN (rule
-    /// O6).
+    /// Ends the wait for a slot. If a broker may have leased a slot, the client must first withdraw its OPEN (rule O6).
     fn stop_waiting(&mut self, now: Moment) {
         let is_opener = self.is_opener();
         let Phase::Asking(asking) = &mut self.phase else { return };

@@ -83,9 +83,9 @@ pub struct Slot {
     hit: Option<Box<Hit>>,
     /// The lease of the Hit that the slot offers to a listener, until the listener's next client arrives (rule O7).
     offer: Option<Box<Open>>,
-    /// The newest Hit that has ended.
+    /// The most recent Hit that has ended.
     last_hit: Option<Box<Hit>>,
-    /// When to report its end. The slot repeats this every interval until the broker answers RELEASED.
+    /// When to report that Hit's end. The slot repeats the report every interval until the broker answers RELEASED.
     report_end_at: Option<Moment>,
     /// Recently ended Hits, each with the attach number of its last client. A client that starts over has a higher one (rule O3).
     ended_hits: VecDeque<(HitKey, Attach)>,
@@ -188,7 +188,7 @@ impl Slot {
             let hit = self.hit.insert(Box::new(Hit::new(now, *open, opened, out)));
             let if_full = UNKNOWN_IF_FULL_MAX.min(self.registration.interval / 4);
             hit.unknown_to_broker_until = Some(now + if has_waited { if_full } else { UNKNOWN_TO_BROKER_MAX });
-            // If the broker has missed the end of the last Hit, it asks.
+            // If the broker missed the end of the last Hit, it will ask about it.
             self.report_end_at = None;
         }
         let hit = self.open_hit(key)?;
@@ -301,8 +301,8 @@ impl Slot {
         }
     }
 
-    /// Declines a lease, so that the broker gives the Hit to another slot. If this slot serves no Hit, it gets none until it
-    /// registers again.
+    /// Declines a lease, so that the broker gives the Hit to another slot. If this slot is not serving a Hit, it receives no further leases
+    /// until it registers again.
     pub fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
         if self
             .hit
@@ -320,8 +320,8 @@ impl Slot {
         })));
     }
 
-    /// Handles CLOSE while a lease is waiting for the slot to [be able to accept it](Self::would_accept). If the CLOSE ends that Hit, takes
-    /// the lease and reports the end. Otherwise the slot would wait for a client that has left.
+    /// Handles a CLOSE that arrives while a lease is waiting for the slot to [be able to accept it](Self::would_accept). If the CLOSE ends
+    /// that Hit, the slot takes the lease and reports the end. Otherwise it would later wait for a client that has already left.
     pub fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
         // The broker sends attach number 0.
         let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
@@ -366,7 +366,7 @@ impl Slot {
         }
         out.push(Action::Send(opened));
         hit.start_next(now, out);
-        // This comes last, so that the handler can work in the meantime.
+        // Watch the process last, so that the handler can already work in the meantime.
         out.extend(process.map(Action::Watch));
     }
 
@@ -397,8 +397,8 @@ impl Slot {
         self.registration.register_within(now, Duration::ZERO);
     }
 
-    /// The slot has no connection to a broker. Clients cannot reach it, so their silence does not count (rule A4). It registers when a
-    /// broker is available.
+    /// Handles the lack of a connection to a broker. Clients cannot reach the slot, so their silence does not count (rule A4). The slot
+    /// registers once a broker is available.
     pub fn on_no_route(&mut self, now: Moment) {
         if let Some(hit) = &mut self.hit {
             hit.restart_clocks(now);

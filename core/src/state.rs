@@ -22,7 +22,7 @@ pub struct LeaseRecord {
 /// A step of a Hit, which its slot records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The slot accepts a lease, and has not answered yet.
+    /// The slot has accepted a lease but has not answered the OPEN yet.
     Leased {
         /// Key of the Hit.
         key: HitKey,
@@ -61,7 +61,7 @@ impl SlotState {
     }
 }
 
-/// A broadcast in the file of a worker. If the worker has died, this is the only record (rule B2).
+/// A broadcast as recorded in a worker's state file. If the worker has died, this is the only record (rule B2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RanBroadcast {
     /// Id of the broadcast.
@@ -83,7 +83,7 @@ pub struct WorkerState {
     pub alive: bool,
     /// Whether the worker exited cleanly.
     pub left: bool,
-    /// Whether the worker votes on its broker.
+    /// Whether the worker takes part in votes about a hung broker.
     pub votes: bool,
     /// Session of the worker and of its handlers.
     pub session: u32,

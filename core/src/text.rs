@@ -160,7 +160,7 @@ pub fn all_misleading(text: &str) -> impl Iterator<Item = Misleading> {
     let mut before = ' ';
     text.chars().enumerate().filter_map(move |(index, character)| {
         let before = std::mem::replace(&mut before, character);
-        // Emoji and some scripts need these two between their characters.
+        // Allow these two invisible characters, because emoji and some scripts need them.
         if character.is_ascii() || (matches!(character, '\u{200c}' | '\u{200d}') && !before.is_ascii()) {
             return None;
         }
@@ -287,7 +287,7 @@ fn is_key_data(word: &str) -> bool {
         // Rule out text that is not random: long words, numbers and runs of one character.
         && data.contains(|c: char| c.is_ascii_digit())
         && distinct > KEY_PART_CHARS_MIN / 3
-        // Trace and commit ids are hexadecimal, which is true of only one in ten million of the shortest key fragments.
+        // Rule out trace and commit ids. Even among the shortest key fragments, only one in ten million is hexadecimal.
         && !data.chars().all(|c| c.is_ascii_hexdigit())
 }
 

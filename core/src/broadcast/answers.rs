@@ -43,9 +43,9 @@ pub enum Action {
 pub struct Broadcasts {
     me: Member,
     interval: Duration,
-    /// Set if answers are ready in the same turn, so that no progress report is needed first.
+    /// Set if this worker answers in the same turn in which a request arrives, so that it never needs to report progress first.
     is_prompt: bool,
-    /// In order of arrival, which is also the order in which they run.
+    /// The broadcasts in order of arrival, which is also the order in which they run.
     entries: VecDeque<Entry>,
     is_leaving: bool,
     is_private: bool,
@@ -75,7 +75,8 @@ impl Broadcasts {
         self
     }
 
-    /// Sets whether servers answer the broadcasts. They also serve Hits, so they are not stopped to cancel one.
+    /// Sets whether broadcasts are answered by the worker's servers. Because servers also handle Hits, zhit does not stop one to cancel a
+    /// broadcast.
     #[must_use]
     pub const fn asking_servers(mut self, asks_servers: bool) -> Self {
         self.asks_servers = asks_servers;
@@ -216,7 +217,7 @@ impl Broadcasts {
         self.entries.iter_mut().rev().find(|entry| entry.answer.id == id)
     }
 
-    /// Ends the waiting broadcasts that may no longer start.
+    /// Ends the waiting broadcasts whose deadline for starting has passed.
     fn expire(&mut self, now: Moment, out: &mut Vec<Action>) {
         for entry in &mut self.entries {
             if let State::Waiting(ask) = &entry.state
@@ -260,7 +261,7 @@ impl Broadcasts {
 
     /// Handles the timers that are due. `state` identifies the running broadcast and what its handler is doing.
     pub fn on_tick(&mut self, now: Moment, state: Option<(BroadcastId, WorkState)>, out: &mut Vec<Action>) {
-        // Broadcasts wait only while another one runs.
+        // A broadcast can only be waiting while another one is running.
         if state.is_some() {
             self.expire(now, out);
         }

@@ -110,7 +110,7 @@ pub struct Coordinator {
     next: usize,
     /// How many workers have been asked but have no result yet.
     under_way: usize,
-    /// Index of the worker with which the next check starts.
+    /// The index of the worker at which the next check starts.
     check_from: usize,
     timed_out: bool,
     /// How many workers did not fit in their hosts' lists.
@@ -119,7 +119,7 @@ pub struct Coordinator {
     /// The number of matching workers, if it is lower than expected.
     too_few: Option<usize>,
     is_cancelling: bool,
-    /// Set while the output's reader is behind. Lists the workers whose next pull is held back.
+    /// Set while the reader of the output is falling behind. Lists the workers whose next pull has been postponed.
     paused: Option<BTreeSet<usize>>,
 }
 
@@ -168,7 +168,7 @@ impl Coordinator {
         self.too_few
     }
 
-    /// The time left before the timeout, if there is one.
+    /// The time left before the timeout, or `None` if there is no timeout.
     fn time_left(&self, now: Moment) -> Option<Duration> {
         Some(self.config.timeout?.saturating_sub(now.since(self.began_at)))
     }
@@ -225,7 +225,7 @@ impl Coordinator {
 
     fn on_answer(&mut self, now: Moment, host: usize, answer: Answer, out: &mut Vec<Action>) {
         let place = self.outstanding((host, answer.member));
-        // An issuer that cancels its own broadcast waits for the usual answer, unless the command cannot be stopped.
+        // An issuer that cancels its own broadcast keeps waiting for the command's normal answer, unless the command cannot be stopped.
         if answer.is_about_cancel && self.config.mode != Mode::Cancel && answer.status.is_none_or(Status::is_ok) {
             return;
         }

@@ -11,19 +11,19 @@ use crate::protocol::message::{FailedServer, ListedWorker, WorkState};
 use crate::protocol::{Moment, Status, ids};
 use crate::text::human::span;
 
-/// The minimum number of checks before a worker that never confirms the request counts as refused, however short the patience is.
+/// The minimum number of checks, however short the patience is, before a worker that never confirms the request is treated as refusing it.
 const MISSED_CONFIRMATIONS_MIN: u32 = 4;
 
-/// The result of a worker.
+/// The result of a broadcast on one worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BroadcastVerdict {
     /// It answered, and its handler succeeded.
     Ok,
     /// It answered that the request failed, with this reason.
     Failed(Status, String),
-    /// It hangs (rule A2), for this reason.
+    /// The worker is hung (rule A2), for this reason.
     Hung(String),
-    /// A debugger holds its server.
+    /// A debugger has paused the worker's server.
     Held(String),
     /// Its process died.
     Dead(String),
@@ -58,13 +58,13 @@ pub struct Member {
     pub warning: String,
     /// Whether its command printed nothing, perhaps because the request lacked a final newline.
     pub may_have_missed_request: bool,
-    /// Its unsuccessful server processes, or `None` if it did not list them.
+    /// The worker's server processes that did not succeed, or `None` if the worker did not list them.
     pub failed_servers: Option<Vec<FailedServer>>,
     /// How many of its servers were asleep, or `None` if they never sleep.
     pub asleep: Option<u32>,
-    /// The broadcast that it was queued behind at its last report.
+    /// The broadcast that this one was queued behind, according to the worker's last report.
     pub behind: Option<ids::BroadcastId>,
-    /// Whether it and its broker are new enough to cancel.
+    /// Whether both the worker and its broker are new enough to support cancellation.
     pub(super) can_cancel: bool,
     /// Its output stream. Set once the worker has shown that it received the request and can stream.
     pub(super) stream: Option<Box<Receiver>>,
@@ -74,9 +74,9 @@ pub struct Member {
     pub last_asked_at: Moment,
     /// When its last message arrived. `None` until it confirms the request.
     last_message_at: Option<Moment>,
-    /// When it started reporting that its handler is making no progress.
+    /// When the worker first reported that its handler is making no progress.
     stopped_since: Option<Moment>,
-    /// The number of consecutive checks that found it alive but without a confirmation of the request.
+    /// The number of consecutive checks in which the worker was alive but had not confirmed the request.
     missed_confirmations: u32,
 }
 
@@ -113,7 +113,7 @@ impl Member {
         self.missed_confirmations = 0;
     }
 
-    /// Whether its last message is recent enough to describe its state.
+    /// Whether the worker's last message is recent enough to reflect its current state.
     pub fn is_fresh(&self, now: Moment, interval: Duration) -> bool {
         self.last_message_at.is_some_and(|at| now.since(at) < 2 * interval)
     }
@@ -171,7 +171,7 @@ impl Member {
             .map_or(self.reply.len(), |stream| stream.stdout_bytes() as usize)
     }
 
-    /// Whether it was asked, and nothing shows that its command has ended.
+    /// Whether the worker was asked and there is no evidence that its command has ended.
     pub const fn may_still_run(&self) -> bool {
         self.first_asked_at.is_some()
             && !self.has_unread_output
@@ -189,7 +189,7 @@ impl Member {
         format!("{}/{}", self.host, self.id.worker)
     }
 
-    /// Time from the first question to the result, or until now.
+    /// The time from when the worker was first asked until its result, or until now if it has none.
     pub fn took(&self, now: Moment) -> Duration {
         let until = self.settled_at.unwrap_or(now);
         self.first_asked_at
@@ -229,7 +229,7 @@ impl Books {
         self.outstanding = self.outstanding.saturating_sub(1);
     }
 
-    /// Workers that did not succeed, except skipped ones.
+    /// The number of workers that did not succeed, excluding skipped ones.
     pub const fn unsuccessful(&self) -> usize {
         self.failed + self.hung + self.held + self.dead + self.left + self.unreachable
     }
@@ -239,7 +239,7 @@ impl Books {
         self.expected == self.ok + self.unsuccessful() + self.skipped + self.outstanding
     }
 
-    /// Workers with a result.
+    /// The number of workers that have a result.
     pub const fn settled(&self) -> usize {
         self.expected - self.outstanding
     }

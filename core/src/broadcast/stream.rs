@@ -12,7 +12,7 @@ pub(super) use sender::Sender;
 /// The bytes per channel that may be in flight across all workers. Brokers forward this much within milliseconds.
 const WINDOW_BYTES: usize = 512 * 1024;
 
-/// Limits of one worker's share. Smaller parts would be mostly header, and larger ones would hold up other messages.
+/// The bounds on one worker's share of the window. Smaller parts would be mostly header, and larger ones would delay other messages.
 const SHARE_BYTES_MIN: usize = 512;
 const SHARE_BYTES_MAX: usize = 64 * 1024;
 

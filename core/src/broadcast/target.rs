@@ -30,7 +30,7 @@ pub struct Tagged {
 }
 
 impl Targets {
-    /// Whether `--except` covers this name. A host's name is covered if all its possible workers are.
+    /// Whether `--except` excludes this name. A host's name is excluded if every worker that the host could have is excluded.
     pub fn excludes(&self, name: &str) -> bool {
         let host = name.split('/').next().unwrap_or(name);
         let covers = |glob: &Glob| match glob.worker[..] {
@@ -85,7 +85,7 @@ enum Part {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Range {
     numbers: RangeInclusive<u64>,
-    /// The length of a bound with leading zeros; 0 if neither bound has any.
+    /// The number of digits in a zero-padded bound, or 0 if neither bound is padded.
     width: usize,
 }
 
@@ -275,7 +275,7 @@ fn spell(parts: &[Part]) -> String {
 
 fn matches(parts: &[Part], name: &str, widths: Widths) -> bool {
     let name: Vec<char> = name.chars().collect();
-    // reach[i]: the elements so far match the first i characters.
+    // `reach[i]` is true if the elements so far match the first `i` characters.
     let mut reach = vec![false; name.len() + 1];
     reach[0] = true;
     for part in parts {

@@ -1,4 +1,4 @@
-//! The listeners' reports about their waiting callers. No lease depends on them.
+//! Stores the listeners' reports about their waiting callers. These reports never affect leasing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +25,8 @@ impl Backlogs {
         }
     }
 
-    /// Stores only the queue lengths from a listener on another machine. Such listeners may use half of the entries.
+    /// Stores a report from a listener on another machine, keeping only its queue lengths. Such listeners may use at most half of the
+    /// entries.
     pub(super) fn set_remote(&mut self, now: Moment, report: BacklogReport) {
         if self.reports.len() < BACKLOGS_MAX / 2 || self.reports.contains_key(&report.listener) {
             let mut numbers = BacklogReport {
@@ -65,7 +66,7 @@ impl Backlogs {
         })
     }
 
-    /// The slots that serve these listeners. If their Hits are short, the broker has no lease for them.
+    /// The slots that are serving these listeners. The broker has no lease for such a slot if its Hits are short.
     pub(super) fn busy_slots(&self) -> BTreeSet<SlotId> {
         let busy = self.reports.values().flat_map(|(_, report)| &report.usage.busy);
         busy.copied().collect()

@@ -57,7 +57,7 @@ impl Broadcasts {
     pub(super) fn list(&self, shared: &Shared, asker: Peer) -> impl Iterator<Item = Unfinished> {
         self.0.iter().filter_map(move |(&(member, id), seen)| {
             let worker = shared.registry.worker(member)?;
-            // If heartbeats continue without reports, the last answer was lost.
+            // If a worker keeps sending heartbeats but no longer reports on the broadcast, its final answer was lost.
             let is_current = worker.last_message_at.since(seen.reported_at) < ANSWER_KEPT_FOR;
             let has_earlier = || self.of(member).any(|(_, other)| other.received_at < seen.received_at);
             (is_current && !shared.registry.hides(&worker.pool, asker)).then(|| Unfinished {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::{Notice, Shared};
 use crate::protocol::Moment;
 
-/// How long the log stays quiet about a cluster after mentioning it.
+/// The minimum time between two log messages about the same cluster.
 const LOG_PAUSE: Duration = Duration::from_secs(600);
 
-/// The maximum number of clusters logged within that time, since senders can invent names.
+/// The maximum number of clusters logged per [`LOG_PAUSE`]. A limit is needed because senders can make up names.
 const LOGGED_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]

@@ -23,7 +23,8 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     reason: ClosedReason,
-    /// The slot's own reason, for the client that had the lease. Later clients only learn that there is no such Hit.
+    /// The reason that the slot gave, which is reported only to the client that had the lease. Later clients only learn that there is no
+    /// such Hit.
     own_reason: Option<ClosedReason>,
     /// The numbers of the last request started and the last request answered, or `SEQ_UNKNOWN`.
     started: u64,
@@ -33,7 +34,7 @@ pub(super) struct End {
 }
 
 impl End {
-    /// The Hit ran no request.
+    /// The end of a Hit that ran no requests.
     pub(super) const fn without_requests(reason: ClosedReason) -> Self {
         Self {
             started: 0,
@@ -42,7 +43,7 @@ impl End {
         }
     }
 
-    /// The same end, attributed to the client with this attach number.
+    /// A copy of this record, attributed to the client with this attach number.
     pub(super) const fn of(self, attach: Attach) -> Self {
         Self { attach, ..self }
     }
@@ -57,7 +58,7 @@ impl End {
         !open.resume && self.attach > Attach(0) && open.attach > self.attach
     }
 
-    /// An end for which it is unknown which requests ran.
+    /// The end of a Hit for which it is unknown which requests ran.
     pub(super) const fn with_unknown_requests(reason: ClosedReason) -> Self {
         Self {
             reason,
@@ -68,7 +69,7 @@ impl End {
         }
     }
 
-    /// An end for which a slot, or its worker's state file, reported which requests ran.
+    /// The end of a Hit whose slot, or whose worker's state file, reported which requests ran.
     pub(super) const fn with_requests(reason: ClosedReason, last: &LastHit) -> Self {
         Self {
             reason,
@@ -90,7 +91,7 @@ impl End {
         }
     }
 
-    /// The same end as told to a sender of ATTACH, whose attach number may match the last client's only by coincidence.
+    /// A copy of this record for answering ATTACH, where a match with the last client's attach number would be a coincidence.
     pub(super) const fn for_any_client(self) -> Self {
         Self {
             own_reason: None,
@@ -106,7 +107,7 @@ impl End {
 
     /// Builds CLOSED for a client. If the request numbers belong to another client, they are reported as unknown (rules O3 and O8).
     pub(super) fn closed(self, hit: HitKey, attach: Attach, note: &str) -> Message {
-        // With `Done`, only a slot adds a note, which says who ended the Hit.
+        // With `Done`, a note can only come from a slot, and says who ended the Hit.
         self.closed_with(hit, attach, if self.reason == ClosedReason::Done { "" } else { note })
     }
 
@@ -144,7 +145,7 @@ impl EndedHits {
         self.outcomes.get(&key).map(|(outcome, _)| *outcome)
     }
 
-    /// Remembers a Hit that ended at `at` for two ttls (rule O4).
+    /// Remembers a Hit for two ttls after it ended at `at` (rule O4).
     pub(super) fn insert(&mut self, at: Moment, ttl: Duration, key: HitKey, outcome: Outcome) {
         let until = at + ttl * 2;
         self.outcomes.insert(key, (outcome, until));
@@ -210,7 +211,7 @@ impl EndedHits {
         let Some((key, _, until)) = self.order.pop_front() else {
             return;
         };
-        // If the key was inserted again, it belongs to a later entry.
+        // If the key was inserted again, the stored outcome belongs to the later entry and must be kept.
         if self.outcomes.get(&key).is_some_and(|(_, latest)| *latest == until) {
             self.outcomes.remove(&key);
         }

@@ -16,7 +16,7 @@ pub(super) fn may_send(access: &Access, guest: &Principal, message: &Message) ->
     may(message.command())
         && match message {
             Message::Greet(greeting) => may_be(access, guest, &greeting.host),
-            // Clients may only relay short messages. Otherwise many questions to a slow host would fill the memory.
+            // Clients may relay only short messages. Otherwise queries to a slow host could pile up and exhaust the broker's memory.
             Message::Relay(relay) if guest.role == AccessRole::Client && !relay.is_short() => false,
             Message::Relay(relay) => relay.command().is_some_and(|command| command.is_ok_and(may)),
             _ => true,

@@ -25,7 +25,7 @@ thread_local! {
 enum State {
     /// The broker forwarded this OPEN, and the slot has not answered yet.
     Asked(Box<PendingOpen>),
-    /// The slot serves the Hit.
+    /// The slot is serving the Hit.
     Leased,
     /// The slot was serving the Hit, and the broker has asked whether it still is.
     Rechecking,
@@ -48,24 +48,24 @@ pub(super) struct Lease {
     ttl: Duration,
     /// The owner of the key that opened the Hit; empty without a key.
     owner: String,
-    /// Set if the last message to the client was the first OPENED, the OPEN carried no request, and only this connection shows whether the
-    /// client is alive.
+    /// Set while the Hit is still unused: the last message to the client was the first OPENED, the OPEN carried no request, and this
+    /// connection is the only evidence that the client is alive.
     is_new: bool,
     /// The listener to which the slot will offer itself after this Hit, or 0 for none.
     listener: u64,
     tenure: Tenure,
 }
 
-/// What sets a lease apart from earlier and later leases of the same Hit (rules N2, N3 and N7).
+/// The state that distinguishes a lease from earlier and later leases of the same Hit (rules N2, N3 and N7).
 #[derive(Clone, Debug, Default)]
 struct Tenure {
-    /// The attach number under which the slot serves the Hit, or was asked to.
+    /// The attach number under which the slot is serving the Hit, or has been asked to serve it.
     attach: Attach,
     /// Whether another client has replaced the one that opened the Hit.
     is_taken_over: bool,
     /// Set to the attach number of an unreachable client once the broker has told the slot to end the Hit.
     abandoned: Option<Attach>,
-    /// The OPEN of a client that gave up this lease and came back. It waits until the lease ends.
+    /// The OPEN of a client that gave up this lease and then returned. The OPEN is held until the lease ends.
     successor: Option<Box<PendingOpen>>,
     /// How the lease ended, as reported by the slot.
     end: Option<End>,
@@ -139,7 +139,8 @@ impl Lease {
         }
     }
 
-    /// Returns the OPEN that the slot has not accepted, or its successor. Returns `None` if the slot served the Hit.
+    /// Returns the OPEN that the slot has not accepted, or the OPEN that is waiting for this lease to end. Returns `None` if the slot
+    /// served the Hit.
     pub(super) fn into_unanswered(self) -> Option<PendingOpen> {
         match self.state {
             State::Asked(pending) => Some(*self.tenure.successor.unwrap_or(pending)),
@@ -152,7 +153,8 @@ impl Lease {
         open.attach < self.attach() || (self.tenure.is_taken_over && !open.resume)
     }
 
-    /// If this OPEN shows that its client has given up the lease, returns the attach number that it had then (rule N2).
+    /// If this OPEN shows that its client has given up the lease, returns the attach number under which the client held the lease (rule
+    /// N2).
     pub(super) fn given_up_by(&self, open: &Open) -> Option<Attach> {
         let attach = self.tenure.attach;
         (!open.resume && attach != Attach(0) && attach < open.attach && !is_off(Rule::N2)).then_some(attach)
@@ -236,7 +238,7 @@ impl Lease {
         self.attempt = pending.open.attempt;
         self.client = Some((pending.open.attach, pending.client));
         self.open_sent_at = now;
-        // Rule O4 remembers the key for two ttls of its client. A slot may have reported a shorter ttl.
+        // The broker must remember the key for two of the client's ttls (rule O4), but a slot may have reported a shorter ttl.
         self.ttl = self.ttl.max(Duration::from_millis(pending.open.ttl_ms.into()));
         if let State::Asked(before) = &mut self.state {
             pending.may_run |= before.may_run;
@@ -375,7 +377,7 @@ impl Leases {
         self.all.range(id.keys()).map(|(hit, lease)| (*hit, lease))
     }
 
-    /// The caller must not change the slot or the owner: the indexes contain them.
+    /// The caller must not change the lease's slot or owner, because both are indexed.
     pub(super) fn get_mut(&mut self, hit: HitKey) -> Option<&mut Lease> {
         self.all.get_mut(&hit)
     }

@@ -42,12 +42,12 @@ pub(super) struct Leasing {
     end_orders: EndOrders,
     recovery: Recovery,
     permits: Permits,
-    /// The Hit ends that the broker has not confirmed yet, with their pools, keyed by the slot's connection.
+    /// Ended Hits that the broker has not confirmed yet, with their pools, keyed by the slot's connection.
     unconfirmed_ends: BTreeMap<Peer, (String, HitKey)>,
     wants: Wants,
     /// When each pool's queue will have waited long enough to wake a server.
     wake_at: BTreeMap<String, Moment>,
-    /// When to check whether clients in the queue of a pool may take the slots of failing workers (rule Q6).
+    /// For each pool, when to check whether its queued clients may take the slots of failing workers (rule Q6).
     hold_check_at: BTreeMap<String, Moment>,
     is_stopping: bool,
 }
@@ -90,7 +90,8 @@ impl Leasing {
         (self.leases.len(), self.queue.len(), self.ended_hits.len())
     }
 
-    /// Describes a pool that has waiting clients but no worker. Returns `None` if every such pool has a worker, or may have one.
+    /// Describes a pool that has waiting clients but no worker. Returns `None` if every pool with waiting clients has, or may have, a
+    /// worker.
     pub(super) fn trouble(&self, shared: &Shared) -> Option<String> {
         if self.may_miss_workers(shared.now) {
             return None;
@@ -113,23 +114,23 @@ impl Leasing {
         queued.chain(leased).filter(|(_, owner)| !owner.is_empty())
     }
 
-    /// The owner of a Hit that has a slot or waits for one; empty if its client had no key.
+    /// The owner of a leased or queued Hit. The name is empty if the client had no key.
     pub(super) fn owner_of(&self, hit: HitKey) -> Option<&str> {
         let queued = || self.queue.get(hit).map(|pending| pending.open.owner.as_str());
         self.leases.get(hit).map(Lease::owner).or_else(queued)
     }
 
-    /// The OPEN of a Hit that waits for a slot.
+    /// The OPEN of a queued Hit.
     pub(super) fn queued(&self, hit: HitKey) -> Option<&PendingOpen> {
         self.queue.get(hit)
     }
 
-    /// Number of a guest's Hits that have a slot or wait for one.
+    /// The number of a guest's leased and queued Hits.
     pub(super) fn count_of(&self, owner: &str) -> usize {
         self.leases.count_of(owner) + self.queue.count_of(owner)
     }
 
-    /// The pool of a Hit that has a slot or waits for one.
+    /// The pool of a leased or queued Hit.
     pub(super) fn pool_of<'a>(&'a self, registry: &'a Registry, hit: HitKey) -> Option<&'a str> {
         match self.leases.get(hit) {
             Some(lease) => registry.worker(lease.slot().0).map(|worker| worker.pool.as_str()),
@@ -232,17 +233,17 @@ impl Leasing {
         shared.send(from, Message::Ending(Ending { nonce, hit, result }));
     }
 
-    /// The clients that wait for a slot.
+    /// The clients that are waiting for a slot.
     pub(super) const fn queue(&self) -> &Queue {
         &self.queue
     }
 
-    /// Clients that have stopped waiting for this pool. Each is returned once.
+    /// Takes the clients that have given up waiting for this pool. Each is returned only once.
     pub(super) fn take_gone(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
         self.queue.take_gone(now, pool)
     }
 
-    /// Removes a Hit from the queue. Returns its slot, if it has one: the caller must tell that slot to end the Hit.
+    /// Removes a Hit from the queue. If the Hit already has a slot, returns that slot, which the caller must then tell to end the Hit.
     pub(super) fn cancel(&mut self, hit: HitKey) -> Option<SlotKey> {
         self.queue.remove(hit);
         self.leases.get(hit).map(Lease::slot)

@@ -33,7 +33,7 @@ pub(super) struct Members {
     highest_term: Term,
     /// The maximum number of slot connections. Each needs a file descriptor, and some must be left for clients.
     slots_max: usize,
-    /// Slots for which there was no room.
+    /// Slots that were refused because the limit was reached.
     refused: BTreeSet<SlotKey>,
     /// Workers that are too old to cancel a broadcast.
     cannot_cancel: BTreeSet<Member>,
@@ -45,7 +45,7 @@ pub(super) struct Members {
 struct EndedWorker {
     fate: Fate,
     at: Moment,
-    /// The broadcasts that it ran according to its state file, or `None` if there is no such file.
+    /// The broadcasts that the worker ran according to its state file, or `None` if there is no such file.
     broadcasts: Option<Vec<RanBroadcast>>,
 }
 
@@ -79,7 +79,7 @@ impl Members {
         self.slots_max = slots_max.min(REGISTERED_MAX);
     }
 
-    /// Number of slots for which there was no room.
+    /// The number of slots that were refused because the limit was reached.
     pub(super) fn refused(&self) -> usize {
         self.refused.len()
     }
@@ -135,7 +135,7 @@ impl Members {
         let (id, number) = (register.member(), register.slot.number);
         if register.leaves {
             if number == 0 && leasing.awaits(id) {
-                // A slot's answer is in flight or lost. The state file will settle this once the process exits.
+                // A slot's answer is in flight or was lost. The state file will show what happened once the process exits.
                 shared.registry.drain(id);
             } else if number == 0 {
                 self.on_ended(shared, leasing, (id, true), None);
@@ -169,8 +169,7 @@ impl Members {
         if let Some(refusal) = refusal {
             return shared.send(from, Message::Disconnect(refusal));
         }
-        // If the control thread has a new connection, the slots may need new ones, too: term 0 makes them register
-        // again.
+        // If the control thread has a new connection, the slots may need new ones too. Sending term 0 makes them register again.
         let is_new = number == 0 && !is_heartbeat;
         let registered = Registered {
             heard: if is_new { Term(0) } else { register.term },
@@ -184,8 +183,8 @@ impl Members {
         };
         shared.send(from, Message::Registered(registered));
         if number > 0 && register.term != shared.config.term && !is_off(Rule::L18) {
-            // Rule L18: the slot may still accept a lease of another broker. It now learns this broker's term, and
-            // registers again. If it knows a higher term, this broker must exit (rule L10).
+            // Rule L18: the slot may still accept a lease from another broker. The answer tells it this broker's term, and it then
+            // registers again. If the slot knows a higher term, this broker must exit (rule L10).
             self.highest_term = self.highest_term.max(register.term);
             return;
         }
@@ -194,7 +193,7 @@ impl Members {
             self.cannot_cancel.insert(id);
         }
         let was_responsive = shared.is_responsive(id);
-        // An earlier worker with the same number stays registered, because it may still live.
+        // An earlier worker with the same number stays registered, because it may still be alive.
         if shared.registry.register(shared.now, from, register) {
             self.expected.remove(&id);
             shared.totals.set_dead(&register.pool, false);
@@ -274,7 +273,7 @@ impl Members {
         leasing.on_worker_ended(shared, id, has_left, state);
     }
 
-    /// Number of workers, registered or expected, and a description of up to `max` of them for PONG.
+    /// The number of registered and expected workers, and descriptions of up to `max` of them for PONG.
     pub(super) fn describe(&self, shared: &Shared, max: usize) -> (usize, Vec<PongWorker>) {
         let now = shared.now;
         let registry = &shared.registry;

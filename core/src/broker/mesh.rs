@@ -47,7 +47,7 @@ pub enum Notice {
     Expired(Duration),
     /// The host has a different layout.
     OtherLayout,
-    /// The sender, which is described instead of named, belongs to another cluster.
+    /// The sender belongs to another cluster. The notice carries a description of the sender instead of a host name.
     OtherCluster {
         /// The cluster of this broker.
         own: String,
@@ -93,13 +93,13 @@ struct Link {
     has_other_layout: bool,
     /// Why the host refuses this broker.
     refusal: Option<String>,
-    /// The refusal in its last turn, which was already logged.
+    /// The refusal from the previous turn of connection attempts, which has already been logged.
     earlier_refusal: Option<String>,
-    /// The name of another host that answers at the address of this one.
+    /// Set to the name of a different host if that host answers at this host's address.
     answers_as: Option<String>,
     /// The host's incoming connection to this broker.
     caller: Option<Peer>,
-    /// Whether this broker has told the host that it cannot connect to the host.
+    /// Whether the host has been told that this broker cannot connect to it.
     has_told: bool,
     /// When the host started reporting that it cannot connect to this one.
     cannot_connect_since: Option<Moment>,
@@ -164,8 +164,8 @@ impl Link {
         !self.is_up && now.since(self.last_message_at) >= config.silence_max().max(config.patience)
     }
 
-    /// Checks whether the host is unable to connect to this one, and returns true if that is a new finding. If this host was only stopped
-    /// for a while, the other one will reconnect soon.
+    /// Checks whether the other host is unable to connect to this one, and returns true if that is a new finding. If this host was only
+    /// suspended for a while, the other one will reconnect soon.
     fn check_connection(&mut self, now: Moment, silence_max: Duration) -> bool {
         let since = if self.is_up { self.cannot_connect_since } else { None };
         // A host that has been silent for half this time counts as down, and its report is then ignored.
@@ -283,7 +283,7 @@ impl Mesh {
     ) {
         let now = shared.now;
         let config = &shared.config;
-        // Other hosts read only these fields of a GREET. Send one immediately if they changed, but not every time a host joins.
+        // Other hosts read only these fields of a GREET. Send a new GREET immediately if they changed, but not every time a host joins.
         let has_news = |own: &Greeting| (&own.host, own.layout) != (&config.host, layout);
         let has_news = self.own_greeting.as_ref().is_none_or(has_news);
         let mut others: BTreeSet<String> = others.into_iter().collect();
@@ -379,8 +379,8 @@ impl Mesh {
         cluster.clone_into(&mut self.clusters.own);
     }
 
-    /// Logs a message from another cluster, and tells a command which cluster it has reached. A broker learns that from the answer to
-    /// its GREET.
+    /// Logs a message from another cluster. If the sender is a command, also tells it which cluster it has reached; a broker learns that
+    /// from the answer to its GREET.
     pub(super) fn compare_cluster(&mut self, shared: &mut Shared, from: Peer, message: &Message) {
         let cluster = match message {
             Message::Greet(greeting) => return self.compare_cluster_of_host(shared, greeting),
@@ -461,8 +461,7 @@ impl Mesh {
                 && link.unanswered_since.is_none()
                 && now.since(link.last_message_at) > config.interval * 3 / 2
             {
-                // The host's NEWS is overdue, and this message needs an answer. So find out now whether the host is
-                // reachable.
+                // The host's NEWS is overdue and this message needs an answer, so find out now whether the host is reachable.
                 link.greet_at = now;
             }
             let path = from.to_path();
@@ -611,7 +610,7 @@ fn own_news(shared: &Shared) -> News {
     let silence_max = shared.config.silence_max();
     let mut pools = shared.registry.pools(shared.now, silence_max);
     for pool in shared.backlogs.full_pools() {
-        // Slots that serve short Hits only appear to be idle.
+        // Slots that are serving short Hits look idle to the broker, although they are not.
         pools.entry(pool.clone()).and_modify(|(_, idle)| *idle = 0);
     }
     let pools = pools
@@ -665,7 +664,7 @@ pub(super) const fn is_question(message: &Message) -> bool {
     )
 }
 
-/// The answer to a relayed message that cannot be delivered, for this reason.
+/// Builds the reply that says why a relayed message cannot be delivered.
 pub(super) fn undeliverable(host: String, path: ReturnPath, note: String) -> Message {
     Message::Relay(Relay {
         host,

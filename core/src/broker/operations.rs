@@ -40,7 +40,7 @@ impl Reader<'_> {
         self.layout.is_none() && self.peer.is_some()
     }
 
-    /// Whether it would mistake this order for a full reload. Needed by: workers and listeners of 0.8.0.
+    /// Whether the process would mistake this order for a full reload. Needed by: workers and listeners of 0.8.0.
     fn would_misread(&self, manage: &Manage) -> bool {
         manage.is_layout_only && self.peer.is_some() && self.layout.is_some_and(|layout| !layout.knows_layout_only)
     }
@@ -79,7 +79,8 @@ impl Operations {
         }
     }
 
-    /// Handles a failure to send an order to this peer. This is the only way to distinguish a listener that has exited from a stopped one.
+    /// Handles a failure to send an order to this peer. Such a failure is the only way to tell a listener that has exited from one that is
+    /// suspended.
     pub(super) fn on_disconnected(&mut self, peer: Peer) {
         self.listeners.remove(&peer);
     }
@@ -145,14 +146,14 @@ impl Operations {
                 let refusal = format!("its address leads to {}; correct the layout", shared.config.host);
                 answer(shared, from, &manage, refusal);
             }
-            // The sender repeats its order.
+            // The broker started too recently to answer. The sender will repeat its order.
             OperatorOrder::Reload if shared.is_new() => {}
             OperatorOrder::Reload => self.reload(shared, members, from, &manage),
             OperatorOrder::Resume if shared.drain.is_none() => answer(shared, from, &manage, String::new()),
             OperatorOrder::Drain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
             OperatorOrder::Drain if shared.is_new() && members.expected().next().is_some() => {}
             OperatorOrder::Drain => match self.too_old_worker(shared) {
-                // Its slots would keep offering themselves to listeners.
+                // The old worker's slots would ignore the drain and keep offering themselves to listeners.
                 Some(worker) => {
                     let refusal = format!(
                         "its worker {worker} runs a zhit release that is too old; restart it with this release"
@@ -177,7 +178,7 @@ impl Operations {
         let mut actions = Vec::new();
         for reader in self.readers(shared).filter(|reader| is_wanted(reader.pool)) {
             let would_misread = reader.would_misread(manage);
-            // Without an order to deliver, only its silence shows that an old listener has exited.
+            // An old listener is not sent this order, so its silence is the only sign that it has exited.
             if would_misread && reader.is_silent {
                 continue;
             }
@@ -225,7 +226,7 @@ pub(super) fn answer(shared: &mut Shared, to: Peer, manage: &Manage, refusal: St
     shared.send(to, Message::Managed(managed));
 }
 
-/// Makes the workers send a heartbeat now. The answer tells them whether the host is drained.
+/// Makes the workers send a heartbeat now, because the reply to a heartbeat tells them whether the host is drained.
 pub(super) fn tell_workers(shared: &mut Shared, manage: &Manage) {
     let workers = shared.registry.public_workers().map(|(_, worker)| worker);
     let peers = workers

@@ -52,7 +52,7 @@ impl OtherHosts {
         hosts.filter_map(move |(host, news)| Some((host, news, news.pools.iter().find(serves)?)))
     }
 
-    /// Whether another host serves this pool.
+    /// Whether any other host serves this pool.
     pub(super) fn serve(&self, pool: &str) -> bool {
         self.serving(pool).next().is_some()
     }
@@ -89,7 +89,7 @@ impl OtherHosts {
         serving.into_iter().take(HINTS_MAX).map(hint).collect()
     }
 
-    /// Whether this host sends ROOM for this pool.
+    /// Whether this host has been asked to send ROOM for this pool.
     pub(super) fn is_wanted(&self, host: &str, pool: &str) -> bool {
         self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
     }
@@ -124,7 +124,7 @@ impl OtherHosts {
         pools.filter(|one| one.pool == pool).for_each(|one| one.idle = idle);
     }
 
-    /// Tells all hosts that no client waits here. Otherwise they would promise slots to a broker that may be gone.
+    /// Tells all hosts that no client is waiting here. Otherwise they would promise slots to a broker that may be gone.
     pub(super) fn cancel_wants(&mut self, pool: &str, out: &mut Vec<Action>) {
         self.wanted.remove(pool);
         let hosts = self.serving(pool).filter(|(_, news, _)| news.knows_want);

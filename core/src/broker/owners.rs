@@ -1,4 +1,4 @@
-//! Counts the Hits of each guest. Each OPEN of a guest needs this number, so it is updated with every Hit.
+//! Counts each guest's Hits. Every OPEN from a guest needs this number, so it is kept up to date as Hits start and end.
 
 use std::collections::BTreeMap;
 

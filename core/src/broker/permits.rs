@@ -12,7 +12,7 @@ use crate::protocol::{Moment, Peer};
 struct Permit {
     /// The listener's number, as in OPEN, and its connection.
     listener: (u64, Peer),
-    /// Whether the broker waits for the answer to RECALL.
+    /// Whether the broker is waiting for the answer to RECALL.
     is_recalled: bool,
     /// When the broker forgets the permit.
     until: Moment,
@@ -30,7 +30,7 @@ impl Permits {
             let permit = Permit {
                 listener,
                 is_recalled: false,
-                // The listener's countdown only starts when it reads the message.
+                // Allow extra time, because the listener only starts its countdown when it reads the message.
                 until: now + PERMIT_LIFETIME * 2,
             };
             self.0.insert(pool.to_owned(), permit);
@@ -38,7 +38,7 @@ impl Permits {
         is_granted
     }
 
-    /// Sends RECALL if a listener has a permit for this pool, and its number is not `except`.
+    /// Sends RECALL to the listener that has the permit for this pool, unless that listener's number is `except`.
     pub(super) fn recall(&mut self, shared: &mut Shared, pool: &str, except: u64) {
         let permit = self.0.get_mut(pool);
         if let Some(permit) = permit.filter(|permit| !permit.is_recalled && permit.listener.0 != except) {

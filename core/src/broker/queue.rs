@@ -15,8 +15,8 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Moment, Peer};
 
-/// Clients behind more lines than this are told an estimate of their position. They all ask every interval, so computing the exact number
-/// would take too long.
+/// A client with more than this many lines ahead of it receives only an estimate of its position. Every client asks once per interval, so
+/// computing exact positions would take too long.
 const LINES_COUNTED_MAX: usize = 100;
 
 #[cfg(test)]
@@ -30,7 +30,7 @@ thread_local! {
 pub(super) struct PendingOpen {
     pub(super) client: Peer,
     pub(super) open: Open,
-    /// Whether the OPEN had a request, and was forwarded to a slot, which may run it.
+    /// Whether the OPEN carried a request and was forwarded to a slot, in which case the request may be running.
     pub(super) may_run: bool,
     /// Set if the client withdrew the OPEN while it was with a slot. If that slot declines it, no other slot is tried.
     pub(super) is_withdrawn: bool,
@@ -65,7 +65,7 @@ impl PendingOpen {
         }
     }
 
-    /// Keeps the place of an earlier OPEN of the same client.
+    /// Inherits the queue position of an earlier OPEN from the same client.
     pub(super) fn with_ticket_of(self, before: &Self) -> Self {
         let ticket = before.ticket;
         Self { ticket, ..self }
@@ -106,7 +106,7 @@ impl PendingOpen {
 /// The waiting clients of a host or guest.
 #[derive(Clone, Debug, Default)]
 struct Line {
-    /// The round in which its first client gets a slot. Each round serves one client of each line.
+    /// The round in which the line's first client gets a slot. Each round serves one client from each line.
     round: i64,
     waiting: VecDeque<(Ticket, HitKey)>,
 }
@@ -119,7 +119,7 @@ impl Line {
         Some((round, *ticket, origin.to_owned()))
     }
 
-    /// How many of its clients get a slot before the client of another line with this round and ticket.
+    /// How many of this line's clients get a slot before a client in another line that has the given round and ticket.
     fn served_before(&self, round: i64, ticket: Ticket) -> usize {
         #[cfg(test)]
         LINES_COUNTED.set(LINES_COUNTED.get() + 1);
@@ -145,7 +145,7 @@ struct Lines {
 impl Lines {
     /// Modifies a line and updates its position. Adds the line if it is new, and removes it if it becomes empty.
     fn change<T>(&mut self, origin: &str, change: impl FnOnce(&mut Line) -> T) -> T {
-        // A new line starts in the current round. Otherwise its clients would take every slot until it caught up.
+        // A new line starts in the current round. Otherwise its clients would take every slot until the line caught up with the others.
         let round = self.order.first().map_or(0, |(round, ..)| *round);
         let mut line = self.all.remove(origin).unwrap_or_else(|| Line {
             round,
@@ -188,17 +188,17 @@ impl Queue {
         self.opens.values()
     }
 
-    /// Number of waiting Hits of a guest.
+    /// The number of Hits that a guest has in the queue.
     pub(super) fn count_of(&self, owner: &str) -> usize {
         self.owners.count(owner)
     }
 
-    /// Whether a client waits for this pool.
+    /// Whether any client is waiting for this pool.
     pub(super) fn has(&self, pool: &str) -> bool {
         self.pools.contains_key(pool)
     }
 
-    /// How many clients wait for this pool.
+    /// The number of clients waiting for this pool.
     pub(super) fn len_of(&self, pool: &str) -> u32 {
         let lines = self.pools.get(pool);
         lines.map_or(0, |lines| lines.listeners.values().sum::<usize>() as u32)
@@ -211,7 +211,7 @@ impl Queue {
     }
 
     /// Adds an OPEN behind the clients in its line that have waited longer. Set `had_turn` if the OPEN was sent to a slot that did not
-    /// accept it, so that its line gets the turn back.
+    /// accept it, so that the line does not lose its turn.
     pub(super) fn enqueue(&mut self, mut pending: PendingOpen, had_turn: bool) {
         let lines = self.pools.entry(pending.open.pool.clone()).or_default();
         if pending.ticket.1 == 0 {
@@ -230,11 +230,11 @@ impl Queue {
         self.opens.insert(pending.open.hit, pending);
     }
 
-    /// Replaces an OPEN that its client has repeated. It keeps its place and its pool.
+    /// Replaces a queued OPEN with its repeat. The client keeps its place and its pool.
     pub(super) fn refresh(&mut self, pending: PendingOpen) {
         if let Some(old) = self.opens.get_mut(&pending.open.hit) {
             let mut pending = pending.with_ticket_of(old);
-            // Its line depends on these names.
+            // Keep the original names, because they determine which line the OPEN is in.
             std::mem::swap(&mut pending.open.pool, &mut old.open.pool);
             std::mem::swap(&mut pending.open.owner, &mut old.open.owner);
             std::mem::swap(&mut pending.open.host, &mut old.open.host);
@@ -295,7 +295,7 @@ impl Queue {
         Some(pending)
     }
 
-    /// Clients that have stopped waiting for this pool. Each is returned once.
+    /// Takes the clients that have given up waiting for this pool. Each is returned only once.
     pub(super) fn take_gone(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
         let mut taken = Vec::new();
         self.gone.retain(|(at, client)| {
@@ -315,7 +315,7 @@ impl Queue {
         Some(now.since(*since))
     }
 
-    /// The next client of a pool that would use another host.
+    /// The pool's next client that is willing to move to another host.
     pub(super) fn first_mover(&self, pool: &str) -> Option<&PendingOpen> {
         self.first_with(pool, |pending| pending.open.moves)
     }
@@ -330,12 +330,12 @@ impl Queue {
             .find(|pending| fits(pending))
     }
 
-    /// Removes the next client that would use another host, which uses up its line's turn.
+    /// Dequeues the next client that is willing to move to another host. This counts as its line's turn.
     pub(super) fn dequeue_mover(&mut self, pool: &str) -> Option<PendingOpen> {
         self.dequeue_key(pool, self.first_mover(pool)?.open.hit)
     }
 
-    /// Removes this client, which uses up its line's turn.
+    /// Dequeues this client. This counts as its line's turn.
     pub(super) fn dequeue_key(&mut self, pool: &str, key: HitKey) -> Option<PendingOpen> {
         let origin = self.get(key)?.origin().to_owned();
         self.pools.get_mut(pool)?.change(&origin, |line| line.round += 1);
@@ -381,7 +381,7 @@ impl Queue {
         first.map(|pending| pending.describe(now)).collect()
     }
 
-    /// How many clients wait for each pool.
+    /// The number of clients waiting for each pool.
     pub(super) fn lengths(&self) -> impl Iterator<Item = PoolQueue> {
         self.pools.iter().map(|(pool, lines)| PoolQueue {
             pool: pool.clone(),
@@ -389,7 +389,7 @@ impl Queue {
         })
     }
 
-    /// The pools that clients wait for.
+    /// The pools that have waiting clients.
     pub(super) fn pools(&self) -> Vec<String> {
         self.pools.keys().cloned().collect()
     }

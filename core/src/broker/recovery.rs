@@ -16,7 +16,7 @@ use crate::state::{LeaseRecord, WorkerState};
 pub struct EarlierState<'a> {
     /// The latest leases of earlier brokers, in order.
     pub leases: &'a [LeaseRecord],
-    /// `leases` is complete from this moment on.
+    /// The time from which `leases` is complete.
     pub known_since: Moment,
     /// The content of the workers' state files.
     pub workers: &'a [WorkerState],
@@ -42,13 +42,13 @@ pub(super) struct Recovery {
 #[derive(Clone, Copy, Debug)]
 struct Unconfirmed {
     slot: SlotKey,
-    /// `true`: the worker's state file says that the slot serves the Hit. `false`: an earlier broker leased the slot,
-    /// and OPEN may not have arrived.
+    /// True if the worker's state file says that the slot is serving the Hit. False if an earlier broker leased the slot, but the OPEN may
+    /// not have arrived.
     was_served: bool,
 }
 
 impl Recovery {
-    /// A new broker. Workers have `silence_max` to register.
+    /// Creates the recovery state for a new broker. Workers have `silence_max` to register.
     pub(super) fn new(now: Moment, silence_max: Duration) -> Self {
         Self {
             started_at: now,
@@ -134,13 +134,12 @@ impl Recovery {
         !self.is_starting(now) || (self.is_complete && !serves())
     }
 
-    /// Whether an unknown Hit may have run before this broker started. `first_open_at`: when its client first sent
-    /// OPEN.
+    /// Whether an unknown Hit may have run before this broker started. `first_open_at` is when its client first sent OPEN.
     pub(super) fn may_have_missed_open(&self, first_open_at: Moment) -> bool {
         first_open_at < self.started_at && !self.is_complete
     }
 
-    /// Stores an OPEN until the slot of its Hit has registered. It keeps the place that it would have in the queue.
+    /// Stores an OPEN until its Hit's slot has registered. The client keeps the place that it would have had in the queue.
     pub(super) fn postpone(&mut self, pending: PendingOpen) {
         if let Some(before) = self.postponed.get_mut(&pending.open.hit) {
             *before = pending.with_ticket_of(before);

@@ -30,18 +30,19 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
     (worker, 0)..=(worker, u32::MAX)
 }
 
-/// The sort key that decides which worker gets the next Hit: whether it lacks its program, its share of busy slots in 1/65,536, and when it
-/// last received a Hit, so that equally busy workers take turns. Workers whose servers could sleep come last, in a fixed order.
+/// The sort key that decides which worker gets the next Hit. Workers are compared first by whether they cannot start their program, then by
+/// their share of busy slots (in units of 1/65,536), and finally by when they last received a Hit, so that equally busy workers take turns.
+/// Workers whose servers could sleep come last, in a fixed order.
 type Load = (bool, u32, Moment);
 
 /// A pool on this host.
 #[derive(Clone, Debug, Default)]
 struct Pool {
-    /// Number of workers that [stay](Worker::stays).
+    /// The number of workers that are [not about to exit](Worker::stays).
     staying: u32,
     /// Number of workers that [can serve](Worker::is_able).
     able: u32,
-    /// Number of workers that stay, and cannot start their program.
+    /// The number of workers that are not about to exit but cannot start their program.
     without_program: u32,
     /// Number of workers that can serve, but [have only a failing version](Worker::is_failing).
     failing: u32,
@@ -62,7 +63,7 @@ pub(super) struct Worker {
     pub(super) pool: String,
     pub(super) last_message_at: Moment,
     pub(super) is_draining: bool,
-    /// Whether it votes about hung brokers, and starts the next one.
+    /// Whether the worker votes on killing a hung broker, and starts a replacement.
     pub(super) votes: bool,
     /// The state of its server, and a description of any problem.
     server: (ServerState, String),
@@ -71,10 +72,10 @@ pub(super) struct Worker {
     processes: Processes,
     /// `None` if the worker runs an older release or its control thread has not registered yet.
     pub(super) layout: Option<Box<LayoutState>>,
-    /// Whether its slots know that the host is drained, and have no Hit.
+    /// Whether all of the worker's slots are idle and know that the host is drained.
     is_quiet: bool,
     pid: u32,
-    /// When each thread's loop last turned, and whether its handler is hung. The control thread comes first. Empty if the worker's state
+    /// When each thread's event loop last ran, and whether its handler is hung. The control thread comes first. Empty if the worker's state
     /// file cannot be read.
     loops: Vec<(Moment, bool)>,
     /// Stalls are only measured from this moment, because this broker's own loop may have been stalled before it (rule A3).
@@ -87,7 +88,7 @@ pub(super) struct Worker {
     leased_at: Moment,
     /// The worker's entry in [`Pool::idle`].
     listed: Option<Load>,
-    /// How many wakes brokers have ordered.
+    /// How many times brokers have told this worker to wake a server.
     wakes: u32,
 }
 
@@ -117,7 +118,7 @@ pub(super) struct Registry {
 }
 
 impl Pool {
-    /// Whether its workers remain registered but fail every request.
+    /// Whether the pool's workers remain registered but fail every request.
     const fn lacks_program(&self) -> bool {
         self.able == 0 && self.without_program > 0
     }
@@ -180,7 +181,7 @@ impl Worker {
         .map(u32::from)
     }
 
-    /// Whether its slots accept leases. Without a program, they fail each request.
+    /// Whether the worker's slots accept leases. They do so even if the program cannot start, and then fail each request.
     const fn takes_leases(&self) -> bool {
         matches!(self.server.0, ServerState::Working | ServerState::NoProgram)
     }
@@ -190,13 +191,14 @@ impl Worker {
         (self.server.0 == ServerState::Failed || self.lacks_program()) && self.busy == 0
     }
 
-    /// Whether its last Hit on a drained host has ended. A worker from an older release does not report this, but it started after the
-    /// drain, so it has served no caller and makes no offers. Needed by: a drained host on which an older release is installed again.
+    /// Whether the worker's last Hit on a drained host has ended. A worker from an older release does not report this. However, such a
+    /// worker started after the drain, so it has served no caller and makes no offers. Needed by: a drained host on which an older release
+    /// is installed again.
     pub(super) fn is_quiet(&self) -> bool {
         self.busy == 0 && self.control().is_some() && (self.is_quiet || self.layout.is_none())
     }
 
-    /// Whether a slot may get a Hit, if [`is_responsive`](Self::is_responsive) is true, too.
+    /// Whether a slot is eligible for a Hit. The caller must also check [`is_responsive`](Self::is_responsive).
     const fn may_serve(&self, slot: &Thread) -> bool {
         slot.hit.is_none() && !slot.is_draining && !self.is_draining
     }
@@ -209,13 +211,13 @@ impl Worker {
             && self.loop_stopped_for(now, number) < silence_max
     }
 
-    /// Whether its heartbeats are missing.
+    /// Whether the worker has stopped sending heartbeats.
     pub(super) fn is_silent(&self, now: Moment, silence_max: Duration) -> bool {
         now.since(self.last_message_at) >= silence_max
     }
 
-    /// Whether a slot with a Hit is hung (rule A2): a loop has been stalled for the patience, or the handler is hung. The slot's loop keeps
-    /// turning during a long computation, because the handler is a separate process.
+    /// Whether a busy slot is hung (rule A2), meaning that an event loop has been stalled for the patience or that the handler is hung. A
+    /// long computation does not stall the slot's loop, because the handler is a separate process.
     fn is_hung(&self, now: Moment, number: u32, patience: Duration) -> bool {
         if is_off(Rule::A2) {
             return now.since(self.last_message_at) >= patience;
@@ -224,7 +226,7 @@ impl Worker {
         has_hung_handler || self.loop_stopped_for(now, number) >= patience
     }
 
-    /// Its slots that clients can wait for, and how many of them serve a Hit.
+    /// The number of this worker's slots that clients can wait for, and how many of those are busy.
     fn counts(&self) -> (u32, u32) {
         if self.has_failed() {
             (0, 0)
@@ -272,7 +274,7 @@ impl Worker {
             .count()
     }
 
-    /// Number of slots that serve a Hit and hang.
+    /// The number of busy slots that are hung.
     fn count_hung(&self, now: Moment, patience: Duration) -> u32 {
         let busy = self.slots().filter(|(_, slot)| slot.hit.is_some());
         busy.filter(|(number, _)| self.is_hung(now, *number, patience)).count() as u32
@@ -295,7 +297,7 @@ impl Registry {
         self.pools.get(pool).is_some_and(|pool| pool.able > 0)
     }
 
-    /// Whether no worker of this pool can serve, and one of them cannot start its program.
+    /// Whether no worker in this pool can serve, and at least one of them cannot start its program.
     pub(super) fn lacks_program(&self, pool: &str) -> bool {
         self.pools.get(pool).is_some_and(Pool::lacks_program)
     }
@@ -341,7 +343,7 @@ impl Registry {
         self.private.values().any(|private| private == pool)
     }
 
-    /// Whether this peer may neither use this pool nor know of it.
+    /// Whether this pool is hidden from this peer, which may then neither use it nor learn that it exists.
     pub(super) fn hides(&self, pool: &str, from: Peer) -> bool {
         from.side() != Side::Local && self.is_private(pool)
     }
@@ -438,13 +440,13 @@ impl Registry {
         }
     }
 
-    /// Records when each of a worker's loops last turned, and whether its handler is hung. The control thread comes first, followed by the
-    /// slots.
+    /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control thread comes first,
+    /// followed by the slots.
     pub(super) fn set_loops(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
         self.change(id, |worker| worker.loops = loops);
     }
 
-    /// Adds a worker, a slot of it, or a new connection. Returns whether the worker is new.
+    /// Registers a worker, one of its slots, or a new connection. Returns whether the worker is new.
     pub(super) fn register(&mut self, now: Moment, from: Peer, register: &Register) -> bool {
         let (id, number) = (register.member(), register.slot.number);
         let is_new = !self.workers.contains_key(&id);
@@ -571,8 +573,8 @@ impl Registry {
         Some(self.worker(key.0)?.pool.clone())
     }
 
-    /// Takes an idle slot from the pool's least busy worker, skipping workers that would not start a Hit immediately. A worker without its
-    /// program is chosen only if the pool [has no other](Self::lacks_program).
+    /// Takes an idle slot from the pool's least busy worker, skipping workers that would not start a Hit immediately. A worker that cannot
+    /// start its program is chosen only if the pool [has no other](Self::lacks_program).
     pub(super) fn take_idle(
         &mut self,
         now: Moment,
@@ -598,7 +600,7 @@ impl Registry {
         }
     }
 
-    /// How many slots with a program [`take_idle`](Self::take_idle) would take.
+    /// How many slots [`take_idle`](Self::take_idle) would take, excluding those that cannot start their program.
     pub(super) fn count_idle(&self, now: Moment, pool: &str, among: Among, silence_max: Duration) -> usize {
         let listed = self.pools.get(pool).into_iter().flat_map(|pool| &pool.idle);
         let workers = listed.filter_map(|(_, id)| self.workers.get(id));

@@ -28,7 +28,7 @@ pub(super) enum Hold {
 }
 
 impl Hold {
-    /// Whether a client that can move is still held after this time in a queue.
+    /// Whether a client that can move to another host is still held after waiting this long.
     pub(super) fn outlasts(self, waited: Duration) -> bool {
         match self {
             Self::Nobody => false,
@@ -63,7 +63,8 @@ impl Shared {
         }
     }
 
-    /// Takes an idle slot that any client may have: a failing worker's one Hit per grace period, or else a healthy slot.
+    /// Takes an idle slot that any client may use. A failing worker that is due its one Hit per grace period comes first, followed by
+    /// healthy workers.
     pub(super) fn take_unrestricted(&mut self, pool: &str) -> Option<SlotKey> {
         if !self.registry.has_failing(pool) {
             return self.take_idle(pool, Among::All);

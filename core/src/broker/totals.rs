@@ -1,4 +1,4 @@
-//! Per-pool counters for what no worker can count: clients turned away, waits in the queue, and Hits lost with their workers.
+//! Per-pool counters for events that workers cannot observe: clients turned away, waits in the queue, and Hits lost when their worker died.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,8 @@ use crate::protocol::message::PoolTotals;
 #[derive(Clone, Default)]
 pub(super) struct Totals(BTreeMap<String, PoolTotals>);
 
-/// The exhaustive search of a host's states uses this output to tell them apart. No decision depends on the totals, so they are omitted.
+/// The exhaustive search in the tests tells a host's states apart by their debug output. No decision depends on the totals, so they are
+/// omitted.
 impl fmt::Debug for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Totals").finish_non_exhaustive()

@@ -26,9 +26,9 @@ type Entry = (Peer, Moment);
 
 #[derive(Clone, Debug, Default)]
 struct Wanted {
-    /// The brokers take turns, and the first one is next.
+    /// The brokers in the order of their turns, starting with the next one.
     brokers: VecDeque<Entry>,
-    /// One for each promised slot, the oldest first.
+    /// One entry per promised slot, oldest first.
     promises: VecDeque<Entry>,
     /// The brokers whose clients were lagging at their last WANT. The first one receives the next invitation.
     lagging: VecDeque<Peer>,
@@ -42,7 +42,7 @@ struct Wanted {
 pub(super) struct Wants(BTreeMap<String, Wanted>);
 
 impl Wants {
-    /// Whether clients of another host wait for this pool.
+    /// Whether another host's clients are waiting for this pool.
     pub(super) fn has(&self, pool: &str) -> bool {
         self.0.get(pool).is_some_and(|wanted| !wanted.brokers.is_empty())
     }
@@ -57,7 +57,7 @@ impl Wants {
             overdue,
         } = self.0.entry(want.pool.clone()).or_default();
         overdue.take_if(|broker| *broker == from);
-        // A client must not leave a healthy server that is waking for it.
+        // Do not invite a client away from a healthy server that is waking up for it.
         if want.waits
             && !want.wakes_enough
             && !shared
@@ -87,7 +87,7 @@ impl Wants {
         waking.retain(|one| is_known(one) && (*one != from || want.wakes_enough));
     }
 
-    /// Uses up a promise when a client asks for this pool, because the client is either the expected one or takes a promised slot.
+    /// Consumes a promise when a client asks for this pool. Either this is the expected client, or it takes the slot that was promised.
     pub(super) fn on_client(&mut self, pool: &str) {
         if let Some(wanted) = self.0.get_mut(pool) {
             wanted.promises.pop_front();
@@ -153,7 +153,7 @@ impl Wants {
         }
     }
 
-    /// Invites one client of a host that lags.
+    /// Invites one client from a lagging host into this host's queue.
     pub(super) fn invite(&mut self, shared: &mut Shared, pool: &str) {
         let Some(Wanted { brokers, lagging, .. }) = self.0.get_mut(pool) else {
             return;

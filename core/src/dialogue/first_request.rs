@@ -1,4 +1,4 @@
-//! Tracks whether a Hit can still move to another server, which it can until a server has received any of it (rule O3). Pure.
+//! Tracks whether a Hit can still move to another server. This is possible until a server has received any part of the Hit (rule O3). Pure.
 
 use std::time::Duration;
 
@@ -13,14 +13,15 @@ const SEARCH_MAX: Duration = Duration::from_secs(60);
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A socket buffers fewer bytes than this if the server reads nothing. If it accepted more, the server has read part of the request.
+/// A socket buffers fewer bytes than this if the server reads nothing. So if the socket accepted more, the server has read part of the
+/// request.
 const UNREAD_BYTES_MAX: usize = 256 * 1024;
 
 /// The kernel delivers a frame of this size in one piece, and servers must not run an incomplete request (docs/sockets.md). So if a server
 /// dies with some of the frame unread, no part of the request ran.
 const WHOLE_BYTES_MAX: usize = 16 * 1024;
 
-/// When to try something again, and until when.
+/// The time of the next attempt, and the deadline for giving up.
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
     /// When to try next.

@@ -1,4 +1,4 @@
-//! The turns of a [`Dialogue`] while its server has a request.
+//! Runs the turns of a [`Dialogue`] while its server is handling a request.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::slot::{End, Next, Reply};
 /// The request that the server is handling.
 #[derive(Debug, Default)]
 pub(super) struct Request {
-    /// The frames before the request, until they are sent. See [`Dialogue::introduce`].
+    /// The frames that precede the request, or `None` once they have been sent. See [`Dialogue::introduce`].
     pub(super) options: Option<Bytes>,
     pub(super) timeout: Option<Duration>,
     pub(super) timeout_at: Option<Moment>,
@@ -191,7 +191,7 @@ impl Dialogue {
         }
         let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
         if (is_cut || self.has_caller_left) && !line.has_process_ended() {
-            // The server was right to end the Hit.
+            // The server is not at fault: it had to end the Hit.
             return Some(lost("a client disconnected in the middle of a request".to_owned()));
         }
         line.notify(News::LostRequest);
@@ -230,7 +230,7 @@ impl Dialogue {
         let allowed = self.time_to_end(now, request, line);
         self.give_up_at.get_or_insert(now + allowed);
         if request.is_complete && self.framing == SocketFraming::Zhit {
-            // If the server dies with unread bytes, these may be the last ones.
+            // Do not move the Hit after this. If the server dies with unread bytes, they may be only the cancellation.
             line.stay_with_server();
             line.write_now(frame::cancel(self.requests_sent));
         } else {
@@ -249,7 +249,7 @@ impl Dialogue {
     }
 }
 
-/// The end of a request with this reply.
+/// Builds the result for a request that ends with this reply.
 fn replied(reply: Reply, next: Next) -> End {
     End {
         reply: Some(reply),
@@ -257,7 +257,7 @@ fn replied(reply: Reply, next: Next) -> End {
     }
 }
 
-/// The end of the Hit for this reason, without a reply.
+/// Builds the result for a Hit that is lost for this reason, without a reply.
 fn lost(why: String) -> End {
     End {
         reply: None,

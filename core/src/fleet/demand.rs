@@ -43,7 +43,7 @@ pub struct Shrinking {
 pub(super) struct Orders {
     /// Number of wakes that brokers have ordered.
     wakes: u32,
-    /// Set if the broker runs an older release that never orders wakes.
+    /// Set if the broker runs an older release that never asks workers to wake servers.
     is_broker_old: bool,
     /// When to look for idle positions again.
     pub(super) look_at: Option<Moment>,
@@ -81,8 +81,8 @@ impl Fleet {
         self.orders.look_at = shrinks.then_some(now);
     }
 
-    /// Called when a server is about to work. If it is the first of a new version and the pool is asleep, it takes the next Hit without
-    /// resting. Otherwise that Hit would wake the old version.
+    /// Called just before a server is marked as working. If it is the first server of a new version and the pool is asleep, it takes the
+    /// next Hit without resting first. Otherwise that Hit would wake the old version.
     pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
         let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.latest.has_worked;
         self.canary.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
@@ -125,7 +125,8 @@ impl Fleet {
         }
     }
 
-    /// Wakes a position for a Hit that lost its server before it began. The Hit is waiting in its slot, so no broker knows to order a wake.
+    /// Wakes a position for a Hit whose server disappeared before the Hit began. No broker would order this, because the Hit is waiting in
+    /// its slot rather than in a queue.
     pub fn wake_if_all_sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.positions.iter().all(|position| position.is_asleep) {
             self.wake(now, out);
@@ -136,7 +137,7 @@ impl Fleet {
         while self.count(|position| !position.is_asleep) < self.minimum() && self.wake(now, out) {}
     }
 
-    /// Keeps the minimum awake, and lets idle positions fall asleep, the last one first.
+    /// Keeps the minimum number of positions awake, and puts idle ones to sleep, starting with the last.
     pub(super) fn follow_demand(&mut self, now: Moment, out: &mut Vec<Action>) {
         let after = match self.latest.policy.shrinking {
             Some(shrinking) if !self.renewed.is_empty() => shrinking.after,

@@ -39,8 +39,8 @@ use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
-/// A server that exits after serving for this long, or after replying to this many Hits, restarts immediately. One that crashes on every
-/// other Hit therefore does not. A new version must also survive this long before it receives its first Hit.
+/// A server that exits after serving for this long, or after replying to this many Hits, restarts immediately. A server that crashes on
+/// every other Hit does not meet these limits and has to wait. A new version must also survive this long before it receives its first Hit.
 const STEADY_AFTER: Duration = Duration::from_secs(1);
 pub(super) const STEADY_REPLIES: u32 = 10;
 
@@ -48,7 +48,7 @@ pub(super) const STEADY_REPLIES: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// How often to check whether a debugger has detached from a server that must end.
+/// How often to check whether a debugger has detached from a server that is due to be stopped.
 const DEBUGGED_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long an aborted server has to print its stack and start writing its core file.
@@ -109,7 +109,7 @@ struct Server {
     begun: u32,
     /// Number of open Hits.
     open: u32,
-    /// Number of Hits that are over, and that the process has not ended.
+    /// The number of Hits that are over but that the process is still running.
     unended: u32,
     /// Number of broadcasts that it must still answer.
     broadcasts: u32,
@@ -117,20 +117,20 @@ struct Server {
     replied: u32,
     /// Whether it has begun a request since its last start.
     has_run: bool,
-    /// Whether it waits until its predecessor is worn out.
+    /// Whether this server is a spare, which waits until its predecessor is worn out.
     is_spare: bool,
     /// When the server started, or when the pace was last measured.
     since: Moment,
 }
 
 impl Server {
-    /// Whether its next exit counts as the first one.
+    /// Whether the server has worked for long enough that its next exit counts as a first failure.
     fn is_steady(&self, now: Moment) -> bool {
         let has_lasted = matches!(self.state, State::Serving { since } if now.since(since) >= STEADY_AFTER);
         has_lasted || self.replied >= STEADY_REPLIES
     }
 
-    /// Whether it gets the next Hit, unless a newer one does.
+    /// Whether this server gets the next Hit, unless a newer server takes precedence.
     const fn takes_hits(&self) -> bool {
         matches!(self.state, State::Serving { .. } | State::Trying)
     }
@@ -147,7 +147,7 @@ pub struct Position {
     served: Option<ServerId>,
     /// The trial, which applies to the given server and all newer ones.
     trial: Option<(ServerId, Trial)>,
-    /// Set after a hang, until the server with this id or a newer one replies.
+    /// Set after a hang, and cleared once the server with this id or a newer one replies.
     doubted: Option<ServerId>,
     /// The version number and policy for the next server.
     version: u64,
@@ -160,7 +160,7 @@ pub struct Position {
     failures: u32,
     /// See [`Fleet::set_stuck`](super::Fleet::set_stuck).
     pub(super) stuck: u32,
-    /// How long the last start took, and the time between two Hits.
+    /// How long the last start took, and the interval between Hits.
     start_time: Duration,
     pace: Option<Duration>,
     /// See `demand.rs`. A position is waking until its first server takes Hits, and does not fall asleep before `awake_until`.
@@ -252,7 +252,7 @@ impl Position {
                 self.step(now, id, Step::Overdue, out);
                 self.replace(now, id, 0, out);
             }
-            // If a process is too large before its first Hit, its successor would be, too.
+            // If a process is too large before its first Hit, its successor would be too large as well.
             Event::WornOut if server.begun > 0 && self.is_wanted && is_in_use => {
                 if policy.belongs_to_hit {
                     self.step(now, id, Step::WornOut, out);
@@ -274,7 +274,7 @@ impl Position {
     fn on_failed(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) -> bool {
         self.step(now, id, Step::Failed, out);
         self.servers.get(&id).is_some_and(|server| {
-            // Its slot may not have noticed yet that the process has begun a request.
+            // The process may have begun a request without its slot having noticed yet.
             let may_be_excused = self.policy.belongs_to_hit && server.open > 0 && self.failures == 1;
             matches!(server.state, State::Waiting { start_at } if start_at > now) && !may_be_excused
         })
@@ -305,7 +305,7 @@ impl Position {
         self.trial.filter(|(first, _)| id >= *first).map(|(_, trial)| trial)
     }
 
-    /// Changes the state of a server as the table says.
+    /// Changes a server's state according to the table at the top of this file.
     #[expect(clippy::match_same_arms, reason = "the arms are in the order of the table")]
     fn step(&mut self, now: Moment, id: ServerId, step: Step, out: &mut Vec<Action>) {
         use State::{Finishing, Resting, Serving, Starting, Stopping, Trying, Waiting};
@@ -564,13 +564,13 @@ impl Position {
         newest_first.find(|(_, server)| server.takes_hits()).map(|(id, _)| *id)
     }
 
-    /// The current server, if it has room for the Hit, together with a rank where lower is better. `left` is the server that the Hit is
-    /// leaving. `order` takes precedence over load.
+    /// The current server, if it has room for the Hit, together with a rank (lower is better). If the Hit is moving, `left` is the server
+    /// that it is moving away from. In the rank, `order` takes precedence over load.
     pub(super) fn vacant(&self, left: Option<ServerId>, order: usize) -> Option<(impl Ord + use<>, ServerId)> {
         let id = self.current()?;
         let server = self.servers.get(&id)?;
         let taken = (server.open + server.unended + self.stuck).saturating_sub(u32::from(left == Some(id)));
-        // A trial comes first, because other positions wait for it.
+        // A server on trial ranks first, because the other positions are waiting for the trial's result.
         (taken < self.policy.slots).then_some(((server.state != State::Trying, order, taken, self.open_hits()), id))
     }
 
@@ -587,7 +587,8 @@ impl Position {
         })
     }
 
-    /// Whether the next process belongs to its Hit and runs a program that has worked here, without failing or changing since.
+    /// Whether the next process is dedicated to one Hit and runs a program that has already worked here and has neither failed nor changed
+    /// since.
     pub const fn is_trusted(&self) -> bool {
         self.policy.belongs_to_hit && self.served.is_some() && self.is_sure() && self.failures == 0
     }
@@ -634,7 +635,7 @@ impl Position {
 
     fn deadline(&self, id: ServerId) -> Option<Moment> {
         let server = self.servers.get(&id)?;
-        // A refused version neither starts nor gets a Hit.
+        // A refused version is neither restarted nor given Hits.
         let next_hit_at = self.trial_of(id).map_or(Some(Moment::ZERO), Trial::next_hit_at);
         match server.state {
             State::Waiting { .. } if self.policy.stops_first && self.servers.len() > 1 => None,

@@ -24,7 +24,7 @@ const ORDERS_MAX: usize = 4;
 /// How long the exit handlers of a template may take.
 const EXIT_MAX: Duration = Duration::from_secs(2);
 
-/// The patience is counted in this many steps, so that pausing the worker itself uses up only one step, however long the pause.
+/// The timeout for a copy is counted in this many steps, so that suspending the worker itself uses up only one step, however long it lasts.
 const PATIENCE_STEPS: u32 = 8;
 
 /// Identifies a template that has loaded its code.
@@ -43,7 +43,7 @@ pub struct Preload {
 pub enum TemplateAction {
     /// Start a template as the process of this server, and report when it has [loaded](Fleet::on_loaded).
     Load(ServerId),
-    /// Order a copy for this server, and report when it [exists](Fleet::on_copied).
+    /// Ask the template to fork a copy for this server, and report when the copy [exists](Fleet::on_copied).
     Copy(TemplateId, ServerId),
     /// A copy is overdue. Report the template as [broken](Fleet::on_template_broken), unless a debugger holds it.
     Inspect(TemplateId),
@@ -87,7 +87,7 @@ impl Template {
     }
 }
 
-/// A copy that a template still owes.
+/// A copy that a template has been asked for but has not forked yet.
 #[derive(Clone, Copy, Debug)]
 struct PendingFork {
     template: TemplateId,
@@ -99,7 +99,7 @@ struct PendingFork {
 
 #[derive(Debug, Default)]
 pub(super) struct Templates {
-    /// The version that keeps its template even without a server.
+    /// The version whose template is kept even if it has no servers.
     pub(super) wanted: Option<u64>,
     loaded: BTreeMap<TemplateId, Template>,
     newest: TemplateId,
@@ -145,7 +145,7 @@ impl Templates {
         out.push(Action::Template(TemplateAction::End(id)));
     }
 
-    /// Notices templates that are late with their exit or with a copy.
+    /// Detects templates that are taking too long to exit or to fork a copy.
     fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         for (id, template) in &mut self.loaded {
             if matches!(template.state, State::Ending { kill_at } if kill_at <= now) {
@@ -181,7 +181,7 @@ impl Templates {
             return;
         }
         if stops_first && !self.loaded.is_empty() {
-            // Servers in other positions are waiting for this one, so their template cannot wait for them to exit.
+            // Servers in other positions are waiting for this one, so end their template without waiting for them to exit.
             for (id, template) in self.loaded.iter_mut().filter(|(_, template)| template.is_usable()) {
                 template.kill(*id, out);
             }
@@ -198,8 +198,8 @@ impl Fleet {
         self.templates.usable(self.position(id).copy_of(id)?)
     }
 
-    /// Turns this server's process into the returned template, now that it has loaded its code. If it is unfit to fork, it is stopped, and
-    /// the server's start must be reported as failed.
+    /// Turns this server's process into the returned template, now that it has loaded its code. If the process cannot be forked safely, it
+    /// is stopped, and the server's start must be reported as failed.
     pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
         let templates = &mut self.templates;
         templates.newest.0 += 1;
@@ -281,7 +281,7 @@ impl Fleet {
             || self.all().any(|position| position.has_copy_of(version))
     }
 
-    /// Ends the templates that no server needs, and finds one for each server that waits.
+    /// Ends the templates that no server needs, and finds a template for each waiting server.
     pub(super) fn turn_templates(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.templates.on_tick(now, out);
         let all = self.templates.loaded.iter();

@@ -18,7 +18,8 @@ use crate::text::human::count;
 /// A version is refused once it has lost this many Hits without serving any.
 pub(super) const LOST_MAX: u32 = 3;
 
-/// When a version receives all Hits, its trouble message stops counting here, because each new text is logged and sent to the broker.
+/// Once a version receives all Hits, the counts in its trouble message are capped at this value, because every change to the text is logged
+/// and sent to the broker.
 const COUNTED_MAX: u32 = 10;
 
 /// What is left of the old version.
@@ -81,12 +82,12 @@ impl Trial {
         self.lost == 0 && self.failed == 0
     }
 
-    /// Whether the old version serves in place of a refused one.
+    /// Whether the old version is still serving because a newer one was refused.
     fn has_refusal(self) -> bool {
         self.old != Old::Gone && (self.follows_refusal || self.is_refused())
     }
 
-    /// Whether irreplaceable old servers are running, and the new version or its predecessor has failed.
+    /// Whether the old servers must be kept: they cannot be restarted, and the new version has failed or an earlier one was refused.
     pub(super) fn needs_old_servers(self) -> bool {
         self.old == Old::Servers && (self.follows_refusal || !self.is_spotless())
     }
@@ -107,7 +108,7 @@ impl Trial {
             Event::Replied => self.replied += 1,
             Event::Released => {
                 self.open = self.open.saturating_sub(1);
-                // Otherwise all replies may belong to open Hits, which can still succeed.
+                // A request is known to have failed only if there are more replies than open Hits, because an open Hit can still succeed.
                 if self.replied > self.open {
                     self.replied = self.open;
                     self.failed = self.failed.saturating_add(1);

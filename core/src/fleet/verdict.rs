@@ -16,15 +16,15 @@ const NONE_SERVES: &str = "no old server takes new Hits";
 pub enum Standing {
     /// Its servers are starting.
     Starting,
-    /// It does not start. The fleet retries, unless it [has given up](Fleet::has_given_up).
+    /// It fails to start. The fleet retries, unless it [has given up](Fleet::has_given_up).
     CannotStart,
     /// It has started, and none of its requests has succeeded yet.
     OnTrial,
-    /// It has lost requests and served none, and no old server is left. The next requests decide.
+    /// It has lost requests and served none, and no old server is left. The next requests decide whether it is refused.
     Losing,
     /// It has lost too many requests, and served none.
     Refused,
-    /// It serves in all positions.
+    /// It is serving in all positions.
     Accepted,
 }
 
@@ -39,7 +39,7 @@ impl Fleet {
             Some(_) if self.is_renewed() || any(Position::is_on_trial) => Standing::OnTrial,
             None if self.is_renewed() => Standing::Accepted,
             _ if any(|position| position.obstacle.is_some()) => Standing::CannotStart,
-            // Its server sleeps, or starts again after a Hit.
+            // The new version's server is asleep, or is restarting after a Hit.
             Some(trial) if trial.old != Old::Gone && self.latest.has_worked => Standing::OnTrial,
             _ => Standing::Starting,
         }
@@ -60,7 +60,7 @@ impl Fleet {
         self.is_failing
     }
 
-    /// Records the conclusions that outlast their cause.
+    /// Records the conclusions that must persist after the condition that led to them has passed.
     pub(super) fn judge(&mut self) {
         let Some(mut trial) = self.trial else { return };
         if trial.old == Old::Servers && self.old_positions().next().is_none() {
@@ -120,7 +120,7 @@ impl Fleet {
         !position.is_settled() && !position.is_asleep()
     }
 
-    /// The template of a version that was refused. It keeps its memory until the next reload.
+    /// The template of a refused version. It keeps using memory until the next reload.
     pub fn refused_template(&self) -> Option<TemplateId> {
         if self.trial.is_none() || self.renewal() != Outcome::Refused {
             return None;

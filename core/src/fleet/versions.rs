@@ -125,7 +125,7 @@ impl Fleet {
         }
     }
 
-    /// The fallback has lost its template, so only its running servers are left.
+    /// Handles the loss of the fallback's template, after which only its running servers are left.
     pub(super) fn end_fallback(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.fallback = None;
         if let Some(trial) = &mut self.trial {
@@ -169,12 +169,13 @@ impl Fleet {
         })
     }
 
-    /// Whether this server is tried while the old template serves, so that no Hit depends on it.
+    /// Whether this server is on trial while the old template keeps serving, so that no Hit depends on the server.
     pub fn has_fallback(&self, id: ServerId) -> bool {
         self.fallback.is_some() && self.canary.owns(id)
     }
 
-    /// Disables giving up if a server takes Hits, or did so before it fell asleep. Returns whether that was the case.
+    /// Makes the fleet keep retrying if a server is accepting Hits, or was doing so before it fell asleep. Returns whether that was the
+    /// case.
     pub fn keep_trying(&mut self) -> bool {
         let is_serving = self.current().is_some() || (self.latest.policy.shrinking.is_some() && self.is_renewed());
         if is_serving {

@@ -35,8 +35,8 @@ impl LastTurn {
         (self.pid as u64) << TURNED_BITS | turned_at
     }
 
-    /// Whether a vote names the same turn. In another container, the same process has a different pid or none, so the time decides,
-    /// provided that the loop has turned at all.
+    /// Whether a vote refers to the same loop iteration. Seen from another container, the same process has a different pid or none, so the
+    /// time alone decides, provided that the loop has run at all.
     const fn is_named_by(self, vote: u64) -> bool {
         const TURNED: u64 = (1 << TURNED_BITS) - 1;
         let word = self.to_word();
@@ -56,7 +56,7 @@ pub struct Voter {
     pub id: WorkerId,
     /// The vote from its state file, or 0 for none.
     pub vote: u64,
-    /// When the worker's own loop last turned. `None` if its file cannot be read, which counts as a vote for the broker.
+    /// When the worker's own loop last ran. `None` if its file cannot be read, which counts as a vote to keep the broker.
     pub turned_at: Option<Moment>,
 }
 
@@ -75,7 +75,7 @@ pub struct Tally {
     pub excused: Vec<String>,
 }
 
-/// How long the broker has shown no sign of life. The fields are keys of the incident's JSON object, too.
+/// How long the broker has shown no sign of life. These fields are also keys in the incident's JSON object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
     /// How long its loop has been stalled.
@@ -99,7 +99,7 @@ pub enum Action {
     Ping,
     /// Write this vote against the broker into the worker's state file.
     Vote(LastTurn, Evidence),
-    /// Withdraw the vote against this process. The text gives the reason, and continues "the broker (pid N) …".
+    /// Withdraw the vote against this process. The text gives the reason, and completes the sentence "the broker (pid N) …".
     Withdraw(u32, &'static str),
     /// A majority agrees: kill the broker, unless it has since been replaced or its loop has turned.
     Kill(LastTurn, Tally, Evidence),
@@ -243,7 +243,7 @@ impl Detector {
         };
         for voter in voters {
             let agrees = voter.id == self.me || last_turn.is_named_by(voter.vote);
-            // If this worker was stopped, too, count only the time since then.
+            // If this worker was also suspended, count only the time since it resumed.
             let stopped_for = voter.turned_at.map(|at| now.since(at.max(self.awake_since)));
             let is_excused = stopped_for.is_some_and(|span| span >= self.timing.patience * 2);
             if !agrees && (is_excused || is_off(Rule::L13)) {
@@ -266,7 +266,7 @@ impl Detector {
             return self.tick_at;
         };
         let next = match &broker.vote {
-            // The other workers vote within moments. Count again after a twentieth of an interval.
+            // The other workers will vote very soon, so recount after a twentieth of an interval.
             Some(_) => Some(self.tick_at.before(self.timing.interval / 5)),
             None => broker.vote_at(self.silence_limit(), self.ping_after()),
         };

@@ -19,9 +19,8 @@ pub enum BrokerPhase {
 /// An action for the worker's loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Lock a starter's byte, because there has been no broker for this many seconds. If you get the byte and there is
-    /// still no broker, ask [`Starter::pause`] whether to wait. If not, start a broker and call
-    /// [`Starter::on_started`].
+    /// Try to lock a starter's byte, because there has been no broker for this many seconds. If the lock succeeds and there is still no
+    /// broker, ask [`Starter::pause`] whether to wait. If no wait is needed, start a broker and call [`Starter::on_started`].
     Start(u64),
     /// Kill the broker that this worker started, because it did not take its role in time.
     Kill,
@@ -34,7 +33,7 @@ pub enum Action {
 enum Activity {
     /// It only watches.
     Watching,
-    /// It has started a broker, which must take its role by `overdue_at`.
+    /// The worker has started a broker, which must assume its role by `overdue_at`.
     Starting { overdue_at: Moment },
     /// The last brokers exited soon after starting. The worker holds the starter's byte until this moment, so that no other worker starts a
     /// broker.
@@ -86,7 +85,8 @@ impl Starter {
         self.postpone_check(now);
         if broker != BrokerPhase::Absent {
             if broker == BrokerPhase::Serving {
-                // This worker is woken if the broker exits. The check is only for a broker that lost its role but is still running.
+                // This worker is woken anyway if the broker exits. The periodic check only catches a broker that lost its role but is still
+                // running.
                 self.check_at(now + self.interval);
             }
             self.absent_since = None;

@@ -15,7 +15,7 @@ pub struct Roll {
     /// Id of the broadcast.
     #[n(0)]
     pub id: BroadcastId,
-    /// The pool; `None`: all pools.
+    /// The pool, or `None` for all pools.
     #[cbor(n(1), decode_with = "fields::optional_name")]
     pub pool: Option<String>,
 }
@@ -61,7 +61,7 @@ pub struct Unfinished {
     /// Milliseconds since the worker received it.
     #[n(2)]
     pub age_ms: u32,
-    /// Whether it waits behind another one.
+    /// Whether it is queued behind another broadcast.
     #[n(3)]
     pub waits: bool,
 }
@@ -92,7 +92,7 @@ pub struct Ask {
     /// Id of the broadcast.
     #[n(0)]
     pub id: BroadcastId,
-    /// Deadline of the request in milliseconds; 0: none.
+    /// Deadline of the request in milliseconds, or 0 for none.
     #[n(1)]
     pub timeout_ms: u32,
     /// The maximum size of a reply in bytes, or [`Ask::UNLIMITED`].
@@ -107,10 +107,10 @@ pub struct Ask {
     /// Confirms that the answers of these workers have arrived. The workers run nothing, and forget their answers.
     #[n(5)]
     pub is_confirmation: bool,
-    /// From the issuer: milliseconds left for starting the request; `None`: no limit.
+    /// Set by the issuer: the milliseconds left for starting the request, or `None` if there is no limit.
     #[n(6)]
     pub start_within_ms: Option<u32>,
-    /// From the broker: the end of that time on its host's clock, in microseconds (rule B6).
+    /// Set by the broker: the same limit as a deadline on its host's clock, in microseconds (rule B6).
     #[n(7)]
     pub start_before: Option<u64>,
     /// Asks for the output while the request runs.
@@ -125,18 +125,18 @@ pub struct Ask {
 }
 
 impl Ask {
-    /// The `reply_max` that asks for a stream without a limit (rule B9). Brokers of 0.9.0 would drop a new field, but they pass this value
-    /// on, and older workers reduce it to their own limit.
+    /// The `reply_max` that requests an unlimited stream (rule B9). This is a special value rather than a new field, because brokers of
+    /// 0.9.0 would drop a new field but pass this value on. Older workers reduce it to their own limit.
     pub const UNLIMITED: u32 = u32::MAX;
 }
 
-/// Allows a worker to send one [`Part`], as soon as it has output (rule B8).
+/// Allows a worker to send one [`Part`] as soon as it has any output (rule B8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Pull {
     /// How many parts the issuer has accepted.
     #[n(0)]
     pub number: u32,
-    /// How many bytes of stdout and of stderr they contained, modulo 2³².
+    /// The total number of stdout bytes and stderr bytes in those parts, modulo 2³².
     #[n(1)]
     pub received: [u32; 2],
     /// The maximum number of bytes per channel in the next part. With 0, the worker only retains the output.
@@ -181,7 +181,7 @@ pub struct Answer {
     /// The return path from ASK.
     #[n(2)]
     pub path: ReturnPath,
-    /// How the request ended; `None`: it is not finished.
+    /// How the request ended, or `None` if it has not finished.
     #[n(3)]
     pub status: Option<Status>,
     /// The worker's activity. In the last answer, [`Stalled`](WorkState::Stalled) means that a server hangs, and
@@ -191,20 +191,21 @@ pub struct Answer {
     /// A human-readable reason for the failure, or a warning if the request succeeded.
     #[cbor(n(5), with = "fields::note")]
     pub note: String,
-    /// The server processes that have not succeeded; `None`: unknown. Release 0.4.0 names them only in `note`.
+    /// The server processes that have not succeeded, or `None` if unknown. Release 0.4.0 names them only in `note`.
     /// Needed by: issuers that ask a worker of 0.4.0 or older.
     #[cbor(n(6), decode_with = "fields::optional_list::<LISTED_PROCESSES_MAX, _, _>")]
     pub failed_servers: Option<Vec<FailedServer>>,
     /// How many servers were asleep and missed the broadcast, or `None` if the worker has no `--min-processes`.
     #[n(7)]
     pub asleep: Option<u32>,
-    /// In a report without a status; `None` up to release 0.8.0.
+    /// The broadcast's progress, included in reports that have no status. Releases up to 0.8.0 send `None`.
     #[n(8)]
     pub standing: Option<Standing>,
-    /// Set if the body is streamed output. There is no status then, so the body is ignored if an older broker drops this field.
+    /// Set if the body is streamed output. Such messages carry no status, so if an older broker drops this field, the receiver ignores the
+    /// body.
     #[n(9)]
     pub part: Option<Part>,
-    /// Whether this is the outcome of [`Ask::cancels`], and not that of the request.
+    /// Whether this message reports the outcome of [`Ask::cancels`] rather than the outcome of the request.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub is_about_cancel: bool,
     /// Whether the command exited without any output, and the request lacked the final newline that `read` needs.
@@ -279,7 +280,7 @@ wire_enum! {
 wire_enum! {
     /// Whether a worker ran a broadcast before it ended, according to its state file (rule B2).
     pub enum Ran {
-        /// The state file does not tell.
+        /// The state file does not say.
         Unknown = 0,
         /// The worker had not started it.
         NotBegun = 1,

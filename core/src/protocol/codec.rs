@@ -19,7 +19,7 @@ use super::limits::{FRAME_BYTES_MAX, INLINE_BYTES_MAX};
 /// Enough for the fields of most messages.
 const USUAL_BYTES: usize = 160;
 
-/// If the fields are longer than the body by more than this, the body is copied. Otherwise a small body would keep the whole frame in
+/// The body is copied if the fields are longer than it by more than this many bytes. Otherwise a small body would keep the whole frame in
 /// memory.
 const LONG_FIELDS_BYTES: usize = 512;
 

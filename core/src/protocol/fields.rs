@@ -77,7 +77,7 @@ pub(super) fn list<'b, const MAX: usize, C, T: Decode<'b, C>>(
     let count = d.array()?.and_then(|count| usize::try_from(count).ok());
     let count = count.unwrap_or(usize::MAX);
     check(count <= MAX, "the list is too long")?;
-    // Most entries take at least four bytes. For shorter ones, the list grows while it is read.
+    // Most entries take at least four bytes, which bounds the initial capacity. If they are shorter, the list grows as it is read.
     let left = d.input().len() - d.position();
     let mut list = Vec::with_capacity(count.min(left / 4));
     for _ in 0..count {
@@ -141,8 +141,8 @@ impl<C> Decode<'_, C> for Status {
     }
 }
 
-/// A segment is one number, because a packet can have thousands. From the lowest bit: 3 bits for the channel, 21 for
-/// the length. The rest is 0, or 1 + the status with which the message ends.
+/// A segment is encoded as a single number, because a packet can contain thousands of them. The lowest 3 bits hold the channel and the next
+/// 21 the length. The remaining bits are 0, or 1 + the status if the message ends with this segment.
 impl<C> Encode<C> for Segment {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Written<W> {
         let end = self.end.map_or(0, |status| u64::from(status.to_wire()) + 1);

@@ -31,8 +31,8 @@ pub struct Opened {
     /// The attempt that this message answers.
     #[cbor(skip)]
     pub attempt: Attempt,
-    /// The random number from the client's ATTACH, or 0 for the client that opened the Hit. If two clients ask for the
-    /// same attach number, it shows which of them has the Hit.
+    /// The random number from the client's ATTACH, or 0 for the client that opened the Hit. If two clients ask for the same attach number,
+    /// this shows which of them got the Hit.
     #[n(0)]
     pub client: u64,
     /// Term of the broker that leased the slot.
@@ -85,10 +85,10 @@ pub struct Offer {
     /// The pool of the slot.
     #[cbor(n(0), decode_with = "fields::name")]
     pub pool: String,
-    /// Deadline of each request in milliseconds, from its start; 0: none.
+    /// The timeout for each request in milliseconds, measured from its start, or 0 for none.
     #[n(1)]
     pub timeout_ms: u32,
-    /// The Hit of the listener's previous client, which ended cleanly. This saves sending a RELEASED.
+    /// The Hit of the listener's previous client, which ended cleanly. Reporting it here saves a separate RELEASED message.
     #[n(2)]
     pub ended: Option<HitKey>,
     /// The listener may pass a connection together with the time that its client has waited. Slots of older releases would misread that.
@@ -103,7 +103,7 @@ pub struct Offer {
 /// The state of earlier clients' requests when the last of them left the Hit (rule O8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Left {
-    /// The last request that the slot has started; 0: none.
+    /// The last request that the slot started, or 0 if none.
     #[n(0)]
     pub started: u64,
     /// The last request with a complete reply, even if no client has read it. If `started` is higher, that request keeps running without a
@@ -145,7 +145,7 @@ pub struct Reattach {
     /// A random number. OPENED repeats it, so the client knows that it has the Hit.
     #[n(0)]
     pub client: u64,
-    /// Deadline of each request in milliseconds, from its start; 0: none.
+    /// The timeout for each request in milliseconds, measured from its start, or 0 for none.
     #[n(1)]
     pub timeout_ms: u32,
     /// This client's label for the Hit, or `None` to keep the current one.
@@ -267,8 +267,8 @@ wire_enum! {
         Body = 0,
         /// Standard error of the handler (replies only).
         Stderr = 1,
-        /// A human-readable explanation from the worker, in UTF-8 (replies only). A successful reply has none, but it ends with an empty
-        /// segment of this kind if its program printed nothing and the request lacked a final newline.
+        /// A human-readable UTF-8 explanation from the worker (replies only). Successful replies carry no note, with one exception: an
+        /// empty note at the end marks that the program printed nothing for a request with no final newline.
         Note = 2,
     }
 }
@@ -302,7 +302,7 @@ pub struct Working {
     /// The slot's activity.
     #[n(1)]
     pub state: WorkState,
-    /// The newest request that has started; 0: none.
+    /// The newest request that has started, or 0 if none has.
     #[n(2)]
     pub seq: u64,
     /// The progress reported by the handler.
@@ -338,7 +338,7 @@ pub struct Progress {
     /// How much is done, in any unit.
     #[n(0)]
     pub done: u64,
-    /// How much there is to do; 0: unknown.
+    /// The total amount of work, or 0 if unknown.
     #[n(1)]
     pub total: u64,
     /// A human-readable explanation.
@@ -371,11 +371,11 @@ wire_enum! {
     pub enum CloseReason {
         /// The client no longer needs the Hit.
         Done = 1,
-        /// It gives up. The slot kills the handler.
+        /// The client gives up, and the slot kills the handler.
         Abandoned = 2,
-        /// It leaves the Hit to the next client.
+        /// The client detaches and leaves the Hit open for the next client.
         Detached = 3,
-        /// It cancels the request whose reply `ack` names. The Hit continues.
+        /// The client cancels the request whose reply is identified by `ack`. The Hit continues.
         CancelRequest = 4,
         /// Like `CancelRequest`, but the slot also kills the server unless the request ends soon. The slot answers with WORKING. Releases
         /// up to 0.7.0 drop this message.
@@ -395,10 +395,10 @@ pub struct Closed {
     /// The reason.
     #[n(0)]
     pub reason: ClosedReason,
-    /// The last request that the slot has started; 0: none; `SEQ_UNKNOWN`: unknown.
+    /// The last request that the slot started. 0 means none, and `SEQ_UNKNOWN` means that it is not known.
     #[n(1)]
     pub started: u64,
-    /// The last request with a complete reply; 0: none; `SEQ_UNKNOWN`: unknown.
+    /// The last request with a complete reply. 0 means none, and `SEQ_UNKNOWN` means that it is not known.
     #[n(2)]
     pub answered: u64,
     /// A human-readable explanation.
@@ -409,15 +409,15 @@ pub struct Closed {
 wire_enum! {
     /// Why a Hit ended.
     pub enum ClosedReason {
-        /// The client has closed it.
+        /// The client closed the Hit.
         Done = 1,
         /// The client was silent for the ttl.
         ClientSilent = 2,
-        /// The worker was asked to exit, and its grace is over.
+        /// The worker was asked to exit, and its grace period expired.
         WorkerLeft = 3,
         /// The worker has died. The broker reports this.
         WorkerDied = 4,
-        /// The handler has ended it.
+        /// The handler ended the Hit.
         HandlerEnded = 5,
         /// The client broke the protocol (rule S3).
         Violation = 6,

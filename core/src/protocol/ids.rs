@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use super::fields;
 use super::limits::{NAME_BYTES_MAX, ROUTING_ID_BYTES_MAX};
 
-/// Key of a Hit: 128 random bits, chosen by the client. Zero: none.
+/// A Hit's key: 128 random bits, chosen by the client. Zero means none.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct HitKey(#[cbor(n(0), encode_with = "minicbor::bytes::encode", decode_with = "fields::key")] [u8; 16]);
@@ -212,8 +212,8 @@ impl fmt::Debug for DirId {
     }
 }
 
-/// Counts the clients that use a Hit one after another, from 1 (rule O8). A client that starts over with another slot
-/// counts again (rule O3).
+/// Numbers the successive clients of a Hit, starting at 1 (rule O8). A client that starts over with another slot gets a new number (rule
+/// O3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Attach(#[n(0)] pub u32);
@@ -281,7 +281,7 @@ pub enum Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Caller(pub u16);
 
-/// Longest address of a peer within its side: a routing id, or the return path of a peer with such an id.
+/// The maximum length of a peer's address, excluding its side. The address is a routing id, or the return path of a peer with such an id.
 const PEER_BYTES_MAX: usize = ROUTING_ID_BYTES_MAX + SIDE_BYTES;
 
 /// Bytes of a return path that encode the side.

@@ -15,14 +15,14 @@ pub struct Open {
     /// Key of the Hit, chosen by the client.
     #[cbor(skip)]
     pub hit: HitKey,
-    /// Attach number of the client. The client that opens the Hit has 1, and a higher one each time it starts over or
-    /// leaves a host (rules O3 and N1).
+    /// The client's attach number. The client that opens the Hit starts with 1, and increases it each time it starts over or leaves a host
+    /// (rules O3 and N1).
     #[cbor(skip)]
     pub attach: Attach,
     /// Counts how often this client has sent OPEN.
     #[cbor(skip)]
     pub attempt: Attempt,
-    /// If no slot is idle, wait in the queue. Otherwise the broker refuses the OPEN.
+    /// Whether to wait in the queue if no slot is idle. Without this flag, the broker refuses the OPEN instead.
     #[n(0)]
     pub queue: bool,
     /// The broker may take the client out of the queue when another host has idle slots.
@@ -33,11 +33,12 @@ pub struct Open {
     /// Needed by: the clients of those releases, which still send this field.
     #[n(2)]
     pub close_after: bool,
-    /// Only resume the Hit, because a slot has served it before. A slot that is not serving it declines. If `age_ms` is set but `dir` is
-    /// not, no slot has answered yet, but a broker that does not know the Hit must not lease one (rule N6).
+    /// Resume the Hit instead of starting it, because a slot has served it before. A slot that is not serving the Hit declines. If `age_ms`
+    /// is set but `dir` is not, no slot has answered yet, and the flag only forbids a broker that does not know the Hit to lease a slot
+    /// (rule N6).
     #[n(3)]
     pub resume: bool,
-    /// From the client: term in the last OPENED. From the broker: its own term (rule L17).
+    /// A client sends the term from its last OPENED. The broker replaces it with its own term (rule L17).
     #[n(4)]
     pub term: Term,
     /// Runtime directory in the client's first OPENED (rule O5).
@@ -53,7 +54,7 @@ pub struct Open {
     /// The Hit ends if its client is silent for this many milliseconds.
     #[n(8)]
     pub ttl_ms: u32,
-    /// Deadline of each request in milliseconds, from its start; 0: none.
+    /// The timeout for each request in milliseconds, measured from its start, or 0 for none.
     #[n(9)]
     pub timeout_ms: u32,
     /// The client holds the Hit for other clients (`--hold`). The Hit ends when the holder's process ends.
@@ -71,8 +72,8 @@ pub struct Open {
     /// Bytes of the first request; may be empty.
     #[n(14)]
     pub packet: Packet,
-    /// From the broker: name of the guest that opened the Hit from another host, as in the layout; empty: none. The
-    /// slot repeats it to the next broker.
+    /// Set by the broker to the layout's name for the guest that opened the Hit from another host, or empty if there is none. The slot
+    /// reports it to the next broker.
     #[cbor(n(15), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
     /// To a slot's own socket: the client still accepts, in order, the bytes that are in flight through the brokers.
@@ -93,7 +94,7 @@ pub struct Open {
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub host: String,
-    /// The client's name for the Hit, for `zhit ping`; empty: none.
+    /// The client's name for the Hit, which `zhit ping` shows. May be empty.
     #[cbor(
         n(20),
         skip_if = "fields::is_default",
@@ -130,8 +131,8 @@ pub struct Open {
     /// From the broker: the slot must decline this lease if it cannot start its program (rule Q4). Otherwise the request fails.
     #[cbor(n(27), skip_if = "fields::is_default")]
     pub needs_program: bool,
-    /// The user has chosen this host (`--on`), so it serves the Hit even if it is drained (rule Q5). The broker clears this if the
-    /// client is not an operator.
+    /// The user chose this host with `--on`, so the host serves the Hit even while it is drained (rule Q5). The broker clears this flag if
+    /// the client is not an operator.
     #[cbor(n(28), skip_if = "fields::is_default")]
     pub is_pinned: bool,
     /// The cluster in the client's layout, if the broker is on another host; empty up to release 0.9.0.
@@ -191,7 +192,8 @@ pub struct Placement {
     /// Set if none of the pool's servers is running on this host and a sleeping one is waking up.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_waking: bool,
-    /// The slot of the Hit, if its worker sends no heartbeats (rule N6). Such a PLACEMENT also answers ATTACH and a holder's KEEPALIVE.
+    /// The Hit's slot, if its worker has stopped sending heartbeats (rule N6). The broker also sends such a PLACEMENT in response to ATTACH
+    /// and to a holder's KEEPALIVE.
     #[n(8)]
     pub silent_slot: Option<SlotId>,
 }
@@ -284,7 +286,7 @@ pub struct Declined {
     /// The reason.
     #[n(0)]
     pub reason: DeclineReason,
-    /// The Hit that the slot serves instead.
+    /// The Hit that the slot is serving instead.
     #[n(1)]
     pub serving: Option<HitKey>,
 }

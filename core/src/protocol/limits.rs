@@ -17,14 +17,15 @@ pub const SEGMENTS_MAX: usize = 4096;
 /// The maximum frame size, which fits the longest list of segments plus a short body. libzmq rejects larger frames (`ZMQ_MAXMSGSIZE`).
 pub const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
-/// Credit that each request and reply costs beyond its bytes, so that empty requests are limited, too (rule S2).
+/// The credit that each request and reply costs in addition to its bytes, so that the number of empty requests is also limited (rule S2).
 pub const MESSAGE_COST_BYTES: u64 = 64;
 
 /// The credit for each of a Hit's streams, and thus the most that a process buffers of it. This is several times what the fastest local
 /// connection has in flight.
 pub const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 
-/// A client keeps this many acknowledged bytes until its first reply begins. If no server reads them, another slot gets them.
+/// A client keeps up to this many acknowledged bytes until its first reply begins, so that it can resend them to another slot if no server
+/// reads them.
 pub const REPEATABLE_BYTES_MAX: u64 = 256 * 1024;
 
 /// Marks a request number as unknown in messages, frames and state files, for example during a loan. Any request may have run.
@@ -36,21 +37,21 @@ pub const FIRST_CREDIT_BYTES: u64 = 64 * 1024;
 /// The receiver acknowledges immediately once the credit has grown by this much.
 pub const ACK_EVERY_BYTES: u64 = WINDOW_BYTES / 4;
 
-/// Longest delay of an acknowledgement. Until then, DATA in the other direction can carry it.
+/// The longest time that an acknowledgement is delayed, in the hope that DATA in the other direction can carry it.
 pub const ACK_DELAY: Duration = Duration::from_millis(20);
 
 /// At the start of a stream, the receiver acknowledges immediately after this many bytes, then after twice as many, and so on. The sender
 /// needs these acknowledgements to measure the speed of the route.
 pub const ACK_SOON_BYTES: u64 = 32 * 1024;
 
-/// If the receiver answers, but has received nothing new for this long, the sender sends the data again. On a slow route it
-/// waits for two round trips. A connection that works loses nothing, so this rarely happens.
+/// The sender resends its data if the receiver is responding but has received nothing new for this long. On a slow route, the sender waits
+/// for two round trips instead. A working connection loses nothing, so this rarely happens.
 pub const RESEND_AFTER: Duration = Duration::from_secs(1);
 
 /// On a slow route, a sender keeps as much data in flight as the route carries in this time (rule S5).
 pub const UNDER_WAY: Duration = Duration::from_millis(500);
 
-/// The data in flight before the first acknowledgement: a quarter of a second at 2 Mbit/s.
+/// The limit on data in flight before the first acknowledgement. This is a quarter of a second's worth at 2 Mbit/s.
 pub const UNDER_WAY_BYTES_FIRST: u64 = 64 * 1024;
 
 /// The lowest limit on data in flight. With smaller packets, the overhead would outweigh the payload.
@@ -71,8 +72,8 @@ pub const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a Hit outlives its silent client (`ttl`).
 pub const TTL: Duration = Duration::from_secs(15);
 
-/// A hanging broker is replaced within this many silence limits (interval × liveness): for the detection, the vote, and
-/// the start of the next broker. A Hit must survive a silence of this length.
+/// A hung broker is replaced within this many silence limits (interval × liveness), which covers detection, the vote, and the start of the
+/// next broker. A Hit must survive a silence of this length.
 pub const BROKER_REPLACED_WITHIN: u32 = 3;
 
 /// The number of leases kept in the broker's state file. Even with the shortest Hits, they cover several seconds.
@@ -120,7 +121,7 @@ pub const COPROCESS_REQUEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The maximum number of spare processes of a slot (`--warm`).
 pub const WARM_MAX: u32 = 64;
 
-/// Age of a Hit at which the client connects to its slot directly. Many Hits end earlier.
+/// A client connects directly to its slot once the Hit is this old. Many Hits end before then.
 pub const DIRECT_AFTER: Duration = Duration::from_millis(1);
 
 /// If the broker reports the end of a Hit first, the client waits this long for the last bytes from the slot.
@@ -130,8 +131,7 @@ pub const LAST_BYTES_WITHIN: Duration = Duration::from_millis(100);
 /// More bytes will probably follow.
 pub const DIRECT_AFTER_BYTES: u64 = 64 * 1024;
 
-/// After each failure of the direct route, the client pauses longer before it tries again. After this many failures,
-/// the pause stays the same.
+/// The client waits longer after each failure of the direct route. The pause stops growing after this many failures.
 pub const DIRECT_FAILURES_MAX: u32 = 20;
 
 /// After this time without a broker, a command tries another host. A dead broker is usually replaced within
@@ -182,16 +182,16 @@ pub const RELOADED_LISTED_MAX: usize = 200;
 /// The maximum number of listeners that a broker remembers. A reload misses any beyond that.
 pub const LISTENERS_MAX: usize = 4096;
 
-/// How many reload orders a process remembers. It is unlikely that more operators reload one host at the same time.
+/// How many reload orders a process remembers. It is unlikely that more operators than this reload one host at the same time.
 pub const RELOADS_KEPT: usize = 8;
 
 /// How many answers to ENDHIT a broker remembers. A command repeats its order only for a few seconds.
 pub const END_ORDERS_KEPT: usize = 1024;
 
-/// The maximum number of processes with an old layout in one PONG. If there are more, the advice is the same.
+/// The maximum number of processes with an outdated layout listed in one PONG. Listing more would not change the advice.
 pub const REMARKS_MAX: usize = 32;
 
-/// The maximum number of busy slots in one USAGE: all that a broker registers.
+/// The maximum number of busy slots in one USAGE. This is enough for every slot that a broker can register.
 pub const BUSY_LISTED_MAX: usize = REGISTERED_MAX;
 
 /// The maximum number of waiting clients in one USAGE; nobody would read more. Also limits the departed clients listed in REGISTERED.
@@ -238,8 +238,8 @@ pub const BROADCASTS_REMEMBERED_MAX: usize = 4096;
 /// How long a worker keeps an answer if the issuer does not confirm it: two ttls (rule B2).
 pub const ANSWER_KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// If nothing changes, a broker sends this many NEWS per interval, to all other hosts together. So each host of a large
-/// cluster gets NEWS less often.
+/// If nothing changes, a broker sends this many NEWS messages per interval in total. The larger the cluster, the less often each host
+/// receives one.
 pub const MESH_NEWS_PER_INTERVAL: u32 = 3;
 
 /// The maximum number of unreachable hosts that a broker retries at a time, which takes about 1 % of a core. If more are down, they
@@ -266,7 +266,7 @@ pub const STREAM_UNREAD_BYTES_MAX: usize = BROADCAST_BYTES_MAX;
 /// The issuer splits longer streamed lines, because it holds each line until it is complete.
 pub const STREAM_LINE_BYTES_MAX: usize = BROADCAST_BYTES_MAX;
 
-/// The reader of a stream is gone after this time without a pull (rule B9). It outlasts the replacement of a broker.
+/// The reader of a stream is considered gone after this long without a pull (rule B9). This is longer than it takes to replace a broker.
 pub const STREAM_READER_ABSENCE_MAX: Duration = ANSWER_KEPT_FOR;
 
 /// Longest routing id that a broker accepts. libzmq creates ids of five bytes.
@@ -326,22 +326,22 @@ pub const FIRST_REQUEST_SILENCE_MAX: Duration = Duration::from_secs(60);
 /// into a note.
 pub const FAILURE_TEXT_BYTES_MAX: usize = 4000;
 
-/// How long a slot waits for the next client of a listener. So an idle cluster stays quiet.
+/// How long a slot's offer waits for a listener's next client. Offers expire so that an idle cluster stays quiet.
 pub const OFFER_MAX: Duration = Duration::from_secs(1);
 
 /// How long a listener may keep a backlog after the broker permits it. No offer expires within this time, and the broker's next answer
 /// repairs the effects of a lost message.
 pub const PERMIT_LIFETIME: Duration = OFFER_MAX;
 
-/// How long a leased slot waits for a caller's connection. After that it serves others, and the caller asks again when its listener
-/// resumes.
+/// How long a leased slot waits for a caller's connection. After that, the slot serves other clients, and the caller asks again when its
+/// listener resumes.
 pub const PASSED_WITHIN: Duration = Duration::from_millis(500);
 
-/// A client moves to another host's queue if it has waited longer than the next client there, by an interval divided by this number.
-/// Smaller differences are not worth running a Hit on another host.
+/// A client moves to another host's queue if its wait exceeds that of the next client there by at least an interval divided by this number.
+/// Smaller differences do not justify running a Hit on another host.
 pub const LEADS_PER_INTERVAL: u32 = 4;
 
-/// A broker waits for an interval divided by this number for the answer to RECALL. The listener may be stopped or dead.
+/// A broker waits at most an interval divided by this number for the answer to RECALL, because the listener may be suspended or dead.
 pub const RECALLS_PER_INTERVAL: u32 = 20;
 
 /// The maximum number of hosts that a broker sends WANT to at a time, per pool. This keeps the messages per host from growing with the

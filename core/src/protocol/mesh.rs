@@ -74,13 +74,13 @@ pub struct Want {
     /// The pool.
     #[cbor(n(0), decode_with = "fields::name")]
     pub pool: String,
-    /// Whether clients are waiting. False is the response to a ROOM for which there were too few of them.
+    /// Whether clients are waiting. A broker sends false in response to a ROOM that offered more slots than it had clients.
     #[n(1)]
     pub waits: bool,
     /// How long the first of these clients has waited, in milliseconds.
     #[n(2)]
     pub waited_ms: u32,
-    /// Whether the sender wakes its own servers for all these clients. Otherwise sleeping servers of the receiver count as room.
+    /// Whether the sender is waking enough of its own servers for all these clients. If not, the receiver may offer its sleeping servers.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub wakes_enough: bool,
 }
@@ -91,7 +91,7 @@ pub struct Room {
     /// The pool.
     #[cbor(n(0), decode_with = "fields::name")]
     pub pool: String,
-    /// How many clients may come, in addition to those of earlier messages.
+    /// How many clients the receiver may send, in addition to those allowed by earlier messages.
     #[n(1)]
     pub slots: u32,
 }
@@ -125,7 +125,7 @@ pub struct Relay {
     /// The return path to the sender of the question.
     #[n(1)]
     pub path: ReturnPath,
-    /// In an answer: the term of that host's broker. Otherwise 0.
+    /// In an answer, the term of the answering host's broker. Otherwise 0.
     #[n(2)]
     pub term: Term,
     /// Why the message was not delivered; empty if it was.
@@ -138,7 +138,7 @@ pub struct Relay {
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub cluster: String,
-    /// The message; `None` if `note` tells why it was not delivered.
+    /// The relayed message, or `None` if it was not delivered, in which case `note` gives the reason.
     #[cbor(skip)]
     pub within: Option<Encoded>,
 }

@@ -45,28 +45,28 @@ messages! {
     Occupied(Occupied) = 0x32 { hit, attach };
     /// Client and slot: carries bytes of requests or replies, and acknowledges bytes of the other direction.
     Data(Data) = 0x33 { hit, attach, direction } + packet;
-    /// Client to slot: the client is alive and waits.
+    /// Client to slot: the client is alive and waiting.
     KeepAlive(KeepAlive) = 0x35 { hit, attach };
-    /// Slot to client: reports what the slot does for the Hit.
+    /// Slot to client: reports what the slot is doing for the Hit.
     Working(Working) = 0x36 { hit, attach };
     /// Client to slot: ends the Hit, or leaves it to other clients.
     Close(Close) = 0x37 { hit, attach };
     /// Slot to client: the Hit has ended. If the worker has died, its broker sends this.
     Closed(Closed) = 0x38 { hit, attach };
-    /// Any process to a broker: asks whether it works.
+    /// Any process to a broker: checks that the broker is responsive.
     Ping(Ping) = 0x50;
     /// Broker to that process: describes the broker and its workers.
     Pong(Pong) = 0x51;
-    /// Any process to a broker, and from there to a slot: asks what the slot does. The broker itself answers who uses its
-    /// slots.
+    /// Any process to a broker, and from there to a slot: asks what the slot is doing. The broker itself answers the question of who is
+    /// using its slots.
     Probe(Probe) = 0x52;
     /// Slot to broker, and from there to that process: answers PROBE.
     State(State) = 0x53;
-    /// Broker to any process: the busy slots, and the clients that wait.
+    /// Broker to any process: lists the busy slots and the waiting clients.
     Usage(Usage) = 0x54;
     /// Any process to a broker: ends a Hit by its public id.
     EndHit(EndHit) = 0x55;
-    /// Broker to that process: whether the Hit ends.
+    /// Broker to that process: answers ENDHIT, saying whether the Hit is being ended.
     Ending(Ending) = 0x56;
     /// Listener to broker: the callers that are waiting in the listener, and the slots that serve it.
     Backlog(BacklogReport) = 0x57;
@@ -91,14 +91,14 @@ messages! {
     Check(Check) = 0x67;
     /// Broker to issuer: describes one of these workers.
     Condition(Condition) = 0x68;
-    /// Broker to broker: introduces the sender. The broker that made the connection also asks for NEWS with it.
+    /// Broker to broker: introduces the sender. From the broker that made the connection, it also requests NEWS.
     Greet(Greeting) = 0x70;
     /// Broker to broker: a heartbeat, with the pools and idle slots of the host. Broker to listener: answers [`Ping::WATCH`].
     News(News) = 0x72;
     /// Any process to a broker, and broker to broker: carries a message to the broker of another host, or that broker's
     /// answer.
     Relay(Relay) = 0x73 + within;
-    /// Broker to broker: clients wait for a pool, or no longer do.
+    /// Broker to broker: clients have started or stopped waiting for a pool.
     Want(Want) = 0x74;
     /// Broker to that broker: slots of this pool are idle.
     Room(Room) = 0x75;

@@ -18,7 +18,7 @@ pub enum Rule {
     S5,
     /// The broker leases a slot without looking up the key.
     O1,
-    /// A slot records a request after its handler has ended, not before it starts.
+    /// A slot records a request after its handler has ended instead of before the handler starts.
     O2,
     /// A Hit is lost if its slot ends before the Hit has begun.
     O3,
@@ -28,7 +28,7 @@ pub enum Rule {
     O5,
     /// A client reports "no slot" before a broker has confirmed its WITHDRAW.
     O6,
-    /// A slot that has offered itself takes another Hit although a client has come.
+    /// A slot that has offered itself takes another Hit even though a client has already accepted the offer.
     O7,
     /// O7: a slot offers itself before the broker has chosen its next client.
     Starving,

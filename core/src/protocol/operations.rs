@@ -15,7 +15,7 @@ pub struct Manage {
     /// What to do.
     #[n(1)]
     pub order: OperatorOrder,
-    /// Random number of the command. A process reloads once for each number.
+    /// A random number that identifies the command. A process reloads only once for each number.
     #[n(2)]
     pub id: u64,
     /// The host that the command wants to reach. Another host may have taken over its address.
@@ -27,7 +27,7 @@ pub struct Manage {
     /// Reload only the workers and listeners of this pool.
     #[cbor(n(5), decode_with = "fields::optional_name")]
     pub pool: Option<String>,
-    /// Replace only the servers whose settings have changed. zhit 0.8.0 would replace all, so it never gets such an order.
+    /// Replace only the servers whose settings have changed. zhit 0.8.0 would replace all servers, so it is never sent such an order.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub is_layout_only: bool,
     /// The cluster in the command's layout, if the broker is on another host; empty up to release 0.9.0.
@@ -77,7 +77,7 @@ pub struct Reloaded {
     /// The progress of its reload.
     #[n(2)]
     pub outcome: Outcome,
-    /// The cause of a refusal, or the changes that need a restart; empty: none.
+    /// The cause of a refusal, or the changes that need a restart. Empty if there is nothing to report.
     #[cbor(n(3), with = "fields::note")]
     pub detail: String,
 }
@@ -90,11 +90,11 @@ wire_enum! {
         Refused = 0,
         /// It has not read the layout yet, or its new servers are starting.
         Pending = 1,
-        /// Its new servers run beside the old ones, until a request has succeeded there.
+        /// The new servers run alongside the old ones until a request succeeds on the new version.
         OnTrial = 2,
         /// It runs an older release that does not know this command.
         TooOld = 3,
-        /// It has applied the changes that it can, and others need a restart.
+        /// The process has applied the changes that it can, but others need a restart.
         NeedsRestart = 4,
         /// It has applied the whole layout.
         #[default]
@@ -123,7 +123,8 @@ pub struct LayoutState {
     /// Whether the process knows [`Manage::is_layout_only`].
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub knows_layout_only: bool,
-    /// Whether the layout is in effect, so that `outcome` and `cause` describe only the files of a program with unchanged settings.
+    /// Whether the layout is in effect. If so, `outcome` and `cause` are only about reloading the files of a program whose settings are
+    /// unchanged.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub is_applied: bool,
 }
@@ -142,7 +143,7 @@ impl LayoutState {
     }
 }
 
-/// LISTENS: the heartbeat of a listener. Only a broker with [`HostState`] in its PONG knows it.
+/// LISTENS: a listener's heartbeat. Only brokers that include [`HostState`] in their PONG understand it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Listens {
     /// The listener's process id.
@@ -171,7 +172,7 @@ pub struct HostState {
     /// Hash of the layout that the broker has read.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub layout: LayoutDigest,
-    /// Processes that do not use the whole current layout.
+    /// The processes that have not fully applied the current layout.
     #[cbor(n(4), decode_with = "fields::list::<REMARKS_MAX, _, _>")]
     pub remarks: Vec<Remark>,
     /// Whether the broker knows [`Manage::is_layout_only`].
@@ -193,7 +194,7 @@ pub struct Drain {
     pub unstored: String,
 }
 
-/// A process that does not use the whole current layout.
+/// A process that has not fully applied the current layout.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Remark {
     /// Such as `broker`, `w3` or `listener 4711`.
@@ -202,7 +203,7 @@ pub struct Remark {
     /// Whether the file has changed since the process read it.
     #[n(1)]
     pub is_outdated: bool,
-    /// The changes that need a restart; empty: none.
+    /// The changes that need a restart, or empty if there are none.
     #[cbor(n(2), with = "fields::note")]
     pub restart: String,
 }

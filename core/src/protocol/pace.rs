@@ -28,7 +28,7 @@ struct Flight {
 pub(super) struct Pace {
     bytes_max: u64,
     flight: Option<Flight>,
-    /// How long the slowest bytes took to be acknowledged. It falls slowly, because other streams may use the route again soon.
+    /// How long the slowest bytes took to be acknowledged. The estimate decays slowly, because other streams may soon use the route again.
     round_trip_micros: u64,
 }
 

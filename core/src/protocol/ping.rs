@@ -15,7 +15,7 @@ use super::methods::MethodWork;
 use super::operations::HostState;
 use super::registration::{Processes, ServerState};
 
-/// PING: asks whether a broker works.
+/// PING: checks that a broker is responsive.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Ping {
     /// Any number; the answer repeats it.
@@ -78,7 +78,7 @@ pub struct Pong {
         decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
     )]
     pub pools: Vec<PoolTotals>,
-    /// The clients of `queued` by pool; none up to release 0.5.0.
+    /// The number of clients in `queued` for each pool. Empty from releases up to 0.5.0.
     #[cbor(
         n(11),
         skip_if = "fields::is_default",
@@ -103,7 +103,7 @@ pub struct Pong {
 /// Totals of a pool since the broker's start.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct PoolTotals {
-    /// The pool; empty: all pools beyond [`POOLS_COUNTED_MAX`].
+    /// The pool's name, or empty for the combined totals of all pools beyond [`POOLS_COUNTED_MAX`].
     #[cbor(n(0), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub pool: String,
     /// The number of clients that did not get a slot.
@@ -186,7 +186,7 @@ pub struct PongWorker {
     /// What the worker's slots have done since it started, or `None` from older releases, which keep no totals.
     #[n(13)]
     pub work: Option<Work>,
-    /// The processes of its server; none if the worker has an older release.
+    /// The worker's server processes. Empty if the worker runs an older release.
     #[cbor(n(14), skip_if = "fields::is_default")]
     pub processes: Processes,
     /// Whether its host is drained, and its pool is not private. It then gets new Hits only from `zhit client --on`.
@@ -206,7 +206,7 @@ pub struct Work {
     /// Number of requests that have ended.
     #[n(1)]
     pub requests: u64,
-    /// Number of these without a complete reply, or with an exit code other than 0.
+    /// The number of those requests that had no complete reply or a nonzero exit code.
     #[n(2)]
     pub failed: u64,
     /// Bytes of the requests.
@@ -269,8 +269,8 @@ impl Work {
     }
 }
 
-/// PROBE: asks what a slot does. The broker adds the return path and forwards it. If the slot is 0 of worker 0, the
-/// broker itself answers, with USAGE.
+/// PROBE: asks what a slot is doing. The broker adds the return path and forwards the message. A probe for slot 0 of worker 0 is answered
+/// by the broker itself, with USAGE.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Probe {
     /// Any number; the answer repeats it.
@@ -284,7 +284,7 @@ pub struct Probe {
     pub path: ReturnPath,
 }
 
-/// STATE: what a slot does.
+/// STATE: reports what a slot is doing.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct State {
     /// The number from PROBE.
@@ -302,7 +302,7 @@ pub struct State {
     /// Milliseconds since the slot was leased.
     #[n(4)]
     pub held_ms: u64,
-    /// Process id of the client; 0: unknown on this host.
+    /// The client's process id, or 0 if it is not known on this host.
     #[n(5)]
     pub client_pid: u32,
     /// User id of the client, if it is known on this host.
@@ -314,13 +314,13 @@ pub struct State {
     /// The slot's activity for the Hit.
     #[n(8)]
     pub state: WorkState,
-    /// The newest request that has started; 0: none.
+    /// The newest request that has started, or 0 if none has.
     #[n(9)]
     pub seq: u64,
     /// Milliseconds since that request started.
     #[n(10)]
     pub elapsed_ms: u64,
-    /// Process id of the handler; 0: the handler is not a process.
+    /// The handler's process id, or 0 if the handler is not a process.
     #[n(11)]
     pub pid: u32,
     /// Bytes that the handler has read.
@@ -332,27 +332,27 @@ pub struct State {
     /// The handler's report of its progress.
     #[n(14)]
     pub progress: Option<Progress>,
-    /// The thread of the handler's process that serves the slot; 0: unknown.
+    /// The handler's thread that serves the slot, or 0 if unknown.
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub thread: u32,
-    /// The client's user on the slot's host, or the guest or host that has opened the Hit from elsewhere; empty: unknown.
+    /// The client's user on the slot's host or, for a remote client, the guest or host that opened the Hit. Empty if unknown.
     #[cbor(
         n(16),
         skip_if = "fields::is_default",
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub user: String,
-    /// The program of the client's process; empty: unknown.
+    /// The name of the client's program, or empty if unknown.
     #[cbor(
         n(17),
         skip_if = "fields::is_default",
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub program: String,
-    /// Milliseconds since the last request ended, or since the slot was leased; `None` if a request runs.
+    /// Milliseconds since the last request ended, or since the slot was leased. `None` while a request is running.
     #[n(18)]
     pub idle_ms: Option<u64>,
-    /// The method that the server runs; empty: none, or unknown.
+    /// The method that the server is running. Empty if there is none or it is unknown.
     #[cbor(
         n(19),
         skip_if = "fields::is_default",
@@ -361,7 +361,7 @@ pub struct State {
     pub method: String,
 }
 
-/// USAGE: who uses the slots of a host.
+/// USAGE: reports who is using a host's slots.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Usage {
     /// The number from PROBE.
@@ -373,12 +373,12 @@ pub struct Usage {
     /// The clients that have waited longest for a slot, longest first.
     #[cbor(n(2), decode_with = "fields::list::<WAITING_LISTED_MAX, _, _>")]
     pub waiting: Vec<Waiting>,
-    /// The pools that clients wait for.
+    /// The pools that have waiting clients.
     #[cbor(n(3), decode_with = "fields::list::<POOLS_LISTED_MAX, _, _>")]
     pub queues: Vec<PoolQueue>,
 }
 
-/// The clients that wait for a pool.
+/// The clients that are waiting for a pool.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct PoolQueue {
     /// The pool.
@@ -389,7 +389,7 @@ pub struct PoolQueue {
     pub waiting: u32,
 }
 
-/// A client that waits for a slot, or has stopped waiting.
+/// A client that is waiting for a slot, or has given up waiting.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Waiting {
     /// The pool.
@@ -398,13 +398,13 @@ pub struct Waiting {
     /// How long it has waited, in milliseconds.
     #[n(1)]
     pub waited_ms: u32,
-    /// Its name for the Hit; empty: none.
+    /// The client's label for the Hit. May be empty.
     #[cbor(n(2), decode_with = "fields::text::<LABEL_BYTES_MAX, _>")]
     pub label: String,
-    /// Process id of the client, or of its listener; 0: unknown on this host.
+    /// The process id of the client or its listener, or 0 if it is not known on this host.
     #[n(3)]
     pub pid: u32,
-    /// The guest or host that it belongs to; empty: this host.
+    /// The guest or host that the client belongs to, or empty for this host.
     #[cbor(n(4), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub origin: String,
     /// In REGISTERED: how long ago it stopped waiting, in milliseconds.
@@ -415,7 +415,7 @@ pub struct Waiting {
     pub trace: TraceId,
 }
 
-/// ENDHIT: ends a Hit, even if its client uses it.
+/// ENDHIT: ends a Hit, even if a client is using it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct EndHit {
     /// Any number; the answer repeats it.
@@ -427,10 +427,11 @@ pub struct EndHit {
     /// Who is ending the Hit, for the message to its client.
     #[cbor(n(2), with = "fields::note")]
     pub by: String,
-    /// From the broker: end it only if this guest has opened it; empty: the sender may end all Hits.
+    /// Set by the broker: the Hit is ended only if this guest opened it. Empty if the sender may end any Hit.
     #[cbor(n(3), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
-    /// Random number of the command. A repetition gets the first final answer again (rule N5); with 0, it gets the current one.
+    /// A random number that identifies the command. If the command repeats the message, it receives the same final answer as before (rule
+    /// N5). With 0, it always receives the current state.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub id: u64,
 }
@@ -452,7 +453,7 @@ pub struct Ending {
 wire_enum! {
     /// How the broker responds when asked to end a Hit.
     pub enum EndResult {
-        /// It has told the slot to end it.
+        /// The broker has told the slot to end the Hit.
         Ending = 1,
         /// The sender has no Hit with this id on this host.
         Unknown = 2,

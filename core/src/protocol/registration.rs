@@ -20,7 +20,7 @@ pub struct Register {
     /// Random number that distinguishes the worker from earlier ones with the same id.
     #[n(1)]
     pub incarnation: Incarnation,
-    /// The worker's process id, as the broker sees it; 0: unknown.
+    /// The worker's process id as the broker sees it, or 0 if unknown.
     #[n(2)]
     pub pid: u32,
     /// That process's start time, in clock ticks since boot.
@@ -45,10 +45,10 @@ pub struct Register {
     /// The slot's newest Hit.
     #[n(9)]
     pub last: Option<LastHit>,
-    /// Whether this slot, or the worker with all its slots, leaves for good. The broker confirms this with DISCONNECT.
+    /// Whether this slot, or the worker with all its slots, is leaving permanently. The broker confirms this with DISCONNECT.
     #[n(10)]
     pub leaves: bool,
-    /// Whether the worker's server works. A slot's value holds only until the control thread registers.
+    /// Whether the worker's server works. A value reported by a slot is used only until the control thread registers.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server: ServerState,
     /// From a control thread: a human-readable description of a problem with the server, or empty if there is none.
@@ -63,10 +63,10 @@ pub struct Register {
     /// From a control thread: the processes of its server.
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub processes: Processes,
-    /// Whether only processes of this host may use the pool, and know of it.
+    /// Whether the pool is hidden from other hosts, so that only local processes may use it.
     #[cbor(n(16), skip_if = "fields::is_default")]
     pub is_private: bool,
-    /// From a control thread: the worker's layout; `None`: the worker has an older release.
+    /// From a control thread: the state of the worker's layout, or `None` if the worker runs an older release.
     #[n(17)]
     pub layout: Option<Box<LayoutState>>,
     /// From a control thread: whether all slots know that the host is drained, and none has a Hit or has made an offer.
@@ -101,8 +101,8 @@ pub struct Processes {
     /// `None` if the servers never sleep.
     #[n(6)]
     pub demand: Option<Box<Demand>>,
-    /// Set while the worker has only a failing version left: its grace period, in milliseconds. The worker then gets one Hit per grace
-    /// period, as long as a healthy worker can take the others.
+    /// The worker's grace period in milliseconds, set only while the worker has nothing but a failing version left. The worker then gets
+    /// one Hit per grace period, as long as a healthy worker can take the other Hits.
     #[n(7)]
     pub failing_grace_ms: Option<u32>,
     /// Set while the template of a refused version still runs.
@@ -142,10 +142,10 @@ pub struct Demand {
     /// `--min-processes`.
     #[n(5)]
     pub minimum: u32,
-    /// The slots of each server.
+    /// The number of slots per server.
     #[n(6)]
     pub share: u32,
-    /// How many concurrent Hits the worker can handle without a wake.
+    /// How many concurrent Hits the worker can handle without waking a server.
     #[n(7)]
     pub places: u32,
     /// The highest [`Registered::wakes`] that the worker has received.
@@ -173,13 +173,13 @@ pub struct ServerHistory {
 /// A crash or a hang of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Crash {
-    /// Milliseconds between it and the worker's last heartbeat.
+    /// Milliseconds between the crash or hang and the worker's last heartbeat.
     #[n(0)]
     pub ago_ms: u64,
     /// How the server ended, such as `SIGSEGV`, `exit 1`, `hang` or `memory`.
     #[cbor(n(1), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub how: String,
-    /// Path of the report on the worker's host; empty: none.
+    /// The path of the report on the worker's host, or empty if there is none.
     #[cbor(n(2), with = "fields::note")]
     pub report: String,
 }
@@ -221,9 +221,9 @@ wire_enum! {
         Waiting = 1,
         /// It has started but does not accept connections yet.
         Starting = 2,
-        /// It gets single Hits, until a reply proves that it works.
+        /// The process receives one Hit at a time until a reply proves that it works.
         OnTrial = 3,
-        /// It was replaced, and finishes its Hits.
+        /// The process was replaced and is finishing its Hits.
         Finishing = 4,
         /// It must exit.
         Stopping = 5,
@@ -273,19 +273,19 @@ pub struct LastHit {
     /// Key of the Hit.
     #[n(0)]
     pub key: HitKey,
-    /// Attach number of the last client. The numbers below are about its requests (rule O8).
+    /// The attach number of the last client. The request numbers below refer to that client's requests (rule O8).
     #[n(1)]
     pub attach: Attach,
     /// The ttl of the Hit. Brokers remember the key for twice as long (rule O4).
     #[n(2)]
     pub ttl_ms: u32,
-    /// The last request that the slot has started; 0: none.
+    /// The last request that the slot started, or 0 if none.
     #[n(3)]
     pub started: u64,
-    /// The last request with a complete reply; 0: none.
+    /// The last request with a complete reply, or 0 if none.
     #[n(4)]
     pub answered: u64,
-    /// Why the Hit ended; `None`: it has not ended.
+    /// Why the Hit ended, or `None` if it is still open.
     #[n(5)]
     pub over: Option<ClosedReason>,
     /// Name of the guest that opened the Hit, as in OPEN.
@@ -305,8 +305,8 @@ pub struct Registered {
     /// The broker's term.
     #[n(0)]
     pub term: Term,
-    /// The term in REGISTER. If it differs from `term`, the slot has to register again (rule L18). To a control thread
-    /// on a new connection this is 0: then all slots of the worker have to register again.
+    /// The term that the broker received in REGISTER. If it differs from `term`, the slot must register again (rule L18). A control thread
+    /// on a new connection receives 0, which makes all of the worker's slots register again.
     #[n(1)]
     pub heard: Term,
     /// Id of the runtime directory.
@@ -321,7 +321,7 @@ pub struct Registered {
     /// How many heartbeats may be missed.
     #[n(5)]
     pub liveness: u32,
-    /// To a control thread that logs them: clients that have stopped waiting for a slot of the worker's pool.
+    /// Clients that gave up waiting for a slot in the worker's pool. Sent only to a control thread that logs such clients.
     #[cbor(
         n(6),
         skip_if = "fields::is_default",

@@ -33,7 +33,7 @@ pub enum Route {
 /// The routes that a client may use (`--route`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Routing {
-    /// First through the broker. Then directly, as long as the slot answers there.
+    /// Start through the broker, then use the direct route for as long as the slot answers on it.
     #[default]
     Auto,
     /// Requests only travel directly.

@@ -5,8 +5,7 @@ use std::fmt;
 use super::limits::{FAILURE_TEXT_BYTES_MAX, NOTE_BYTES_MAX};
 use crate::text::without_secrets;
 
-/// The result of a request. The end of the request itself always has [`Status::Ok`], and the end of its reply has the
-/// handler's result.
+/// The result of a request. A request's own end marker always carries [`Status::Ok`]; the end of its reply carries the handler's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Status {
     /// The handler succeeded.
@@ -103,7 +102,7 @@ impl Status {
             .unwrap_or((self.code(), note))
     }
 
-    /// The code of a failed request on plain sockets, as in a shell, or the server's own code.
+    /// The code that plain sockets report for a failed request: the exit code that a shell would show, or the server's own code.
     pub const fn code(self) -> u32 {
         match self {
             Self::Ok => 0,

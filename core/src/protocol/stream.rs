@@ -39,7 +39,7 @@ pub enum Violation {
     Channel,
 }
 
-/// Small pieces of a message are joined up to this length, because a piece on its own uses more memory than its credit covers.
+/// Small pieces of a message are merged up to this length, because each separate piece uses more memory than its credit accounts for.
 const SMALL_PIECE_BYTES: usize = 1024;
 
 /// Credit that a message costs beyond its bytes.
@@ -103,7 +103,7 @@ pub fn next_data(
     sender: &mut Sender,
     receiver: &mut Receiver,
 ) -> Option<Data> {
-    // Each call of `ack` counts as sent, so call it only for a packet that is sent.
+    // Calling `ack` marks the acknowledgement as sent, so call it only for a packet that really is sent.
     let (packet, gap) = match sender.next_packet(now, AckPoint::default()) {
         Some(packet) => (packet, false),
         None => (Packet::of_ack(AckPoint::default()), receiver.ack_due(now)?),
@@ -144,8 +144,8 @@ pub struct Sender {
     gap_at: Option<(Place, Moment)>,
     /// Set during a route change, when the data in flight must arrive before more is sent.
     drains: bool,
-    /// Set by a rewind to the place after the last byte sent before it. If the receiver acknowledges more than was sent since the rewind,
-    /// nothing was lost, and the sender continues from this place.
+    /// After a rewind, the place that the sender had reached before the rewind. If the receiver acknowledges more than has been sent since
+    /// the rewind, nothing was lost, and the sender continues from this place.
     sent_before_rewind: Option<Place>,
     /// The acknowledged pieces, kept for a [restart](Self::restart). `None` if they are not wanted or grew too long.
     beginning: Option<Vec<Piece>>,
@@ -219,7 +219,7 @@ impl Sender {
         self.kept.push_back(piece);
     }
 
-    /// Sets whether to keep all bytes until more than [`REPEATABLE_BYTES_MAX`] are acknowledged. Switch this on before the first packet.
+    /// Sets whether to keep acknowledged bytes as long as they total at most [`REPEATABLE_BYTES_MAX`]. Enable this before the first packet.
     pub fn keep_beginning(&mut self, is_wanted: bool) {
         self.beginning = is_wanted.then(Vec::new);
     }
@@ -368,7 +368,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Adds the bytes before this place to the beginning, or drops the beginning if it gets too long.
+    /// Saves the bytes before this place in `beginning`, or discards `beginning` if it grows too long.
     #[cold]
     fn copy_received(&mut self, point: Place) {
         let mut position = self.acked_position;
@@ -410,7 +410,7 @@ impl Sender {
             }
         }
         self.sent_position = self.sent_position.max(self.acked_position);
-        // These bytes were not sent again, so nothing was lost, and the rest is still on its way.
+        // These bytes arrived without being resent, so nothing was lost, and the rest is still in flight.
         if was_sent_before && let Some(place) = self.sent_before_rewind.take() {
             self.skip_to(place);
         }
@@ -548,8 +548,8 @@ impl Receiver {
         self.ack_within(now, Duration::ZERO);
     }
 
-    /// Whether this packet contains the next bytes. If a late packet on an old route does not, drop it, because it does not indicate a
-    /// loss.
+    /// Whether this packet contains the next expected bytes. If a late packet on an old route does not, the caller should drop it, because
+    /// it is no evidence of a loss.
     pub fn continues_with(&self, packet: &Packet) -> bool {
         (packet.seq, packet.offset) <= self.next
     }

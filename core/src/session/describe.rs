@@ -128,7 +128,7 @@ fn results(all: &Ledger, none_answered: &str) -> String {
     }
 }
 
-/// A text such as `requests 3 to 5 never ran`; `None` if `last` is less than `first`.
+/// Formats a phrase such as `requests 3 to 5 never ran`. Returns `None` if `last` is less than `first`.
 pub fn requests(first: u64, last: u64, what: &str) -> Option<String> {
     match last.checked_sub(first)? {
         0 => Some(format!("request {first} {what}")),

@@ -13,10 +13,10 @@ use crate::protocol::time::{Moment, earliest};
 /// The direct connection to the slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(super) enum Direct {
-    /// The client needs none, or the slot has no socket that it can reach.
+    /// The client needs no direct connection, or the slot has no socket that the client can reach.
     #[default]
     Unused,
-    /// The client waits before it connects. The Hit may end soon, or the last attempt has failed.
+    /// The client is waiting before it connects, because the Hit may end soon or the last attempt failed.
     Paused { until: Moment },
     /// The client is connecting, and will resume the Hit on the new connection. `resume_at` is when to send the next OPEN, or `None` while
     /// there is no connection yet.
@@ -65,8 +65,8 @@ impl Session {
         self.config.routing == Routing::Direct
     }
 
-    /// There is a connection to [`direct_endpoint`](Self::direct_endpoint), so the client can resume the Hit there.
-    /// Repeated calls have no effect.
+    /// Handles a new connection to [`direct_endpoint`](Self::direct_endpoint), on which the client can resume the Hit. Repeated calls have
+    /// no effect.
     pub fn on_direct_route(&mut self, now: Moment) {
         if let Some(hit) = self.phase.open_hit_mut()
             && let Direct::Connecting { resume_at, .. } = &mut hit.direct
@@ -75,7 +75,7 @@ impl Session {
         }
     }
 
-    /// The direct connection has broken.
+    /// Handles the loss of the direct connection.
     pub fn on_direct_lost(&mut self, now: Moment) {
         let direct = self.phase.open_hit().map(|hit| hit.direct);
         // The slot may have resumed the Hit there already.
@@ -84,7 +84,7 @@ impl Session {
         }
     }
 
-    /// The client cannot connect to the slot's socket.
+    /// Handles a failure to connect to the slot's socket.
     pub fn on_direct_impossible(&mut self, out: &mut Outbox) {
         if let Some(hit) = self.phase.open_hit_mut() {
             hit.direct = Direct::Unused;
@@ -94,8 +94,8 @@ impl Session {
         }
     }
 
-    /// The slot does not answer on the direct connection. If it may have resumed the Hit there, the client resumes the Hit
-    /// through the broker, at the byte where the direct route stopped.
+    /// Falls back to the broker's route because the slot does not answer on the direct connection. If the slot may already have switched to
+    /// that connection, the client resumes the Hit through the broker, at the byte where the direct route stopped.
     pub(super) fn fall_back(&mut self, now: Moment) {
         let silence_max = self.config.silence_max();
         let Some(hit) = self.phase.open_hit_mut() else { return };

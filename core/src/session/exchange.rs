@@ -44,7 +44,7 @@ impl Exchange {
 }
 
 impl Session {
-    /// The requests of earlier clients, and the number of this client's first request. Returns this only once.
+    /// Takes the state of earlier clients' requests, along with the number of this client's first request. Later calls return `None`.
     pub fn take_earlier_requests(&mut self) -> Option<(Left, u64)> {
         self.exchange.left.take().map(|left| (left, self.exchange.first_seq))
     }
@@ -151,7 +151,7 @@ impl Session {
         self.written().min(self.exchange.replies.next().0 - 1)
     }
 
-    /// Whether the client has sent its last request, and has all replies. It may not have read them.
+    /// Whether the client has sent its last request and received all replies, even if it has not read them yet.
     pub(super) fn is_finished(&self) -> bool {
         self.is_complete() && !self.is_outstanding()
     }

@@ -13,7 +13,7 @@ pub struct Hosts {
     pub here: String,
     /// Other hosts whose brokers have an address.
     pub others: Vec<String>,
-    /// Whether hosts can join later. Then brokers may know more hosts than `others`.
+    /// Whether hosts can join later, in which case brokers may know of hosts that are missing from `others`.
     pub may_join: bool,
     /// The only host to ask, because it has the Hit, or because the user has chosen it (`--on`).
     pub only: Option<String>,
@@ -53,7 +53,7 @@ pub(super) struct HostSelector {
     pub(super) forbidden_by: Option<String>,
     /// Whether a broker has just taken the client out of its queue, because the chosen host has an idle slot.
     is_moved: bool,
-    /// Whether such a host was of no use to this client, for example because it cannot connect there.
+    /// Set if a move turned out to be useless, for example because the client could not connect to the new host.
     pub(super) is_misled: bool,
 }
 
@@ -81,7 +81,7 @@ impl HostSelector {
         !self.hosts.others.is_empty()
     }
 
-    /// A host has joined the cluster.
+    /// Adds a host that has joined the cluster.
     pub(super) fn add(&mut self, host: &String) {
         if self.hosts.only.is_none() && *host != self.hosts.here && !self.hosts.others.contains(host) {
             // Without other hosts, the client would have joined the queue immediately.
@@ -106,12 +106,12 @@ impl HostSelector {
         self.other_host().is_some() && self.hosts.others.len() > 1
     }
 
-    /// Whether the client has chosen another host without knowing which hosts have idle slots. That host's broker does know.
+    /// Whether the client chose another host without knowing which hosts have idle slots. The chosen host's broker has that information.
     pub(super) fn spreads(&self) -> bool {
         self.other_host().is_some() && self.has_others() && self.hints.is_empty() && !self.joins_queue
     }
 
-    /// The client needs another slot. It asks its own host first, which knows where slots are idle now.
+    /// Starts the search for another slot. The client asks its own host first, because that host knows where slots are currently idle.
     pub(super) fn restart(&mut self) {
         *self = Self {
             forbidden_by: self.forbidden_by.take(),
@@ -132,13 +132,13 @@ impl HostSelector {
         Next::Ask
     }
 
-    /// The chosen host has no broker, so the client has sent nothing.
+    /// Handles a chosen host that has no broker, which means that the client has sent it nothing.
     pub(super) fn on_unreachable(&mut self, key: HitKey) -> Next {
         self.choose_next(None, key)
     }
 
-    /// The chosen host refused the client and has leased nothing. Returns `None` if the client's key may not use the pool there, and no
-    /// other host serves it.
+    /// Handles a refusal by the chosen host, which leased nothing. Returns `None` if the client's key may not use the pool there and no
+    /// other host serves the pool.
     pub(super) fn on_refused(&mut self, reason: RefusalReason, hints: &[Hint], key: HitKey) -> Option<Next> {
         if reason == RefusalReason::Forbidden {
             let chosen = &self.chosen;
@@ -171,11 +171,11 @@ impl HostSelector {
         self.tried.insert(self.chosen.clone(), answer);
         let has_ended =
             (answer == Some(RefusalReason::NoWorker) && !self.hints.is_empty()) || !self.is_preferred(&self.chosen);
-        // Only once per host, because two hosts with stale news could point to each other.
+        // Change queues only once per host, because two hosts with stale news could keep pointing to each other.
         let changes_queue = queued && has_ended && self.sent_away_by.insert(self.chosen.clone());
         let is_untried = |host: &String| !self.tried.contains_key(host);
         let has_answer = self.tried.values().any(Option::is_some);
-        // The host that a broker moves the client to has just reported its slot, so it is alive.
+        // When a broker moves the client to a host, that host has just reported an idle slot and so must be alive.
         let is_promising = |host: &String| is_untried(host) && (self.is_moved || self.is_preferred(host));
         let idle = |host: &String| match self.hints.get(host) {
             Some(&slots) if is_promising(host) => slots,

@@ -104,7 +104,7 @@ impl Session {
                 is_complete: self.exchange.is_complete,
                 ..Exchange::new(opened.first_seq, opened.ack.limit, self.config.replies_max)
             };
-            // No other message tells the slot the credit of this client.
+            // This acknowledgement is the only way for the slot to learn this client's credit.
             self.exchange.replies.ack_within(now, Duration::ZERO);
         }
         let is_direct = route == Route::Direct;
@@ -199,11 +199,11 @@ impl Session {
         let has_sent_request = ledger.maybe > 0 || self.config.server_speaks_first;
         if closed.started != SEQ_UNKNOWN {
             ledger.maybe = closed.started.min(ledger.maybe).max(ledger.answered);
-            // The slot knows which requests this handler got, but not which of them it has read.
+            // The slot knows which requests it passed to this handler, but not which of them the handler has read.
             ledger.exact = describe::has_read_requests(closed.reason) || ledger.maybe == ledger.answered;
         }
         let is_slot_gone = match closed.reason {
-            // With ClientSilent, this process was stopped while it waited for the slot.
+            // `ClientSilent` means that this process was suspended while it was waiting for the slot.
             ClosedReason::WorkerLeft
             | ClosedReason::WorkerDied
             | ClosedReason::Unknown
@@ -211,8 +211,8 @@ impl Session {
             // The server exited before it received the request. A handler that ends the Hit without a request would do the same in every
             // slot.
             ClosedReason::HandlerEnded => closed.started == 0 && has_sent_request,
-            // Without a slot, this client cannot have closed the Hit. So its broker could not reach it, or no longer knows what happened,
-            // unless a note says who ended it.
+            // A client without a slot cannot have closed the Hit itself. Unless a note says who ended the Hit, the broker either could not
+            // reach this client or no longer knows what happened.
             ClosedReason::Done => !self.is_open() && closed.note.is_empty(),
             _ => false,
         };
@@ -247,7 +247,7 @@ impl Session {
         }
     }
 
-    /// Another client uses the Hit, with this attach number.
+    /// Handles OCCUPIED, which says that the client with this attach number is using the Hit.
     fn on_occupied(&mut self, now: Moment, current: Attach) {
         match &mut self.phase {
             Phase::Asking(asking) => {
@@ -326,7 +326,7 @@ impl Session {
             let (slots, busy) = (placement.slots, placement.busy);
             asking.note(now, NoSlot::Queued { ahead, slots, busy }, false);
             if let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) {
-                // Only the first OPEN carried the request. But a later attempt may have a slot by now.
+                // Only the first OPEN carried the request, although a later attempt may have been given a slot by now.
                 sent.may_have_run = false;
                 if is_newest && asking.step != Step::Withdrawing {
                     sent.attempt = placement.attempt;
@@ -336,12 +336,12 @@ impl Session {
                 }
             }
         } else if is_newest && asking.step == Step::Opening && placement.silent_slot.is_none() {
-            // The Hit has a slot, which will send its own answer.
+            // The Hit already has a slot, so wait for the slot to answer.
             self.repeat_farewells(out);
         }
     }
 
-    /// The broker has refused the newest attempt.
+    /// Handles the broker's refusal of the newest attempt.
     fn on_refused(&mut self, now: Moment, reason: RefusalReason, placement: &Placement, out: &mut Outbox) {
         use RefusalReason::{Forbidden, Leaving, Withdrawn};
         let Phase::Asking(asking) = &mut self.phase else { return };
@@ -370,7 +370,7 @@ impl Session {
         }
     }
 
-    /// Starts again with a host where no broker has the Hit. The time that the client has waited so far counts.
+    /// Starts again on a host whose broker does not have the Hit. The time that the client has already waited still counts.
     pub(super) fn start_again(&mut self, now: Moment, next: Next) {
         self.exchange.requests.rewind();
         let waited = self.phase.waited(now).unwrap_or_default();

@@ -19,7 +19,8 @@ impl Session {
         self.farewell.take()
     }
 
-    /// Asks another host, because this one does not answer. Stays if there is no other, or if this one may be running a request (rule O6).
+    /// Moves on to another host because this one does not answer. The client stays if there is no other host, or if this one may be running
+    /// a request (rule O6).
     pub(super) fn leave_host(&mut self, now: Moment) {
         if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
             return;
@@ -28,7 +29,7 @@ impl Session {
             let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
             self.farewell = Some((self.host().map(str::to_owned), messages));
             if !is_off(Rule::N1) {
-                // The client may be back before its farewell arrives.
+                // Use a new attach number, because the client may return to this host before its farewell arrives.
                 self.attach.0 = self.attach.0.saturating_add(1);
             }
             self.selector.on_lost(self.key)

@@ -1,4 +1,4 @@
-//! The name of a Hit, as users pass it on.
+//! The name by which users refer to a Hit.
 
 use std::fmt;
 use std::str::FromStr;

@@ -68,8 +68,8 @@ impl Session {
         if let Phase::Asking(asking) = &mut self.phase
             && asking.sent.is_none()
         {
-            // The first OPEN carries the first request, unless the broker has just reached a limit. After a slot has ended,
-            // more may be written than the next slot accepts at once.
+            // The first OPEN carries the first request, unless the broker has just reached a limit. After starting over, the client may
+            // have written more than the next slot accepts at once.
             let is_first = is_opener && self.attach == Attach(1);
             if is_first && !is_direct_only && !asking.why.is_limit_reached() {
                 packet = self.exchange.requests.next_packet(now, self.exchange.replies.ack());
@@ -110,7 +110,7 @@ impl Session {
         };
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
         let (term, dir) = lease.unwrap_or_default();
-        // Only hosts that come and go can end up with each other's addresses.
+        // Addresses can only be reused by other hosts in a cluster where hosts come and go.
         let wanted_host = if config.hosts.may_join { self.host() } else { None };
         // Rule N6: a new broker may have no record of such an old lease, and must not lease a second slot.
         let is_old = |sent: Sent| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
@@ -187,8 +187,8 @@ impl Session {
         )
     }
 
-    /// The message that makes a broker count this client as turned away: it got no slot, or is giving up now after a broker had none for
-    /// it. Only the client knows this, because it may ask several hosts.
+    /// Builds the message that makes a broker count this client as turned away, either because it got no slot or because it is giving up
+    /// after a broker had none for it. Only the client can know this, because it may ask several hosts.
     pub fn turned_away(&self) -> Option<Message> {
         let why = match &self.phase {
             Phase::Asking(asking) if asking.why != NoSlot::Unknown => &asking.why,

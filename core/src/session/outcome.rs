@@ -34,7 +34,7 @@ pub enum NoSlot {
         /// Leased slots of the pool.
         busy: u32,
     },
-    /// Another client used the Hit.
+    /// Another client was using the Hit.
     Occupied,
     /// The broker refused the OPEN.
     Refused(RefusalReason),

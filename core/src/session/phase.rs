@@ -39,8 +39,8 @@ pub(super) struct Asking {
     pub(super) step: Step,
     /// When the client began to wait for a slot. If it starts over, its earlier waits count, too.
     pub(super) began_at: Moment,
-    /// When a broker last reported that the pool has slots, or initially when the client began to ask. Without `--wait`, the client waits
-    /// for a limited time after that.
+    /// When a broker last reported that the pool has slots or, before any report, when the client began to ask. Without `--wait`, the
+    /// client gives up a fixed time after this.
     pub(super) last_hope_at: Moment,
     /// The last reason why there is no slot.
     pub(super) why: NoSlot,
@@ -68,7 +68,7 @@ pub(super) enum Step {
     Withdrawing,
 }
 
-/// The messages that may have obtained a slot for the client.
+/// Describes the OPENs that may have obtained a slot for the client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     /// The first attempt that a broker may know.
@@ -124,7 +124,7 @@ impl Phase {
         }
     }
 
-    /// What the client does, if it has no slot yet.
+    /// The client's current step, if it has no slot yet.
     pub(super) fn step(&self) -> Option<Step> {
         Some(self.asking()?.step)
     }

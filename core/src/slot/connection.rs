@@ -30,7 +30,7 @@ use crate::protocol::{HitKey, Moment};
 /// Why a loan must end now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeBack<'a> {
-    /// Something else is ending the Hit. If that makes the caller lose the Hit, it receives this text.
+    /// Something else is ending the Hit. If the caller loses the Hit as a result, the caller receives this text.
     Because(&'a str),
     /// Another client takes the Hit over, or closes it without a note.
     WithoutNote,
@@ -96,7 +96,7 @@ pub trait Io {
         take_back: Option<TakeBack<'_>>,
     ) -> ControlFlow<(LoanEnd, Resume, Self::Returned), Self::Loan>;
 
-    /// Closes the connection of a Hit that is over, and needs no `X`.
+    /// Closes the connection of a finished Hit that needs no `X` frame.
     fn close(&mut self, returned: Self::Returned);
 
     /// Starts serving the connection on the slot's thread, from where the server stopped.
@@ -108,13 +108,14 @@ pub trait Io {
     /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has it.
     fn hand_back(&mut self, served: &Self::Served) -> bool;
 
-    /// Abandons the search for another server, if none has received a byte of the Hit and none is working now. A connection must first
-    /// return to its listener, with the bytes that the slot has read. Returns whether the handler now ends the Hit as not begun.
+    /// Abandons the search for another server if no server has received any of the Hit and none is currently working. If there is a
+    /// connection, it must first be returned to its listener, along with the bytes that the slot has read. Returns whether the handler will
+    /// now end the Hit as not begun.
     fn give_up_search(&mut self, served: Option<&Self::Served>) -> bool;
 }
 
 impl<I: Io> CallerConnection<I> {
-    /// A listener has passed a connection. Perform the actions, and then call [`connect`](Self::connect).
+    /// Handles a connection that a listener has passed. Perform the actions, and then call [`connect`](Self::connect).
     pub fn on_connection(
         &mut self,
         now: Moment,

@@ -45,7 +45,7 @@ pub struct End {
 }
 
 impl End {
-    /// The end of a request whose handler served only this one.
+    /// The end of a request whose handler served only that one request.
     pub const fn replied(reply: Reply) -> Self {
         Self {
             reply: Some(reply),
@@ -62,11 +62,11 @@ pub enum Next {
     New,
     /// The same handler, because it serves the whole Hit.
     Same,
-    /// None, because the handler of the whole Hit ended for this reason. The Hit ends, too, when the client has all replies.
+    /// No handler, because the one that served the whole Hit ended for this reason. The Hit ends as well once the client has all replies.
     Nothing(String),
-    /// None, because the handler of the whole Hit ended normally. The Hit ends as it does with `Nothing`.
+    /// No handler, because the one that served the whole Hit ended normally. The Hit ends as it does with `Nothing`.
     Done,
-    /// None, because no handler could take the last request. That request never ran, and the Hit ends for this reason.
+    /// No handler, because none could take the last request. That request never ran, and the Hit ends for this reason.
     NotBegun(String),
 }
 
@@ -86,7 +86,7 @@ impl Next {
 pub struct Resume {
     /// The last request that the server has answered.
     pub answered: u64,
-    /// The request after it, if the server has begun it.
+    /// The next request, if the server has begun it.
     pub running: Option<Running>,
     /// When this request began, or else when the last one ended.
     pub since: Moment,
@@ -109,11 +109,11 @@ pub(super) type Over = (ClosedReason, String);
 /// The phases of a Hit. An ended Hit is kept until all processes of its handlers have exited.
 #[derive(Clone, Debug)]
 enum Phase {
-    /// No request runs. This handler will serve the next one.
+    /// No request is running. This handler will serve the next one.
     Idle(Next),
     /// The handler is running a request.
     Running(Request),
-    /// The Hit is over, and the handler must end: first its request, if it runs one, then the handler itself.
+    /// The Hit is over. The running request, if any, must end first, and then the handler itself.
     Ending(Over, Option<Request>),
     /// The Hit is over, and its handler has ended.
     Ended(Over),
@@ -127,7 +127,7 @@ struct Request {
     report: State,
     /// The rest of the input, after the client has left (rule O8) or the Hit has ended. From then on, the reply is dropped.
     left_input: Option<Receiver>,
-    /// Whether the client has asked to kill the server, unless the request ends soon.
+    /// Whether the client has asked for the server to be killed unless the request ends soon.
     may_kill: bool,
 }
 
@@ -150,7 +150,7 @@ impl Request {
 }
 
 impl Phase {
-    /// The request that the handler runs now.
+    /// The request that the handler is currently running.
     const fn request(&self) -> Option<&Request> {
         match self {
             Self::Running(request) | Self::Ending(_, Some(request)) => Some(request),
@@ -253,8 +253,8 @@ impl Hit {
         &self.lease
     }
 
-    /// The display name of the host, guest or TCP client that opened the Hit; empty for a local process. If several hosts share a key,
-    /// their owner is an entry in the layout. Brokers vouch for the host and the owner, so these take precedence.
+    /// The display name of the host, guest or TCP client that opened the Hit, or empty for a local process. If several hosts share a key,
+    /// the owner is that key's entry in the layout. The host and the owner take precedence, because brokers vouch for them.
     pub fn origin(&self) -> &str {
         let Open {
             host, owner, origin, ..
@@ -304,7 +304,7 @@ impl Hit {
         matches!(&self.phase, Phase::Running(request) if request.left_input.is_none())
     }
 
-    /// Whether the client has stopped the running request. Its server then has only `--kill-after` to end it.
+    /// Whether the client asked to stop the running request. If so, the server is killed unless the request ends within `--kill-after`.
     pub fn may_kill(&self) -> bool {
         self.phase.request().is_some_and(|request| request.may_kill)
     }
@@ -315,7 +315,7 @@ impl Hit {
         Some((self.started, *started_at, [report.bytes_in, report.bytes_out]))
     }
 
-    // Requests and the handler.
+    // Methods for requests and handler events.
 
     /// Starts the oldest waiting request unless another is running.
     pub(super) fn start_next(&mut self, now: Moment, out: &mut Vec<Action>) {
@@ -327,7 +327,7 @@ impl Hit {
             self.requests.consumed(piece.bytes.len() as u64, piece.end.is_some());
         }
         if self.replies.room().is_none_or(|room| room < NOTE_BYTES_MAX) {
-            // There must be credit for the end of the reply.
+            // Do not start the request until there is enough credit to send the end of its reply.
             return;
         }
         let next = self.requests.peek().map(|piece| piece.seq);
@@ -413,7 +413,7 @@ impl Hit {
     /// How many bytes of output the handler may produce now.
     pub fn output_room(&self) -> usize {
         match &self.phase {
-            // The end of the reply needs the rest.
+            // Reserve the remaining credit for the end of the reply.
             Phase::Running(request) if request.left_input.is_none() => {
                 self.replies.room().unwrap_or(0).saturating_sub(NOTE_BYTES_MAX)
             }
@@ -455,15 +455,15 @@ impl Hit {
         }
     }
 
-    /// A handler for the whole Hit was started before its first request arrived.
+    /// Records that a handler for the whole Hit was started before the first request arrived.
     pub fn on_handler_ready(&mut self) {
         if let Phase::Idle(next) = &mut self.phase {
             *next = Next::Same;
         }
     }
 
-    /// The handler has finished the running request or has exited, and reads no more of its input. The next request starts immediately. The
-    /// next flush sends the end of the reply, so that many short replies share a packet.
+    /// Handles the end of the running request or the handler's exit; either way, the handler reads no more of this request's input. The
+    /// next request starts immediately, but the end of the reply waits for the next flush, so that many short replies can share a packet.
     pub fn on_end(&mut self, now: Moment, End { reply, next }: End, out: &mut Vec<Action>) {
         let next = match next {
             Next::NotBegun(why) => {
@@ -493,7 +493,7 @@ impl Hit {
     fn end_reply(&mut self, now: Moment, request: &Request, (status, note): Reply, out: &mut Vec<Action>) {
         if request.left_input.is_none() {
             if status.is_ok() && !note.is_empty() {
-                // Only mark the reply, as `Channel::Note` describes. A client of 0.9.0 would add the text to its JSON.
+                // Send an empty note instead of the hint (see `Channel::Note`), because a client of 0.9.0 would add the text to its JSON.
                 self.replies.write(Channel::Note, Bytes::new(), Some(status));
             } else {
                 self.replies.write(Channel::Note, status::note(&note).into(), None);
@@ -510,7 +510,7 @@ impl Hit {
         out.push(Action::Record(Step::Answered(self.answered)));
     }
 
-    // The end of the Hit.
+    // Methods for ending the Hit.
 
     /// Ends the Hit, and its handler with it. If the Hit is already over, the first reason is kept.
     pub(super) fn end(&mut self, reason: ClosedReason, note: String, out: &mut Vec<Action>) {
@@ -547,7 +547,7 @@ impl Hit {
             return;
         }
         self.start_next(now, out);
-        // The client is on this thread and may wait for credit. The message costs nothing here, so acknowledge immediately.
+        // The client is on this thread and may be waiting for credit. A message costs nothing here, so acknowledge immediately.
         if self.client.route == Some(Peer::SAME_THREAD) && self.requests.has_unsent_credit() {
             self.requests.ack_within(now, Duration::ZERO);
         }

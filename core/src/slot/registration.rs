@@ -13,7 +13,7 @@ enum Stage {
     Serving,
     /// Takes no new Hits.
     Draining,
-    /// Told the broker at this time that it is leaving, and is waiting for DISCONNECT.
+    /// The slot told the broker at this time that it is leaving, and is waiting for DISCONNECT.
     Deregistering(Moment),
     Left,
 }
@@ -24,7 +24,7 @@ pub(super) struct Registration {
     pub(super) me: Register,
     /// The last REGISTERED of the broker with the highest term. The slot obeys only this broker.
     pub(super) broker: Option<Registered>,
-    /// When to send the next REGISTER; `None` while the broker uses the slot.
+    /// When to send the next REGISTER, or `None` once the broker has accepted the slot.
     register_at: Option<Moment>,
     stage: Stage,
     pub(super) interval: Duration,
@@ -95,7 +95,7 @@ impl Registration {
         }
     }
 
-    /// The broker has confirmed the slot's departure, or there is no broker.
+    /// Completes the deregistration, because the broker has confirmed it or there is no broker.
     pub(super) fn on_deregistered(&mut self) {
         if matches!(self.stage, Stage::Deregistering(_)) {
             self.stage = Stage::Left;

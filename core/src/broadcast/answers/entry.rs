@@ -1,4 +1,4 @@
-//! One broadcast on a worker, and the messages to its issuer.
+//! A worker's record of one broadcast, and the messages that it sends to the issuer.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ const CANNOT_STREAM: &str = "it ran, but its remaining output was dropped, becau
 
 #[derive(Debug)]
 pub(super) enum State {
-    /// Waits for earlier broadcasts.
+    /// Queued behind earlier broadcasts.
     Waiting(Ask),
     Running,
     /// Finished. The answer is stored until the issuer confirms it or [`ANSWER_KEPT_FOR`] elapses.

@@ -23,7 +23,7 @@ pub(super) struct Host {
     list: Option<Result<Vec<ListedWorker>, String>>,
     /// When its broker last sent something.
     pub(super) last_message_at: Moment,
-    /// When its broker was last heard from after a long silence. The messages that follow may be stale.
+    /// When its broker was last heard from again after a long silence. Messages that arrive soon afterwards may be stale.
     pub(super) resumed_at: Moment,
     /// Indexes of its workers in the coordinator's list. Empty once the coordinator has given up on the host.
     places: Range<usize>,
@@ -117,7 +117,7 @@ impl Coordinator {
             self.is_pool_private = true;
         }
         if self.is_cancelling {
-            // A host that does not answer must not keep the command running on the others.
+            // When cancelling, an unresponsive host must not delay stopping the command on the other hosts.
             let able = members.iter().filter(|listed| listed.can_cancel);
             out.push(self.cancellation(host, able.map(|listed| listed.member).collect()));
         }
@@ -163,7 +163,7 @@ impl Coordinator {
         self.roll_at = now + self.roll_every();
         let matching = self.members.len() - unreachable.len();
         self.too_few = (matching < self.config.expect.unwrap_or(0) as usize).then_some(matching);
-        // Settle these before asking anyone. Otherwise the coordinator would ask or skip them.
+        // Record the results of unreachable hosts first. Otherwise the coordinator would ask them or count them as skipped.
         for (host, evidence) in unreachable {
             self.settle_host(now, host, &evidence, out);
         }
@@ -228,7 +228,7 @@ impl Coordinator {
         }
     }
 
-    /// Asks the workers whose turn has come. After too many failures, it skips the rest instead.
+    /// Asks the next workers in line or, after too many failures, skips all remaining ones.
     pub(super) fn ask_next(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.phase != Phase::Asking || self.time_left(now) == Some(Duration::ZERO) {
             return;

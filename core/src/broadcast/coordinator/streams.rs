@@ -8,7 +8,8 @@ use crate::protocol::message::{Answer, Ask, Pull};
 use crate::protocol::{Message, Moment};
 
 impl Coordinator {
-    /// Sets whether the reader is behind. While paused, each worker sends at most one more part and buffers the rest.
+    /// Pauses or resumes output, depending on whether the reader is falling behind. While paused, each worker sends at most one more part
+    /// and buffers the rest.
     pub fn pause_output(&mut self, now: Moment, is_paused: bool, out: &mut Vec<Action>) {
         if is_paused {
             self.paused.get_or_insert_default();
@@ -58,7 +59,7 @@ impl Coordinator {
             id: self.config.id,
             members: vec![member.id],
             pull: Some(pull),
-            // This message lacks the request, so it must never start the command.
+            // This message does not contain the request, so it must never start the command.
             start_within_ms: Some(0),
             ..Ask::default()
         };

@@ -9,13 +9,13 @@ pub(super) struct Buffer {
     confirmed: u32,
     /// How many bytes the command has written, stored or not.
     pub(super) written: u64,
-    /// How many of them were dropped.
+    /// How many of the written bytes were dropped.
     pub(super) dropped: u64,
     /// Whether the end of the last write was dropped.
     pub(super) is_in_gap: bool,
     /// Set if the start of the current line was dropped. The rest would look like a complete line, so it is dropped too.
     is_in_dropped_line: bool,
-    /// Whether the last stored byte, confirmed or not, leaves a line unfinished.
+    /// Whether the stored output ends in the middle of a line, even if that output has already been confirmed.
     has_open_line: bool,
 }
 
@@ -47,7 +47,7 @@ impl Buffer {
         overflows && !continues_gap
     }
 
-    /// Adds a line from zhit, regardless of the room.
+    /// Appends a line from zhit itself, even if the buffer is full.
     pub(super) fn add_note(&mut self, note: &str) {
         self.end_line();
         self.store(format!("zhit: {note}\n").as_bytes());

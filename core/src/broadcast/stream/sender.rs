@@ -14,7 +14,7 @@ use crate::protocol::mutation::{Rule, is_off};
 /// A cancelled command may buffer this many times the usual amount, so that it can drain its pipe and exit without a reader.
 const CANCELLED_FACTOR: usize = 3;
 
-/// When a command blocks, and for how long. The simulator uses smaller values.
+/// Limits that decide when a command's output blocks, and for how long. The simulator uses smaller values.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The command blocks when this much of its stdout is unconfirmed.
@@ -78,7 +78,7 @@ impl Sender {
         if self.limits.is_none() {
             room_in_reply(&self.stderr)
         } else if self.stderr.is_in_gap && unread > STREAM_UNREAD_BYTES_MAX / 2 {
-            // Otherwise a slow reader would get a note with every part.
+            // Keep dropping until the buffer is half empty. Otherwise a slow reader would get a note about dropped output with every part.
             0
         } else {
             STREAM_UNREAD_BYTES_MAX.saturating_sub(unread)
@@ -122,7 +122,7 @@ impl Sender {
         self.stdout.written <= reply.len() as u64
     }
 
-    /// Describes the stdout that was dropped for lack of a reader, if any.
+    /// Describes any stdout that was dropped because the reader was gone.
     pub(in crate::broadcast) fn loss(&self) -> Option<String> {
         let seconds = self.limits?.reader_absence.as_secs();
         let dropped = self.stdout.dropped;

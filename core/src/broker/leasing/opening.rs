@@ -1,4 +1,4 @@
-//! OPEN, WITHDRAW and DECLINED: looks up the key of a Hit, and leases a slot to it once (rules O1 and O4 to O6).
+//! Handles OPEN, WITHDRAW and DECLINED. Looks up each Hit's key so that the Hit is leased a slot only once (rules O1 and O4 to O6).
 
 use std::time::Duration;
 
@@ -74,8 +74,8 @@ impl Leasing {
         (is_forgotten || self.recovery.may_have_missed_open(first_open_at)) && !is_off(Rule::O4)
     }
 
-    /// Call this when dropping an OPEN without a lease. If the OPEN is a repeat, the original may still be in flight with the request, on a
-    /// connection that the client has abandoned, and must not be given a slot either (rule N4).
+    /// Call this when dropping an OPEN without leasing a slot. If the OPEN is a repeat, the original may still be in flight with the
+    /// request, on a connection that the client has abandoned. This keeps the original from getting a slot (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
         // Refused clients must not evict the records of Hits that really ended.
         if open.age_ms == 0 || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
@@ -89,7 +89,8 @@ impl Leasing {
         }
     }
 
-    /// Leases a slot. `pending` is `open` without its data, with the client's place in the queue in case the slot declines.
+    /// Leases a slot. `pending` is a copy of `open` without its data, which preserves the client's place in the queue in case the slot
+    /// declines.
     pub(super) fn lease(&mut self, shared: &mut Shared, slot: SlotKey, pending: PendingOpen, open: Open) {
         let hit = open.hit;
         let at = shared.now;
@@ -138,7 +139,7 @@ impl Leasing {
         }
         let placement = Message::Placement(shared.leased_placement(lease.slot(), hit, attempt));
         if let Some(earlier) = lease.given_up_by(&open) {
-            // Rule N2: the client's farewell may be lost.
+            // Rule N2: the client has given up this lease, but the messages that said so may have been lost.
             lease.set_successor(PendingOpen::new(shared.now, from, &open));
             shared.abandon(lease.slot(), hit, earlier, String::new());
             return shared.send(from, placement);
@@ -158,7 +159,7 @@ impl Leasing {
         if let Some(slot) = shared.registry.peer_of(lease.slot()) {
             let term = shared.config.term;
             let owner = lease.owner().to_owned();
-            // A worker that is known to lack its program gets the Hit only because no other one can serve it.
+            // A worker that is known to be unable to start its program is chosen only if no other worker can serve the Hit.
             let worker = shared.registry.worker(lease.slot().0);
             let open = Open {
                 term,
@@ -179,15 +180,15 @@ impl Leasing {
             return shared.send(from, Message::Placement(placement));
         }
         let newest = match self.ended_hits.get(hit) {
-            // The client has started over since.
+            // The client has started over since the Hit ended.
             Some(Outcome::Ended(_)) if self.queue.get(hit).is_some() => attempt,
             Some(Outcome::Ended(end)) => return shared.send(from, self.ended_hits.closed(end, hit, Attach(1))),
             Some(Outcome::Withdrawn(before)) => before.max(attempt),
             None => attempt,
         };
         let silence_max = shared.config.silence_max();
-        // Rule O6: do not confirm if the Hit may be running, because it may belong to an unregistered slot or its key may have been
-        // forgotten.
+        // Rule O6: do not confirm the withdrawal if the Hit may be running, either because it may belong to an unregistered slot or because
+        // its key may have been forgotten.
         let forgot_lately = shared.now.since(self.ended_hits.forgotten_until()) < silence_max;
         let may_run = forgot_lately || self.recovery.may_be_served(shared.now, hit);
         let queued = self.queue.get(hit);

@@ -38,7 +38,7 @@ impl Leasing {
             && let Some(open) = lease.as_ref().and_then(|lease| lease.unanswered())
             && open.was_queued
         {
-            // The wait only ends now, because other slots may have declined the Hit.
+            // Record the wait now rather than at the lease, because other slots may have declined the Hit in between.
             shared
                 .totals
                 .add_wait(&open.pool, Duration::from_millis(open.waited_ms.into()));
@@ -49,7 +49,7 @@ impl Leasing {
         } else if head.command == Command::Opened
             && matches!(self.ended_hits.get(head.hit), Some(Outcome::Withdrawn(_)))
         {
-            // The slot declined an OPEN but accepted its repeat. No client will arrive.
+            // The slot declined an OPEN but then accepted a repeat of it, so no client will arrive.
             shared.abandon(slot, head.hit, head.attach, String::new());
         }
         // A slot sends CLOSED to the holder first (attach number 0), and then to the attached client. The second one

@@ -16,7 +16,7 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment};
 use crate::state::WorkerState;
 
-/// The reason that clients get if a worker has left or died.
+/// The reason that clients are given when a worker has left or died.
 const fn reason_for_end(has_left: bool) -> ClosedReason {
     if has_left {
         ClosedReason::WorkerLeft
@@ -45,7 +45,7 @@ impl Leasing {
         self.resolve_slot(shared, slot, last);
     }
 
-    /// If a slot has confirmed that it serves the Hit, asks whether it still does.
+    /// If a slot has confirmed that it is serving the Hit, asks the slot whether that is still true.
     fn recheck_answered(&mut self, shared: &mut Shared, hit: Option<HitKey>) {
         if let Some(hit) = hit
             && self.leases.get(hit).is_some_and(Lease::is_answered)
@@ -58,7 +58,7 @@ impl Leasing {
     fn adopt_lease(&mut self, shared: &mut Shared, slot: SlotKey, last: &LastHit) {
         let hit = last.key;
         if self.leases.get(hit).is_some_and(Lease::is_answered) {
-            // Another slot serves the Hit, so this message is old.
+            // Another slot is serving the Hit, so this message is stale.
             return;
         }
         let old = self.leases.remove(hit);
@@ -68,8 +68,8 @@ impl Leasing {
         let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
         let ttl = ttl.max(shared.config.silence_max());
         let mut lease = Lease::reported(shared.now, slot, ttl, last, old);
-        // The client may already be waiting for the Hit. If it named another pool, its permission for this pool was never checked, so it
-        // must not get the Hit.
+        // A client may already be queued with this Hit's key. If that client named another pool, its permission for this pool was never
+        // checked, so it must not get the Hit.
         let pool = shared.registry.worker(slot.0).map(|worker| worker.pool.clone());
         let is_for_pool = |pending: &PendingOpen| pool.as_ref() == Some(&pending.open.pool);
         if let Some(pending) = self.queue.remove(hit).filter(is_for_pool) {
@@ -115,8 +115,8 @@ impl Leasing {
             });
         }
         for (hit, was_served) in self.recovery.resolve(slot..=slot) {
-            // If the slot is still serving the Hit, the client resumes it there. A lease that is not the slot's newest Hit never arrived,
-            // so that Hit may be given another slot.
+            // If the slot is still serving the Hit, the client resumes it there. If the Hit is not the slot's newest one, its lease never
+            // arrived, so the Hit may be given another slot.
             if last.is_none_or(|last| last.over.is_some() || last.key != hit) {
                 let end = was_served.then(|| End::with_unknown_requests(ClosedReason::Done));
                 if end.is_none() {
@@ -155,7 +155,7 @@ impl Leasing {
         state: Option<&WorkerState>,
     ) {
         for (number, slot) in (1..).zip(state.iter().flat_map(|state| &state.slots)) {
-            // A Hit that was running ended with its worker.
+            // A Hit that was still running ended when its worker did.
             let last = slot.last.as_ref().map(|last| LastHit {
                 over: last.over.or(Some(reason_for_end(has_left))),
                 ..last.clone()
@@ -168,7 +168,7 @@ impl Leasing {
                 shared.totals.add_lost(&state.pool);
             }
         }
-        // These Hits are not in the file.
+        // The state file does not mention these Hits.
         self.end_unconfirmed(shared, member);
         self.end_leases(shared, slots_of(member), has_left, state);
     }

@@ -39,7 +39,8 @@ impl Leasing {
         }
         let has_workers = shared.registry.count(&open.pool).0 > 0 || shared.excludes(&open);
         let may_lag = open.was_queued && !shared.excludes(&open);
-        // A client that another broker has sent here waits for a sleeping server. Others first look for a host with a running one.
+        // A client that another broker sent here is willing to wait for a sleeping server. Other clients first look for a host with a
+        // running server.
         let may_wake = may_lag && shared.reserve(&open.pool).is_some_and(|reserve| reserve.wakeable > 0);
         let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
             RefusalReason::QueueFull
@@ -58,7 +59,7 @@ impl Leasing {
         shared.refuse(from, &open, reason);
     }
 
-    /// Whether a client that has waited this long in another queue lags far behind the next client here.
+    /// Whether a client that has waited this long in another host's queue has waited much longer than the next client here.
     fn lags(&self, shared: &Shared, pool: &str, waited_ms: u32) -> bool {
         let next = self.queue.next_has_waited(shared.now, pool);
         let lead = shared.config.interval / LEADS_PER_INTERVAL;
@@ -73,7 +74,7 @@ impl Leasing {
         Self::revoke(shared, hit);
         self.ended_hits.remove(hit);
         if pending.is_withdrawn {
-            // The client's CLOSE went to the first slot, so the next slot would wait out the ttl.
+            // The client sent its CLOSE to the first slot, so another slot would wait for this client until the ttl expired.
             return self.refuse(shared, &pending, RefusalReason::Withdrawn);
         }
         if self.is_stopping {
@@ -101,7 +102,8 @@ impl Leasing {
         let Open { pool, listener, .. } = &pending.open;
         let reserve = shared.reserve(pool).unwrap_or_default();
         let (slots, busy) = shared.count_for(&pending.open);
-        // Slots on other hosts and in failing workers make no offers, and callers in a backlog would not wake a server.
+        // A listener may keep a backlog only if offers can serve it. That rules out pools with slots on other hosts or in failing workers,
+        // which make no offers, and pools with sleeping servers, which backlogged callers would not wake.
         let is_alone = *listener != 0
             && slots > 0
             && !reserve.has_sleeper
@@ -153,7 +155,7 @@ impl Leasing {
             return;
         }
         while let Some((slot, queued)) = self.take_next(shared, pool) {
-            // The slot logs this time.
+            // The slot writes this waiting time to the log.
             let waited_ms = milliseconds(queued.waited(shared.now));
             let open = Open {
                 waited_ms,
@@ -263,7 +265,7 @@ impl Leasing {
         }
     }
 
-    /// Sends the first clients in the queue to another host, one for each of its `idle` slots. Returns how many were sent.
+    /// Sends the clients at the front of the queue to another host, one for each of that host's `idle` slots. Returns how many were sent.
     fn send_to(&mut self, shared: &mut Shared, host: &str, pool: &str, idle: u32) -> u32 {
         let mut count = 0;
         while count < idle
@@ -290,8 +292,8 @@ impl Leasing {
         shared.refuse(pending.client, &pending.open, reason);
     }
 
-    /// Withdraws the OPEN of a client that will ask another host. If it has repeated the OPEN meanwhile, the repeat must not be given a
-    /// slot here (rule O6).
+    /// Withdraws the OPEN of a client that is about to ask another host. If the client has repeated the OPEN in the meantime, the repeat
+    /// must not be given a slot here (rule O6).
     fn withdraw(&mut self, shared: &Shared, pending: &PendingOpen) {
         let ttl = ttl_of(shared, &pending.open);
         let withdrawn = Outcome::Withdrawn(pending.open.attempt);
@@ -309,8 +311,8 @@ impl Leasing {
         }
     }
 
-    /// Stops waiting for listeners that did not answer RECALL and for clients that did not arrive after ROOM. Also ends holds and orders
-    /// the wakes that are due.
+    /// Stops waiting for listeners that did not answer RECALL and for clients that did not arrive after ROOM. Also ends expired holds, and
+    /// wakes any servers that are due.
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);
         pools.extend(self.wants.expire_promises(shared.now));

@@ -27,7 +27,7 @@ impl Leasing {
         }
     }
 
-    /// Orders wakes until enough slots are on the way for all queued clients.
+    /// Wakes servers until enough slots are on the way for all queued clients.
     pub(in crate::broker) fn wake(&mut self, shared: &mut Shared, pool: &str) {
         let Some(reserve) = shared.reserve(pool) else { return };
         let mut missing = self.waiting_for(shared, pool).saturating_sub(reserve.coming);
@@ -55,7 +55,7 @@ impl Leasing {
         }
     }
 
-    /// Whether the sleeping servers of this host suffice for the queue of this pool, so that no other host should wake one.
+    /// Whether this host's sleeping servers are enough for this pool's queue, in which case other hosts should not wake theirs.
     pub(super) fn wakes_enough(&self, shared: &Shared, pool: &str) -> bool {
         if shared.is_drained(pool) || shared.registry.is_failing(pool) {
             return false;

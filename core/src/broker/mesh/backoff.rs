@@ -27,7 +27,7 @@ pub(super) struct Backoff {
     rotate_at: Moment,
 }
 
-/// A number that differs between brokers, hosts and moments, so that brokers do not all try the same host at once.
+/// A pseudo-random number that depends on the broker, the host and the time, so that brokers do not all try the same host at once.
 fn jitter(shared: &Shared, host: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&shared.config.host, host, shared.now).hash(&mut hasher);

@@ -11,7 +11,7 @@ use crate::protocol::limits::CALLERS_MAX;
 pub(super) struct CallerState {
     pub(super) number: Caller,
     last_message_at: Moment,
-    /// Set once GREET has arrived. NEWS is sent on this connection until this moment.
+    /// Set once GREET has arrived. The broker sends NEWS on this connection until the given time.
     pub(super) news_until: Option<Moment>,
     /// Set for a listener, which receives NEWS whenever a pool appears or disappears.
     pub(super) watches: bool,

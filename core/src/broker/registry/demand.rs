@@ -9,9 +9,9 @@ use crate::protocol::{Member, Moment, Peer};
 /// The slots of a pool whose servers may sleep.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::broker) struct Reserve {
-    /// Slots that will be able to take a Hit without another wake.
+    /// The number of slots that will be able to take a Hit without waking another server.
     pub(in crate::broker) coming: u32,
-    /// Slots that need a wake.
+    /// The number of slots whose server would have to be woken first.
     pub(in crate::broker) wakeable: u32,
     /// Whether any server is asleep, even if it cannot wake now.
     pub(in crate::broker) has_sleeper: bool,
@@ -24,13 +24,13 @@ impl Worker {
         self.processes.demand.as_deref()
     }
 
-    /// How many further Hits it can take without a wake.
+    /// How many more Hits the worker can take without waking a server.
     pub(super) fn room(&self) -> usize {
         let places = self.demand().map(|demand| demand.places.saturating_sub(self.busy));
         places.map_or(usize::MAX, |places| places as usize)
     }
 
-    /// Whether its next Hit would keep a server awake that could sleep.
+    /// Whether the worker's next Hit would keep a server awake that could otherwise sleep.
     pub(super) fn is_above_minimum(&self) -> bool {
         (self.demand()).is_some_and(|demand| self.busy >= demand.minimum.saturating_mul(demand.share))
     }
@@ -95,8 +95,8 @@ impl Registry {
         Some(reserve)
     }
 
-    /// Orders a wake from the first worker that can perform one. Returns its control thread, its count of ordered wakes, and the server's
-    /// number of slots.
+    /// Picks the first worker that can wake a server, and counts the order. Returns that worker's control thread, the number of wakes
+    /// ordered from it, and the server's number of slots.
     pub(in crate::broker) fn order_wake(
         &mut self,
         now: Moment,

@@ -7,17 +7,17 @@ use crate::protocol::Moment;
 use crate::protocol::message::ServerState;
 use crate::protocol::mutation::{Rule, is_off};
 
-/// The workers whose slots a client may get.
+/// Which workers' slots a client may be given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::broker) enum Among {
     All,
     Healthy,
-    /// Failing workers that have had no Hit for their grace period.
+    /// Failing workers that have gone a full grace period without a Hit.
     Due,
 }
 
 impl Worker {
-    /// Whether it has only a failing version left.
+    /// Whether the worker's only remaining version is a failing one.
     pub(super) fn is_failing(&self) -> bool {
         self.processes.failing_grace_ms.is_some() && !is_off(Rule::Q6)
     }

@@ -18,7 +18,7 @@ impl Position {
         self.start_time
     }
 
-    /// Whether no Hit needs a server here, and none is left.
+    /// Whether the position has no servers left and no Hit needs one.
     pub(in crate::fleet) fn is_unused(&self) -> bool {
         !self.is_wanted && self.servers.is_empty()
     }
@@ -54,7 +54,7 @@ impl Position {
         self.replace_older(now, ServerId::MAX, out);
     }
 
-    /// Whether its newest server has not worked yet.
+    /// Whether the position is still waiting for its newest server to work.
     fn awaits_server(&self) -> bool {
         let newest = self.servers.get(&self.newest);
         newest.is_some_and(|server| matches!(server.state, State::Waiting { .. } | State::Starting))

@@ -17,7 +17,7 @@ pub(in crate::fleet) enum Obstacle {
 }
 
 impl Position {
-    /// A second position with the index 0 among `count`.
+    /// Creates the canary: an additional position with index 0 in a fleet of `count` positions.
     pub(in crate::fleet) fn canary(count: u64) -> Self {
         Self::new(CANARY_IDS.next_multiple_of(count), count)
     }
@@ -37,8 +37,8 @@ impl Position {
         self.policy = version.policy;
     }
 
-    /// Adds a server for new Hits, because the program or address may have changed, and returns its id. A sleeping position only skips an
-    /// id.
+    /// Adds a server for new Hits, because the program or address may have changed, and returns its id. A sleeping position uses up the id
+    /// without starting a server.
     pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
         self.set_version(version);
         self.is_wanted = !self.is_asleep;

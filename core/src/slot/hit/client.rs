@@ -36,12 +36,12 @@ pub(super) struct Client {
     /// Its connection to the slot's own socket, or `None` if it uses the broker.
     pub(super) route: Option<Peer>,
     last_message_at: Moment,
-    /// When its ttl began: at its last message, plus the slot's pauses since then.
+    /// The time from which the ttl is measured: the client's last message, plus any time that the slot has been paused since.
     ttl_from: Moment,
-    /// The deadline that a pause granted the client or holder for its next heartbeat. Later pauses only postpone it.
+    /// After a pause of the slot, the deadline for the client's or holder's next heartbeat. Further pauses only postpone this deadline.
     heartbeat_due_at: Option<Moment>,
     has_left: bool,
-    /// Whether its listener has passed its connection, which may still wait for the server.
+    /// Whether the listener has passed the client's connection. The connection may still be waiting for the server.
     has_come: bool,
 }
 
@@ -131,7 +131,7 @@ impl Hit {
             }
             Message::KeepAlive(KeepAlive { ack, .. }) => {
                 self.replies.on_ack(now, *ack, false)?;
-                // Without an answer on this route, the client notices that it must resume the Hit.
+                // Send no answer on the other route. The silence makes the client notice that it must resume the Hit.
                 if !is_other_route {
                     out.push(Action::send_by(route, self.working(self.opened.attach)));
                 }
@@ -187,8 +187,8 @@ impl Hit {
         }
     }
 
-    /// Continues the Hit on this route, from the byte that the client needs next. Only the newest attempt counts (rule
-    /// R1); returns whether this is the newest.
+    /// Continues the Hit on this route, from the next byte that the client needs. Only the newest attempt counts (rule R1). Returns whether
+    /// this attempt is the newest.
     fn change_route(&mut self, now: Moment, route: Option<Peer>, open: &Open) -> Result<bool, Violation> {
         self.client.on_heard(now);
         let is_passed = self.client.route == Some(Peer::SAME_THREAD) && route.is_none();
@@ -203,7 +203,7 @@ impl Hit {
         Ok(true)
     }
 
-    /// The client resumes the Hit, or the broker repeats its lease.
+    /// Handles an OPEN with which the client resumes the Hit or the broker repeats its lease.
     fn on_open(&mut self, now: Moment, route: Option<Peer>, open: &Open, out: &mut Vec<Action>) -> ProtocolCheck {
         let mut attempt = open.attempt;
         if open.attach == self.opened.attach {
@@ -213,7 +213,7 @@ impl Hit {
                 return Ok(());
             }
         } else if open.attach != Attach(0) || self.opened.client != 0 {
-            // The client of this OPEN is not attached. Attempt 0 answers only the broker.
+            // The client that sent this OPEN is not attached. Using attempt 0 makes the answer count only for the broker.
             attempt = Attempt(0);
         }
         out.push(Action::send_by(route, self.opened(attempt)));
@@ -289,7 +289,7 @@ impl Hit {
         self.replies = Sender::new(self.opened.first_seq, 0);
     }
 
-    /// The client's connection has arrived at the slot.
+    /// Records that the client's connection has arrived at the slot.
     pub(in crate::slot) const fn on_connection_came(&mut self) {
         self.client.has_come = true;
     }
@@ -336,7 +336,8 @@ impl Hit {
         self.begin_streams_of_caller(answered + 1);
         self.started = answered;
         self.answered = answered;
-        // This comes first. Otherwise a crash report that reads the record between two steps would name an answered request as running.
+        // Record this step first. Otherwise a crash report that reads the record between two steps would show an answered request as
+        // running.
         out.push(Action::Record(Step::Answered(answered)));
         match running {
             Some(running) => self.start(answered + 1, since, running.bytes, out),
@@ -344,8 +345,8 @@ impl Hit {
         }
     }
 
-    /// A connection to the slot's own socket has ended. If it was the client's, the client gets its bytes through the
-    /// broker until it resumes the Hit.
+    /// Handles the end of a connection to the slot's own socket. If it was the client's connection, replies go through the broker until the
+    /// client resumes the Hit.
     pub fn on_direct_disconnected(&mut self, peer: Peer) {
         if self.client.route == Some(peer) {
             self.client.route = None;
@@ -358,8 +359,8 @@ impl Hit {
         self.holder_heard_at = None;
     }
 
-    /// The process that opened the Hit has ended, perhaps without sending CLOSE. This ends the Hit, unless that process
-    /// has left the Hit to other clients.
+    /// Handles the exit of the process that opened the Hit, which may not have sent CLOSE. This ends the Hit, unless that process left the
+    /// Hit to other clients.
     pub fn on_process_ended(&mut self, out: &mut Vec<Action>) {
         let is_its_client = self.opened.client == 0 && !self.client.has_left;
         if (self.has_holder() && !is_off(Rule::H3)) || is_its_client {
@@ -373,8 +374,8 @@ impl Hit {
         self.holder_heard_at = self.holder_heard_at.map(|_| now);
     }
 
-    /// Rule A3: a pause of the slot's own thread extends the ttl by its length, and leaves time for a heartbeat. Without a
-    /// pause, at most an interval passes between two calls; the limit is two.
+    /// Rule A3: if the slot's own thread was paused, extends the ttl by the length of the pause and leaves time for a heartbeat. Calls are
+    /// normally at most one interval apart, so a gap of more than two intervals counts as a pause.
     pub(in crate::slot) fn check_for_pause(&mut self, now: Moment, registration: &Registration) {
         if self.is_over() {
             return;
@@ -405,8 +406,9 @@ impl Hit {
         Some(silent_since + self.silence_max())
     }
 
-    /// How long the client or holder may be silent. A listener passes its caller's connection immediately, unless it is stopped. A stopped
-    /// listener has more callers in the queue, and each of them would occupy a slot for the whole ttl.
+    /// How long the client or holder may be silent. A listener passes its caller's connection immediately unless it is suspended, so it
+    /// gets less time. A suspended listener has more callers in the queue, and each of them would otherwise occupy a slot for the whole
+    /// ttl.
     fn silence_max(&self) -> Duration {
         if self.awaits_connection && !self.client.has_come && self.lease.listener != 0 {
             PASSED_WITHIN

@@ -114,8 +114,9 @@ impl Hit {
             .collect()
     }
 
-    /// CLOSED on the client's direct connection, if it is due now. A client that may start over would ask the broker for another slot, so
-    /// it gets this message only when the broker has confirmed the end (rule O3). Other clients get it before that confirmation.
+    /// Builds CLOSED for the client's direct connection, if it is due now. A client that may start over would ask the broker for another
+    /// slot, so it is told only after the broker has confirmed the end (rule O3). Other clients are told without waiting for that
+    /// confirmation.
     pub(in crate::slot) fn closed_directly(&self, is_confirmed: bool) -> Option<Action> {
         let (reason, note) = self.why_ended()?;
         let peer = self.client.route?;
