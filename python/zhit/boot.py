@@ -73,6 +73,8 @@ def main() -> None:
     if control is not None:
         from zhit._serve import template
 
+        if is_sandboxed:
+            template.hide_sqlite_directory()
         serve = functools.partial(template.serve, control, keeper.close, in_copy)  # The keeper signals each process that is connected.
     arguments, preloads = functools.partial(setup_arguments.load, plan["setup_args"]), "preload" in plan["recipe"]
     hosting.serve_class(load, arguments, plan["key"], report, ending, serve=serve, before_input=works, preloads=preloads)

@@ -676,6 +676,8 @@ def test_sqlite_keeps_the_directory_that_the_user_chose(here, monkeypatch, sourc
     ("in_template", "in_copy"),
     [
         pytest.param("os.environ.update(TMPDIR=SCRATCH, HOME=SCRATCH); import sqlite3", "None", id="TMPDIR in the template"),
+        pytest.param("os.environ.setdefault('SQLITE_TMPDIR', SCRATCH); import sqlite3", "None", id="a default in the template"),
+        pytest.param("os.environ.setdefault('SQLITE_TMPDIR', SCRATCH)", "None", id="a default in the template, imported by the copy"),
         pytest.param("", "os.environ.update(TMPDIR=SCRATCH)", id="TMPDIR in the copy"),
         pytest.param("", "os.environ.setdefault('SQLITE_TMPDIR', SCRATCH)", id="a default in the copy"),
     ],
@@ -694,7 +696,9 @@ def test_sqlite_ignores_a_temporary_directory_that_a_copy_cannot_write_to(here, 
 
 def test_a_template_may_reuse_the_descriptor_of_its_private_directory(here):
     code = """
-NUMBER = int(os.path.basename(os.environ["SQLITE_TMPDIR"]))
+getenv = ctypes.CDLL(None).getenv
+getenv.restype = ctypes.c_char_p
+NUMBER = int(os.path.basename(getenv(b"SQLITE_TMPDIR")))
 with open("model", "w") as file:
     file.write("of the template")
 os.dup2(os.open("model", os.O_RDONLY), NUMBER)

@@ -69,6 +69,8 @@ class _Template:
         libc, self._errno = ctypes.CDLL(None, use_errno=True), ctypes.get_errno
         self._syscall, self._prctl, self._fflush, self._send = libc.syscall, libc.prctl, libc.fflush, libc.send
         self._send.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_int]
+        self._getenv = libc.getenv
+        self._getenv.restype = ctypes.c_char_p
         self._syscall.argtypes, self._prctl.argtypes = [ctypes.c_long] * 3, [ctypes.c_ulong] * 5
         gc.collect()  # Otherwise garbage could keep a descriptor open for ever.
         self._files = _writable_files()
@@ -133,7 +135,8 @@ class _Template:
             self._control.close()
             entries, granted = os.fsdecode(order).split("\0")[:-1], set(map(_Descriptor.of, files))
             link = files.pop(0)
-            own_tmpdir = _own_tmpdir()
+            sqlite_tmpdir = os.fsdecode(self._getenv(b"SQLITE_TMPDIR") or b"")  # A `Pool` hides the worker's value from `os.environ`.
+            own_tmpdir = _own_tmpdir(sqlite_tmpdir)
             try:
                 for entry in entries:
                     self._apply(entry, files)
@@ -153,7 +156,7 @@ class _Template:
             os.close(link)
             if outside is not None:
                 _revoke_descriptors(outside, granted)
-                _restore_sqlite_directory(own_tmpdir)
+                _restore_sqlite_directory(sqlite_tmpdir, own_tmpdir)
             self._check(self._prctl(self._PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
             if os.getppid() != int(os.environ["ZHIT_PARENT"]):
                 os._exit(1)
@@ -252,21 +255,22 @@ class _ForkHooks:
             self._has_run = True
 
 
-def _own_tmpdir() -> str | None:
+def _own_tmpdir(sqlite_tmpdir: str) -> str | None:
     """Returns the `TMPDIR` that a sandboxed program has chosen instead of its private directory."""
     with contextlib.suppress(KeyError, OSError):
-        if not os.path.samefile(os.environ["TMPDIR"], os.environ["SQLITE_TMPDIR"]):
+        if not os.path.samefile(os.environ["TMPDIR"], sqlite_tmpdir):
             return os.environ["TMPDIR"]
     return None
 
 
-def _restore_sqlite_directory(own_tmpdir: str | None) -> None:
+def _restore_sqlite_directory(sqlite_tmpdir: str, own_tmpdir: str | None) -> None:
     """Keeps the worker's `SQLITE_TMPDIR`, which names a descriptor, from overriding the program's choice. Runs in a sandboxed copy."""
-    descriptor = re.fullmatch(r"/proc/self/fd/(\d+)", os.environ.get("SQLITE_TMPDIR", ""))
+    descriptor = re.fullmatch(r"/proc/self/fd/(\d+)", sqlite_tmpdir)
     with contextlib.suppress(OSError):
         if not descriptor or not os.path.samefile(descriptor[0], "."):
             return
-        del os.environ["SQLITE_TMPDIR"]  # If the template has loaded SQLite, it remembers this path. Otherwise `TMPDIR` will do.
+        os.unsetenv("SQLITE_TMPDIR")  # If the template has loaded SQLite, it remembers this path. Otherwise `TMPDIR` will do.
+        os.environ.pop("SQLITE_TMPDIR", None)
         if own_tmpdir:
             import tempfile
 
