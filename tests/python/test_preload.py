@@ -605,9 +605,11 @@ def sort():
     database.execute("create table rows (number, text)")
     database.executemany("insert into rows values (?, ?)", ((-number, "x" * 5000) for number in range(2000)))
     open_cursor = database.execute("select * from rows order by number")
-    files = [os.path.realpath(f"/proc/self/fd/{number}") for number in range(100)]
+    files = {os.path.realpath(f"/proc/self/fd/{number}") for number in range(100)}
+    open_cursor.close()
     database.close()
-    return {os.path.dirname(file) for file in files if "etilqs" in file}
+    files -= {os.path.realpath(f"/proc/self/fd/{number}") for number in range(100)}
+    return {os.path.dirname(file) for file in files if file.endswith(" (deleted)")}
 """
 SORTS_AT_HOME = "sort() == {os.environ['HOME']}"
 READ_ONLY = "/usr/share"  # Only the sandbox keeps root from writing here, which SQLite cannot see in advance.
