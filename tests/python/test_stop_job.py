@@ -138,7 +138,7 @@ def test_a_kill_is_no_crash_and_no_hang(here, lib, kind):
             future = pool.submit("work", name, "program")
             pid, child = begun(name), begun(f"{name}.child")
             assert pool.stop_job(future)
-            check_stopped(future, f"during work, the server (pid {pid}) was killed because the client stopped the request")
+            check_stopped(future, f"during work, the server (pid {pid}) was killed, because the client has stopped the request")
             wait_for_end(pid), wait_for_end(child)
         pool.call("work", "c")
 

@@ -106,7 +106,7 @@ impl Dialogue {
     fn kill(&mut self, line: &mut impl Line) -> End {
         let note = during(
             &line.method(),
-            line.describe("was killed because the client stopped the request"),
+            line.describe("was killed, because the client has stopped the request"),
         );
         line.notify(News::MustDie);
         self.phase = Phase::Finished;
