@@ -114,7 +114,7 @@ fn exposure(open: &[Named<'_>], what: &str, own: &Path) -> Option<String> {
         .find(|(_, real)| own.starts_with(real) || real.starts_with(&own))?;
     let (path, own) = (path.display(), own.display());
     Some(format!(
-        "the sandbox may use {path}, which exposes zhit's {what} ({own}); allow a narrower path"
+        "the sandbox may use {path}, and so zhit's {what} ({own}); allow a narrower path"
     ))
 }
 

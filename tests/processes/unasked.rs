@@ -64,7 +64,7 @@ fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
     for command in ["broadcast x", "ping", "ping --hits"] {
         let ended = without_layout(command)
             .code(0)
-            .says("not asked: beta,gamma, which only the layout of the broker on alpha has");
+            .says("not asked: beta,gamma, which only the layout of the broker on alpha lists");
         let flags = between(&ended.stderr, "; use ", "\n");
         without_layout(&format!("{flags} broadcast x"))
             .code(0)

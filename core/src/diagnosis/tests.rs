@@ -315,7 +315,7 @@ fn a_silent_server_that_does_not_end_a_hit_gets_no_new_ones() {
         not_ended(true),
         hung,
         Level::Repeated,
-        "(pid 7) has not ended a Hit for 10s; look",
+        "(pid 7) has not ended a Hit for 10s; check",
     );
 }
 
