@@ -574,10 +574,10 @@ fn a_broker_keeps_few_sockets_for_hosts_that_are_down_and_finds_one_that_returns
     serve(&mut cluster.hosts[0], 1, "cat");
     let alpha = &cluster.hosts[0];
     eventually("beta to count as unreachable", || {
-        let ended = alpha.zhit(&["ping", "beta"]).run();
-        ended
-            .stderr_without_slow_notes()
-            .contains("has never answered")
+        // Until the broker has given up on beta, `ping beta` would try to reach it through each of the other hosts in turn.
+        let table = alpha.zhit(&["ping"]).run().text();
+        let mut rows = table.lines();
+        rows.any(|row| row.starts_with("beta ") && row.contains("has never answered"))
             .then_some(())
     });
     let descriptors = format!("/proc/{}/fd", alpha.elected_broker().expect("a broker"));
