@@ -9,7 +9,7 @@
 //!
 //! [`zhit_core::diagnosis`] decides what to do about a server that fails, and [`zhit_core::fleet`] when servers start and end.
 //!
-//! When a server crashes, the supervisor notices the exit and has [`crashes`](super::crashes) write the report. It stores a description in
+//! When a server crashes, the supervisor notices the exit and has `worker::crashes` write the report. It stores a description in
 //! the process's `ProcessInfo`, where the claim of each affected Hit finds it.
 
 mod broadcast;

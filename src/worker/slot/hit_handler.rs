@@ -10,7 +10,7 @@ use crate::worker::server::{Connecting, ServerConnection};
 /// The handler of a Hit.
 #[derive(Default)]
 pub(super) enum HitHandler {
-    /// The next request will start one, or a [`Loan`] holds the connection to the server.
+    /// The next request will start one, or a `Loan` holds the connection to the server.
     #[default]
     None,
     /// The slot is connecting to a server.
