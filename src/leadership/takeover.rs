@@ -194,7 +194,11 @@ enum Broker {
 
 impl Broker {
     fn of(pid: u32, dir: &RuntimeDir) -> Result<Self, RuntimeError> {
-        Ok(BrokerState::read(dir)?.map_or(Self::Starting(pid), Self::Recorded))
+        Ok(match BrokerState::read(dir)? {
+            // A new file names its process before it says how that process was started. The term is written after that.
+            Some(state) if state.term.0 > 0 => Self::Recorded(state),
+            _ => Self::Starting(pid),
+        })
     }
 }
 

@@ -87,8 +87,9 @@ impl BrokerFile {
         let header = self.0.header();
         let term = next_term(Term(header.load(TERM)), clock::unix_seconds());
         header.store(SERVES, 0);
-        header.store(TERM, term.0);
+        // In a new file, readers trust `ELECTED` as soon as there is a term.
         header.store(ELECTED, elected.into());
+        header.store(TERM, term.0);
         self.0.set_process();
         term
     }
