@@ -299,6 +299,12 @@ impl SlotThread {
             (Some(journal), _) => journal.end(self.slot.why_ended()),
             (None, _) => {}
         }
+        // The first request may arrive with the lease, and crash the server before the client is recorded. Its report needs the label.
+        if let Step::Leased { .. } = step
+            && let Some(hit) = self.slot.hit()
+        {
+            self.io.runner.file.set_names(&hit.lease().label, hit.lease().trace);
+        }
     }
 
     fn start(&mut self, seq: u64, timeout: Option<Duration>) {
