@@ -310,10 +310,10 @@ mod tests {
             (
                 failed(),
                 Status::Ok,
-                "it has succeeded now, and failed with code 65 in the record: no digit",
+                "it succeeded this time, but failed with code 65 in the record: no digit",
             ),
-            (failed(), Status::Exit(1), "it has failed with code 1 now"),
-            (Some(answer("", 0)), Status::Exit(1), "it has failed now"),
+            (failed(), Status::Exit(1), "it failed with code 1 this time"),
+            (Some(answer("", 0)), Status::Exit(1), "it failed this time"),
         ] {
             let text = compare(recorded, &[], status).expect("a difference");
             assert!(text.contains(expected), "{text}");

@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(texts, ["zhit-0 zhit-0.shop.svc:7420", "zhit-1 zhit-1.shop.svc:7421"]);
         assert_eq!(read(&answer(&question, &[], RCODE::NameError)).unwrap(), Listed::new());
         let error = read(&answer(&question, &[], RCODE::ServerFailure)).unwrap_err();
-        assert_eq!(error.to_string(), "it answers ServerFailure");
+        assert_eq!(error.to_string(), "it returned ServerFailure");
         assert!(read(b"no packet").is_err());
     }
 
@@ -394,7 +394,10 @@ mod tests {
             serving.join().unwrap();
             match found {
                 Ok(listed) => assert_eq!(listed.len(), targets.len()),
-                Err(why) => assert!(targets.is_empty() && why.ends_with("it answers ServerFailure"), "{why}"),
+                Err(why) => assert!(
+                    targets.is_empty() && why.ends_with("it returned ServerFailure"),
+                    "{why}"
+                ),
             }
         }
     }

@@ -22,7 +22,7 @@ fn the_stderr_of_a_command_that_succeeds_is_shown() {
 fn a_worker_without_a_command_says_that_it_has_not_run_the_request() {
     let host = Host::serving(1, &[]);
     let reload = host.zhit(&["broadcast", "reload"]).run().code(0);
-    reload.says("alpha/w1: did not run the request");
+    reload.says("alpha/w1: sent statistics instead of running the request");
     let stats = host.zhit(&["broadcast", "--format", "jsonl"]).stdin("stats\n");
     let json = stats.run().code(0).text();
     assert!(json.contains(r#""warning":null"#), "{json}");

@@ -573,11 +573,13 @@ fn a_broker_keeps_few_sockets_for_hosts_that_are_down_and_finds_one_that_returns
     fs::write(&cluster.layout, text).expect("a layout");
     serve(&mut cluster.hosts[0], 1, "cat");
     let alpha = &cluster.hosts[0];
+    // If the broker has not given up on beta by the end of ping's wait, ping tries each of the other hosts as a relay.
+    alpha.wait_for("the broker's first seconds to pass", |pong| pong.uptime_ms > 3000);
     eventually("beta to count as unreachable", || {
-        // Until the broker has given up on beta, `ping beta` would try to reach it through each of the other hosts in turn.
-        let table = alpha.zhit(&["ping"]).run().text();
-        let mut rows = table.lines();
-        rows.any(|row| row.starts_with("beta ") && row.contains("has never answered"))
+        let ended = alpha.zhit(&["ping", "beta"]).run();
+        ended
+            .stderr_without_slow_notes()
+            .contains("has never answered")
             .then_some(())
     });
     let descriptors = format!("/proc/{}/fd", alpha.elected_broker().expect("a broker"));

@@ -237,10 +237,10 @@ fn a_worker_whose_file_cannot_be_read_counts() {
 fn a_sign_of_life_withdraws_the_vote() {
     type Sees = fn(&mut TestWorker);
     let signs: [(&str, Sees); 3] = [
-        ("its loop is running", |worker| {
+        ("its event loop is running", |worker| {
             worker.broker = Some(turned(SPAN_MS + 5));
         }),
-        ("it has answered", |worker| {
+        ("it answered", |worker| {
             worker.detector.on_answer(at(worker.now_ms), &mut worker.actions);
         }),
         ("has exited", |worker| worker.broker = None),
