@@ -108,8 +108,9 @@ fn a_broadcast_names_a_server_that_a_debugger_holds() {
         .start();
     gdb.wait_for_stderr("attached");
     let broadcast = || site.host.zhit(&["broadcast", "i"]).run();
-    let held = format!("alpha/w1 held: the server (pid {pid}) is held by a debugger\nexpected 1 = 0 ok + 1 held in ");
-    broadcast().code(3).says(&held);
+    let held =
+        format!("alpha/w1 held: the server (pid {pid}) is held by a debugger\nthe command may still run on alpha/w1");
+    broadcast().code(3).says(&held).says("\nexpected 1 = 0 ok + 1 held in ");
     site.host.make_file("go");
     gdb.wait().code(0);
     eventually("the server's answer", || {
