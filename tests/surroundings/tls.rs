@@ -264,7 +264,7 @@ fn a_listener_names_the_file_that_it_cannot_use() {
     host.run_program("sh", &["-c", script]).run().code(0);
     let address = addresses(&["listener"]).remove(0);
     for (key, why) in [
-        ("huge.key", "huge.key: it has more than 4 MiB"),
+        ("huge.key", "huge.key: it is larger than 4 MiB"),
         ("p521.key", "p521.key: zhit does not support its type"),
         ("ca.key", "the certificate is for another key"),
     ] {

@@ -37,7 +37,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_stream_has_no_limit_if_its_issuer_and_worker_are_new),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
-        upgrade(an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host),
+        upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
         upgrade(hits_of_an_old_host_are_listed_and_end_by_their_id),
         prepared(
             "upgrade::servers_of_the_previous_release_serve",
@@ -178,7 +178,7 @@ fn an_old_broker_follows_a_new_one_that_is_killed(old: &str) {
     is_followed(NEW, old);
 }
 
-fn an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host(old: &str) {
+fn an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host(old: &str) {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     for (host, program) in cluster.hosts.iter_mut().zip([old, NEW]) {
         host.install(program);
@@ -187,9 +187,9 @@ fn an_old_host_is_named_as_too_old_and_its_clients_avoid_a_drained_host(old: &st
     }
     cluster.wait_until_connected();
     let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);
-    let text = beta.zhit(&["reload", "--all", "--layout-only"]).run().code(3).text();
+    let text = beta.zhit(&["reload", "--all", "--layout-only"]).run().code(0).text();
     assert!(
-        text.starts_with("alpha/broker: too old: ") && text.ends_with("beta/w1 (default): done\n"),
+        text.contains("alpha/w1 (default): done\n") && text.ends_with("beta/w1 (default): done\n"),
         "{text}"
     );
     beta.zhit(&["drain", "alpha"]).run().code(0);
