@@ -10,8 +10,11 @@ use crate::support::host::{AMPLE, Host, Process, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// No process may hold more data than this, however large a body is. It is a small multiple of the two windows of 4 MiB.
-const PEAK_KIB_MAX: u64 = 24 * 1024;
+/// The most data that a process may hold while a large body flows in one direction.
+const PEAK_KIB_MAX: u64 = 12 * 1024;
+
+/// The same while it flows in both directions. It is a small multiple of the two windows of 4 MiB.
+const TWO_WAY_PEAK_KIB_MAX: u64 = 24 * 1024;
 
 #[test(alone, wide("floods"))]
 fn two_hundred_clients_on_four_slots_never_start_a_fifth_handler() {
@@ -281,7 +284,7 @@ fn a_large_body_needs_little_memory() {
     client.wait_for_stdout(usize::try_from(PIECES).expect("a small number") * 65_536);
     let peaks = [client.peak_kib(), host.broker().peak_kib(), host.worker().peak_kib()];
     assert!(
-        peaks.iter().all(|peak| *peak <= PEAK_KIB_MAX),
+        peaks.iter().all(|peak| *peak <= TWO_WAY_PEAK_KIB_MAX),
         "client, broker, worker: {peaks:?} KiB"
     );
     drop(stdin);

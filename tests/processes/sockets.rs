@@ -112,7 +112,7 @@ fn large_bodies_need_little_memory() {
     }
     assert_eq!(text(site.connect().ask(&vec![b'_'; 3_000_000])), "3000000 bytes");
     let peaks = [site.listener.peak_kib(), site.host.peak_kib()];
-    assert!(peaks.iter().all(|peak| *peak < 24 * 1024), "{peaks:?} KiB");
+    assert!(peaks.iter().all(|peak| *peak < 12 * 1024), "{peaks:?} KiB");
     assert!(site.listener.is_running());
     site.stop();
 }

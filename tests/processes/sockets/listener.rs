@@ -52,7 +52,7 @@ fn clients_that_do_not_read_or_write_slowly_do_not_disturb_others() {
         assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     }
     assert!(text(writing_slowly.reply()).ends_with("request 1"));
-    assert!(site.listener.peak_kib() < 24 * 1024 && site.host.peak_kib() < 24 * 1024);
+    assert!(site.listener.peak_kib() < 12 * 1024 && site.host.peak_kib() < 12 * 1024);
     drop((not_reading, writing_slowly));
     site.host.wait_for_slots(3);
     site.stop();
