@@ -14,19 +14,22 @@ use crate::layout::Allowed;
 /// `SQLite` prefers this variable to `TMPDIR`.
 pub(super) const VARIABLE: &str = "SQLITE_TMPDIR";
 
+/// The keeper of a Python pool sets this variable if its servers restore a `TMPDIR` of their own in each copy.
+const RESTORES_VARIABLE: &str = "ZHIT_RESTORES_SQLITE_TMPDIR";
+
 /// The lowest number for the descriptor. A child process is unlikely to reuse it for another directory, and it still fits within a
 /// limit of 32 open files.
 const NUMBER_MIN: RawFd = 30;
 
 /// Whether zhit can set [`VARIABLE`] without overriding a choice of the user or the program.
 ///
-/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see. Only the servers of a
-/// Python pool are known to restore that choice in each copy.
+/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see. Only the keeper of a
+/// Python pool can promise that its servers restore that choice in each copy.
 /// Needed by: preloaded servers of 0.9.0 and earlier that set their own `TMPDIR`.
 pub(super) fn may_redirect(allowed: &Allowed) -> bool {
     let is_passed_on = allowed.env.iter().any(|name| name == VARIABLE) && std::env::var_os(VARIABLE).is_some();
-    let is_python_pool = allowed.keeper.is_some();
-    !is_passed_on && (is_python_pool || allowed.write.is_empty())
+    let restores_choice = allowed.keeper.is_some() && std::env::var_os(RESTORES_VARIABLE).is_some();
+    !is_passed_on && (restores_choice || allowed.write.is_empty())
 }
 
 /// Reserves the descriptor number in the worker, so that no other descriptor that a template inherits can use it.

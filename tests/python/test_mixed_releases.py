@@ -7,7 +7,7 @@ import pytest
 from support import ROOT, equal
 
 PREVIOUS = (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]
-COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "0.7.0": "c59304d7", "previous": PREVIOUS}
+COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "0.7.0": "c59304d7", "0.9.0": "e4e5c994", "previous": PREVIOUS}
 SLOW = [pytest.mark.slow, pytest.mark.needs("git")]
 CURRENT = ROOT / "python"
 LIB = """
@@ -162,8 +162,23 @@ with zhit.Executor(1) as executor:
     equal(type(executor.submit(int, "x").exception()), ValueError)
 """
 
+# The template chooses a temporary directory before it loads SQLite. The worker must not override it, because this package cannot restore it.
+OWN_TMPDIR = """
+import os, zhit
+from support import equal
 
-@pytest.fixture(params=[pytest.param(name, marks=SLOW) for name in COMMITS])
+class Sorter:
+    @classmethod
+    def preload(cls): os.environ["TMPDIR"] = os.path.join(os.path.dirname(__file__), "scratch")
+    def override(self): return os.environ.get("SQLITE_TMPDIR")
+
+if __name__ == "__main__":
+    with zhit.Pool(Sorter, processes=1, preload=True, sandbox=zhit.Sandbox(write=["scratch"]), wait=60) as pool:
+        equal(pool.call("override"), None)
+"""
+
+
+@pytest.fixture(params=[pytest.param(name, marks=SLOW) for name in ("0.4.0", "0.5.0", "0.7.0", "previous")])
 def release(request):
     return request.param
 
@@ -212,3 +227,9 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)
+
+
+@pytest.mark.parametrize("release", [pytest.param("0.9.0", marks=SLOW)])
+def test_an_old_package_keeps_its_own_directory_for_sqlite(site, previous):
+    site.write("scratch/file", "")
+    site.run(sys.executable, site.write("sorter.py", OWN_TMPDIR), env=using(previous))
