@@ -107,11 +107,12 @@ impl Printer {
             Channel::Note => self.note.extend_from_slice(&piece.bytes),
         }
         if let Some(status) = piece.end {
-            self.on_end(now, piece.seq, status, session, sink);
-            let may_have_missed_request = status.is_ok() && piece.channel == Channel::Note;
-            if may_have_missed_request && self.shows_hint {
-                self.shows_hint = false;
-                self.say(piece.seq, NEWLINE_HINT, sink);
+            let note = String::from_utf8_lossy(&std::mem::take(&mut self.note)).into_owned();
+            self.end_reply(now, piece.seq, status, &note, session);
+            let may_have_missed_request = piece.channel == Channel::Note;
+            self.explain(piece.seq, status, note, may_have_missed_request, sink);
+            if self.gathered.len() > GATHER_BYTES_MAX {
+                self.flush(sink);
             }
         }
     }
@@ -131,30 +132,36 @@ impl Printer {
         }
     }
 
-    fn on_end(&mut self, now: Moment, seq: u64, status: Status, session: &Session, sink: &mut Sink) {
-        let note = String::from_utf8_lossy(&std::mem::take(&mut self.note)).into_owned();
+    fn end_reply(&mut self, now: Moment, seq: u64, status: Status, note: &str, session: &Session) {
         match self.style {
             Style::Exact => {}
             Style::Lines if self.last == Some(b'\n') => {}
             // A failed request without output needs no line.
             Style::Lines if self.bytes == 0 && !status.is_ok() => {}
             Style::Lines => self.gathered.extend_from_slice(b"\n"),
-            Style::Json => self.json(now, seq, status, &note, session),
+            Style::Json => self.json(now, seq, status, note, session),
         }
-        if !status.is_ok() {
-            if status == Status::Deadline {
-                self.exit = Exit::Deadline;
-            } else if self.exit == Exit::Success {
-                self.exit = Exit::HandlerFailed;
-            }
-            let why = if note.is_empty() { status.to_string() } else { note };
-            self.say(seq, &why, sink);
+        if status == Status::Deadline {
+            self.exit = Exit::Deadline;
+        } else if !status.is_ok() && self.exit == Exit::Success {
+            self.exit = Exit::HandlerFailed;
         }
         self.last = None;
         self.bytes = 0;
         self.body.clear();
-        if self.gathered.len() > GATHER_BYTES_MAX {
-            self.flush(sink);
+    }
+
+    /// Says why a request failed, and mentions a missing newline if that may be why the program printed nothing.
+    fn explain(&mut self, seq: u64, status: Status, note: String, may_have_missed_request: bool, sink: &mut Sink) {
+        if !status.is_ok() {
+            let mut why = if note.is_empty() { status.to_string() } else { note };
+            if may_have_missed_request {
+                why.extend(["; ", NEWLINE_HINT]);
+            }
+            self.say(seq, &why, sink);
+        } else if may_have_missed_request && self.shows_hint {
+            self.shows_hint = false;
+            self.say(seq, NEWLINE_HINT, sink);
         }
     }
 

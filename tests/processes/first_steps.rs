@@ -63,6 +63,25 @@ fn only_a_silent_failure_mentions_the_missing_newline() {
 }
 
 #[test]
+fn the_hint_about_newlines_stays_out_of_json_and_the_access_log() {
+    let mut host = Host::new();
+    let log = host.room().join("log").display().to_string();
+    host.start_broker(&[]);
+    host.start_worker(&["--access-log", &log, "--", "sh"]);
+    host.wait_for_slots(1);
+    let json = host
+        .client(&["--json", "exit 1"])
+        .run()
+        .code(1)
+        .says(NEWLINE_HINT)
+        .text();
+    assert!(json.contains("exit 1") && !json.contains("newline"), "{json}");
+    let log = host.wait_for_file("log");
+    assert!(log.contains("exit 1") && !log.contains("newline"), "{log}");
+    host.stop();
+}
+
+#[test]
 fn a_silent_success_is_mentioned_once_and_only_on_a_terminal() {
     let mut host = Host::new();
     let log = host.room().join("log").display().to_string();

@@ -349,6 +349,20 @@ fn several_lines_without_an_end_command_get_one_warning_and_prevent_reuse() {
     host.stop();
 }
 
+#[test]
+fn the_warning_about_several_lines_stays_out_of_the_access_log() {
+    let mut host = Host::new();
+    let log = host.room().join("log").display().to_string();
+    host.start_broker(&[]);
+    host.start_worker(&["--access-log", &log, "--reply-end", "EOS", "--", "sh"]);
+    host.wait_for_slots(1);
+    let request = "echo trouble >&2\nexit 3";
+    host.patient_client(&[request]).run().says("has several lines");
+    let log = host.wait_for_file("log");
+    assert!(log.contains("trouble") && !log.contains("several lines"), "{log}");
+    host.stop();
+}
+
 #[test(wide("real time"))]
 fn an_overdue_mark_quotes_the_output_of_a_program_that_is_not_reading() {
     let host = Host::new();

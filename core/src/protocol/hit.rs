@@ -267,8 +267,8 @@ wire_enum! {
         Body = 0,
         /// Standard error of the handler (replies only).
         Stderr = 1,
-        /// A human-readable UTF-8 explanation from the worker (replies only). Successful replies carry no note, with one exception: an
-        /// empty note at the end marks that the program printed nothing for a request with no final newline.
+        /// A human-readable UTF-8 explanation from the worker (replies only). Successful replies have no such text. If a reply's last
+        /// segment is on this channel, the program printed nothing for a request with no final newline.
         Note = 2,
     }
 }

@@ -31,8 +31,7 @@ use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
 use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
 use crate::state::Step;
 
-/// The end of a reply: the request's status, and a human-readable note. After a success, the note is empty or the [hint about
-/// newlines](crate::text::NEWLINE_HINT).
+/// The end of a reply: the request's status, and a human-readable note, which is empty after a success.
 pub type Reply = (Status, String);
 
 /// The end of a request, of a handler, or of both.
@@ -129,6 +128,8 @@ struct Request {
     left_input: Option<Receiver>,
     /// Whether the client has asked for the server to be killed unless the request ends soon.
     may_kill: bool,
+    /// Whether the program exited without output, possibly because the request lacked a final newline.
+    may_have_been_missed: bool,
 }
 
 impl Request {
@@ -345,6 +346,7 @@ impl Hit {
         self.phase = Phase::Running(Request {
             started_at,
             may_kill: false,
+            may_have_been_missed: false,
             report: State {
                 state: WorkState::Running,
                 bytes_in,
@@ -440,6 +442,13 @@ impl Hit {
         }
     }
 
+    /// Records that the running request deserves the [hint about newlines](crate::text::NEWLINE_HINT).
+    pub fn on_request_possibly_missed(&mut self) {
+        if let Some(request) = self.phase.request_mut() {
+            request.may_have_been_missed = true;
+        }
+    }
+
     /// Records the handler's state and progress (rule A2) for the next WORKING. The client is told immediately when a debugger pauses or
     /// resumes the handler, because it might otherwise give up on the request.
     pub fn on_handler_state(&mut self, state: WorkState, progress: Option<&Progress>, out: &mut Vec<Action>) {
@@ -492,13 +501,14 @@ impl Hit {
     /// Writes the end of the request's reply, unless the client has left.
     fn end_reply(&mut self, now: Moment, request: &Request, (status, note): Reply, out: &mut Vec<Action>) {
         if request.left_input.is_none() {
-            if status.is_ok() && !note.is_empty() {
-                // Send an empty note instead of the hint (see `Channel::Note`), because a client of 0.9.0 would add the text to its JSON.
-                self.replies.write(Channel::Note, Bytes::new(), Some(status));
+            // The client supplies the text of the hint (see `Channel::Note`), so that it stays out of JSON and exceptions.
+            let last_channel = if request.may_have_been_missed {
+                Channel::Note
             } else {
-                self.replies.write(Channel::Note, status::note(&note).into(), None);
-                self.replies.write(Channel::Body, Bytes::new(), Some(status));
-            }
+                Channel::Body
+            };
+            self.replies.write(Channel::Note, status::note(&note).into(), None);
+            self.replies.write(last_channel, Bytes::new(), Some(status));
         }
         self.idle_since = now;
         self.answered = self.started;

@@ -12,12 +12,14 @@
 //! | `request` | writes a client's request and reads its reply |
 //! | `hidden` | zhit's own requests: the first mark, `--init`, `--reset`, and the mark after an interrupt |
 //! | `ending` | interrupts and stops the process, and reports the end of a request |
+//! | `remarks` | holds zhit's hints and warnings until the reply has room for them |
 //! | `unused` | watches a process that has no Hit |
 //! | `history` | decides whether a process may serve another Hit. Pure |
 
 mod ending;
 mod hidden;
 mod history;
+mod remarks;
 mod request;
 mod unused;
 
@@ -33,6 +35,7 @@ use zhit_core::slot::Reply;
 use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Circumstances, Reason};
+use self::remarks::Remarks;
 use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler, TurnResult};
 use super::sent::SentRequest;
@@ -63,7 +66,7 @@ pub struct Coprocess {
     /// Whether the process has written to stderr since it received its last request.
     has_stderr: bool,
     /// Hints and warnings for the client that are waiting for room.
-    remarks: Vec<String>,
+    remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
     taken: u64,
 }
@@ -158,7 +161,7 @@ impl Coprocess {
             hidden,
             history: History::default(),
             has_stderr: false,
-            remarks: Vec::new(),
+            remarks: Remarks::default(),
             taken: 0,
         })
     }
@@ -207,26 +210,13 @@ impl Coprocess {
         }
         pumped.taken > 0
     }
-
-    /// Forwards the remarks if they fit into the remaining room.
-    fn pass_on_remarks(&mut self, room: usize, done: &mut TurnResult) {
-        if self.remarks.is_empty() {
-            return;
-        }
-        let output: usize = done.output.iter().map(|(_, bytes)| bytes.len()).sum();
-        let text: String = self.remarks.iter().flat_map(|text| ["zhit: ", text, "\n"]).collect();
-        if output + self.held().len() + done.remarks.len() + text.len() <= room {
-            done.remarks.push_str(&text);
-            self.remarks.clear();
-        }
-    }
 }
 
 impl RunningHandler for Coprocess {
     fn begin(&mut self, context: &RequestContext<'_>, now: Moment) {
         self.process.reported.forget();
         self.process.timeout = context.timeout;
-        self.remarks.clear();
+        self.remarks = Remarks::default();
         match &mut self.phase {
             Phase::Dying(why, reply) => *reply = Some((Status::Exit(BROKEN_FRAMING), why.clone())),
             Phase::NotStarted { has_request, .. } => *has_request = true,
@@ -275,7 +265,8 @@ impl RunningHandler for Coprocess {
         if self.process.exit().is_some() && has_room_for_held && !self.held().is_empty() {
             done.output.push((Channel::Body, Bytes::copy_from_slice(self.held())));
         }
-        self.pass_on_remarks(room, done);
+        let unreserved_room = room.saturating_sub(self.held().len());
+        self.remarks.pass_on(unreserved_room, done);
         done.end = self.end();
     }
 

@@ -68,8 +68,18 @@ pub struct TurnResult {
     /// Hints and warnings from zhit for the client's stderr. They count against the same space limit as `output`, and are sent first so
     /// that they do not split a line.
     pub remarks: String,
+    /// Like `remarks`, but about how the program is used rather than why the request may fail, so it is never part of a failure's reason.
+    pub advice: String,
     /// Set if the request, the handler or both have ended.
     pub end: Option<End>,
+}
+
+impl TurnResult {
+    /// How much of the room for output is used.
+    pub fn output_bytes(&self) -> usize {
+        let output: usize = self.output.iter().map(|(_, bytes)| bytes.len()).sum();
+        output + self.remarks.len() + self.advice.len()
+    }
 }
 
 /// A running handler. It serves either one request, or all requests of a Hit in sequence. Between requests it must stay alive and silent.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zhit_core::protocol::{Moment, Status};
-use zhit_core::text::NEWLINE_HINT;
 
 use super::process::HandlerProcess;
 use super::running::{RunningHandler, TurnResult};
@@ -33,18 +32,11 @@ impl SingleRequest {
         }
     }
 
-    /// Adds the hint about `read` to the note, if the program exited without any output and its input lacked a final newline.
-    fn explain_silence(&mut self, status: Status, note: &mut String) {
+    /// Whether the program exited without any output after a request that lacked a final newline.
+    fn was_silent_without_newline(&mut self, status: Status) -> bool {
         let lacks_newline = !self.adds_newline && self.last_byte.is_some_and(|byte| byte != b'\n');
         let has_exited = matches!(status, Status::Ok | Status::Exit(_));
-        if !lacks_newline || !has_exited || self.has_output || self.process.take_control_activity() {
-            return;
-        }
-        self.may_have_missed_request = true;
-        if !note.is_empty() {
-            note.push_str("; ");
-        }
-        note.push_str(NEWLINE_HINT);
+        lacks_newline && has_exited && !self.has_output && !self.process.take_control_activity()
     }
 }
 
@@ -70,10 +62,10 @@ impl RunningHandler for SingleRequest {
         self.untaken_bytes -= taken;
         done.taken = taken_before + taken;
         self.has_output |= done.output.len() > pieces_before;
-        if let Some(end) = &mut done.end
-            && let Some((status, note)) = &mut end.reply
+        if let Some(end) = &done.end
+            && let Some((status, _)) = &end.reply
         {
-            self.explain_silence(*status, note);
+            self.may_have_missed_request = self.was_silent_without_newline(*status);
         }
     }
 

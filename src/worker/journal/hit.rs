@@ -197,8 +197,6 @@ impl Journal {
         }
         let stderr = self.stderr.split();
         let note = match (&end.reply, &end.next) {
-            // If a successful request has a note, it is only a hint for the client's terminal.
-            _ if is_ok => "",
             (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
             _ => "",
         };

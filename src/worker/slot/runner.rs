@@ -403,7 +403,11 @@ impl Runner {
             return None;
         }
         let remarks = std::mem::take(&mut self.result.remarks);
-        let mut size = remarks.len();
+        let advice = std::mem::take(&mut self.result.advice);
+        let mut size = remarks.len() + advice.len();
+        if !advice.is_empty() {
+            self.pass_on_advice(hit, advice);
+        }
         if !remarks.is_empty() {
             self.pass_on_remarks(hit, remarks);
         }
@@ -423,17 +427,34 @@ impl Runner {
     /// Sends zhit's own hints and warnings to the client's stderr.
     fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: String) {
         // A caller that connects through a socket never sees the stderr of a successful request, so log the remarks.
-        if hit.lease().tell && may_log_line(clock::now()) {
-            for line in remarks.lines() {
-                let text = line.trim_start_matches("zhit: ").trim_start_matches("warning: ");
-                warn!(slot = %self.slot, hit = %hit.key().id(), "{text}");
-            }
+        if hit.lease().tell {
+            self.log_remarks(hit, &remarks);
         }
         let remarks = Bytes::from(remarks);
         if let Some(journal) = &mut self.journal {
             journal.on_output(Channel::Stderr, &remarks);
         }
         hit.on_remark(remarks);
+    }
+
+    /// Shows advice to a person, and keeps it out of what programs read: the access log, and the reason that a socket caller gets for a
+    /// failure.
+    fn pass_on_advice(&self, hit: &mut Hit, advice: String) {
+        if hit.lease().tell {
+            self.log_remarks(hit, &advice);
+        } else {
+            hit.on_remark(Bytes::from(advice));
+        }
+    }
+
+    fn log_remarks(&self, hit: &Hit, remarks: &str) {
+        if !may_log_line(clock::now()) {
+            return;
+        }
+        for line in remarks.lines() {
+            let text = line.trim_start_matches("zhit: ").trim_start_matches("warning: ");
+            warn!(slot = %self.slot, hit = %hit.key().id(), "{text}");
+        }
     }
 
     /// Feeds input to the handler and runs a turn, with room for this many bytes of output. Returns whether anything happened.
@@ -462,7 +483,7 @@ impl Runner {
         }
         let taken = std::mem::take(&mut self.result.taken);
         hit.on_taken(taken);
-        let has_output = !self.result.output.is_empty() || !self.result.remarks.is_empty();
+        let has_output = self.result.output_bytes() > 0;
         moved || taken > 0 || has_output || self.result.end.is_some()
     }
 
@@ -504,6 +525,9 @@ impl Runner {
             if let Some(cause) = program.start_failure() {
                 self.worker.program.on_own_failure(now, cause);
             }
+        }
+        if self.handler.get().is_some_and(RunningHandler::may_have_missed_request) {
+            hit.on_request_possibly_missed();
         }
         if end.next != Next::Same
             && let Some(ended) = std::mem::take(&mut self.handler).into_own()

@@ -54,7 +54,7 @@ impl Coprocess {
         }
         let is_new = self.history.note(Reason::SeveralLines);
         if is_new {
-            self.remarks.push(format!(
+            self.remarks.push_advice(&format!(
                 "warning: request {seq} has several lines, but its reply stops at the first --reply-end; if {} answers each line \
                  separately, send them as separate requests with zhit client --lines",
                 self.process.name
@@ -125,7 +125,7 @@ impl Coprocess {
         if let Phase::ReadingRest(..) = self.phase {
             // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would never learn why the
             // process was killed.
-            self.remarks.push(format!(
+            self.remarks.push(&format!(
                 "warning: {name} wrote {output} after its reply, and zhit dropped it{advice}"
             ));
         }
@@ -203,7 +203,7 @@ impl Coprocess {
             self.hidden.hint(&self.process)
         };
         match hint {
-            Some(hint) => self.remarks.push(hint),
+            Some(hint) => self.remarks.push(&hint),
             None => sent.hint_at = Some(now + HINT_AFTER),
         }
     }
