@@ -22,7 +22,15 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
-RELEASES = {"0.8.0": "cb570006", "0.7.0": "c59304d7", "0.6.0": "3307851f", "0.5.0": "884339da", "0.4.0": "f3f2e052", "0.3.0": "94a00897"}
+RELEASES = {
+    "0.9.0": "e4e5c994",
+    "0.8.0": "cb570006",
+    "0.7.0": "c59304d7",
+    "0.6.0": "3307851f",
+    "0.5.0": "884339da",
+    "0.4.0": "f3f2e052",
+    "0.3.0": "94a00897",
+}
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md")
 # In tests/libraries. The first three run the examples.
 TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
@@ -32,6 +40,7 @@ NO_CASES = 5  # pytest's exit code if these modes are all that a file has.
 CASE_SECONDS = 600
 
 EXCLUDED = {
+    "0.9.0/python/cycles": "it tests that servers freeze their heap, which leaked memory; today's test compares them with 0.8.0",
     "0.[34].0/python/values": "it tests the private modules values, messages and session",
     "0.4.0/example/values": "it tests the private module messages",
     "0.4.0/python/frames": "it tests the private parser of frames",
