@@ -195,6 +195,9 @@ impl<'a> Runner<'a> {
             }
             self.perform()?;
             self.print_pending();
+            if self.stdout_failure.is_some() {
+                self.coordinator.on_output_closed(clock::now(), &mut self.actions);
+            }
             let is_behind = self.backlog.blocked().is_some();
             self.coordinator
                 .pause_output(clock::now(), is_behind, &mut self.actions);

@@ -141,7 +141,7 @@ impl BroadcastRunner {
         }
         let advice = match self.worker.options.on_broadcast {
             OnBroadcast::Command(_) if running.is_streamed => {
-                "to lift the limit of --stream, upgrade zhit on both hosts"
+                "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
             }
             OnBroadcast::Command(_) => "use --stream, which has no limit, or a Hit (zhit client)",
             _ => "use a Hit (zhit client)",

@@ -121,6 +121,8 @@ pub struct Coordinator {
     is_cancelling: bool,
     /// Set while the reader of the output is falling behind. Lists the workers whose next pull has been postponed.
     paused: Option<BTreeSet<usize>>,
+    /// Set once the reader of the output has closed its pipe.
+    is_output_closed: bool,
 }
 
 impl Coordinator {

@@ -161,6 +161,20 @@ fn a_stream_whose_reader_exits_says_how_to_cancel_it() {
 }
 
 #[test]
+fn an_endless_command_is_stopped_once_the_pipe_is_closed() {
+    let host = Host::new();
+    let all = workers(&host, 2, SHELL);
+    let joblog = host.room().join("joblog").display().to_string();
+    for arguments in [&["--stream", "yes"][..], &["--stream", "--joblog", &joblog, "yes"]] {
+        patient_broadcast(&host, arguments).close_stdout().run();
+        // Workers run one broadcast at a time, so this one finishes only if `yes` has ended on both.
+        patient_broadcast(&host, &["true"]).run().code(0);
+    }
+    end(all);
+    host.stop();
+}
+
+#[test]
 fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
     let host = Host::new();
     let all = workers(&host, 2, SHELL);

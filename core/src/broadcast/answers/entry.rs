@@ -80,6 +80,9 @@ impl Entry {
     pub(super) fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         self.answer.path = ask.path;
         if let (Some(stream), Some(pull)) = (&mut self.stream, ask.pull) {
+            if ask.reply_max != Ask::UNLIMITED {
+                stream.limit_like_a_reply();
+            }
             let part = stream.on_pull(now, pull);
             self.send_part(part, out);
         } else if let Some(stream) = self.stream.take() {

@@ -264,7 +264,7 @@ impl Coordinator {
     }
 
     /// Sends the request to these workers through their hosts' brokers. Workers that are already streaming receive a pull instead.
-    fn ask(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
+    pub(super) fn ask(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
         if self.is_cancelling {
             self.cancel_on(now, places, out);
         }

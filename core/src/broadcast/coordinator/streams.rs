@@ -20,6 +20,19 @@ impl Coordinator {
         }
     }
 
+    /// Handles a reader that has closed its pipe. From now on, the size limit for replies applies to the stream (rule B9).
+    /// Needed by: scripts for 0.9.0 that pipe an endless command into `head` or `grep -m`, and rely on that limit to stop it.
+    pub fn on_output_closed(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.config.mode != Mode::Stream || self.is_output_closed {
+            return;
+        }
+        self.is_output_closed = true;
+        let unfinished: Vec<usize> = (0..self.next)
+            .filter(|place| self.members[*place].verdict.is_none())
+            .collect();
+        self.ask(now, &unfinished, out);
+    }
+
     /// Reports the unfinished lines of a broadcast that ended early.
     pub fn flush_output(&mut self, out: &mut Vec<Action>) {
         (0..self.members.len()).for_each(|place| self.finish_output(place, out));
@@ -45,6 +58,7 @@ impl Coordinator {
     }
 
     pub(super) fn pull(&mut self, now: Moment, place: usize, out: &mut Vec<Action>) {
+        let reply_max = self.reply_max();
         let member = &mut self.members[place];
         let (Some(stream), None) = (&member.stream, &member.verdict) else {
             return;
@@ -58,6 +72,7 @@ impl Coordinator {
         let ask = Ask {
             id: self.config.id,
             members: vec![member.id],
+            reply_max,
             pull: Some(pull),
             // This message does not contain the request, so it must never start the command.
             start_within_ms: Some(0),
@@ -66,9 +81,9 @@ impl Coordinator {
         out.push(Action::Send(member.host_index, Message::Ask(ask)));
     }
 
-    /// The reply size limit to send with the request.
+    /// The reply size limit to send with the request and with every pull.
     pub(super) fn reply_max(&self) -> u32 {
-        if self.config.mode == Mode::Stream {
+        if self.config.mode == Mode::Stream && !self.is_output_closed {
             Ask::UNLIMITED
         } else {
             BROADCAST_BYTES_MAX as u32

@@ -39,7 +39,7 @@ pub(in crate::broadcast) struct Sender {
     pulled_at: Moment,
     is_served: bool,
     is_cancelled: bool,
-    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total. Needed by: issuers of 0.9.0.
+    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total, because it runs 0.9.0 or its pipe was closed.
     limits: Option<Limits>,
 }
 
@@ -87,6 +87,10 @@ impl Sender {
 
     pub(in crate::broadcast) const fn on_cancel(&mut self) {
         self.is_cancelled = true;
+    }
+
+    pub(in crate::broadcast) const fn limit_like_a_reply(&mut self) {
+        self.limits = None;
     }
 
     /// Stores output, and drops what does not fit.
