@@ -121,6 +121,8 @@ impl Reloads {
             && !before.settings.needs_reload(&options.settings);
         worker.set_options(options);
         worker.program.forget_failure();
+        // A shortage that has ended since the last probe must not make this reload fail.
+        worker.probe_resources();
         // Log last, because a script that reads the log may send its next request immediately.
         if !has_layout {
             info!("reloading pool {pool}; there is no layout to read again");

@@ -84,6 +84,23 @@ fn a_worker_whose_program_was_being_overwritten_recovers_without_requests() {
 }
 
 #[test]
+fn a_reload_succeeds_as_soon_as_the_program_has_been_overwritten() {
+    let site = Site::started();
+    let [alpha, _] = site.hosts();
+    // A regular probe may happen to run just before one of the reloads.
+    for _ in 0..5 {
+        alpha.wait_for_slots(2);
+        let deployment = fs::File::options().append(true).open(alpha.room().join("program"));
+        let deployment = deployment.unwrap();
+        let request = ["--on", "alpha", "--wait", LONG, "x"];
+        alpha.client(&request).run().code(1).says("file busy");
+        drop(deployment);
+        alpha.zhit(&["reload"]).run().code(0);
+    }
+    site.0.stop();
+}
+
+#[test]
 fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     let site = Site::started();
     let [alpha, beta] = site.hosts();
