@@ -373,6 +373,56 @@ fn an_overdue_mark_quotes_the_output_of_a_program_that_is_not_reading() {
     client.end_by(Signal::TERM);
 }
 
+#[test(wide("real time"))]
+fn the_hint_about_a_slow_start_stays_out_of_the_access_log() {
+    let mut host = Host::new();
+    let log = host.room().join("log").display().to_string();
+    let program = "read -r mark; until [ -e $ROOM/go ]; do sleep 0.01; done; $mark; exec sh";
+    host.start_broker(&[]);
+    host.start_worker(&[
+        "--access-log",
+        &log,
+        "--request-end",
+        "echo {mark}",
+        "--",
+        "sh",
+        "-c",
+        program,
+    ]);
+    host.wait_for_slots(1);
+    let mut client = host.patient_client(&["echo trouble >&2; exit 3"]).start();
+    client.wait_for_stderr("at start-up");
+    host.make_file("go");
+    client.wait();
+    let log = host.wait_for_file("log");
+    assert!(log.contains("trouble") && !log.contains("start-up"), "{log}");
+    host.stop();
+}
+
+#[test]
+fn a_program_that_is_stopped_while_it_starts_may_print_and_clean_up() {
+    let mut host = Host::new();
+    // The output is larger than a pipe, so the worker has read some of it before the cleanup ends.
+    let program = "cd $ROOM; trap 'seq 300000; echo >cleaned; exit' TERM; echo >began; while :; do sleep 0.01; done";
+    host.start_broker(&[]);
+    host.start_worker(&[
+        "--grace",
+        "1m",
+        "--request-end",
+        "echo {mark}",
+        "--",
+        "sh",
+        "-c",
+        program,
+    ]);
+    host.wait_for_slots(1);
+    let client = host.patient_client(&["true"]).start();
+    host.wait_for_file("began");
+    client.end_by(Signal::TERM);
+    host.wait_for_file("cleaned");
+    host.stop();
+}
+
 #[test]
 fn an_end_command_may_use_the_programs_own_status_variable() {
     let host = Host::new();

@@ -119,6 +119,11 @@ impl Coprocess {
         ) {
             return;
         }
+        // A program that is stopped while it starts may still print its banner or a farewell, and keeps its grace period.
+        let is_starting = matches!(&self.phase, Phase::Replying(sent, _) if !sent.is_written());
+        if is_starting && self.process.is_stopping() {
+            return;
+        }
         let name = &self.process.name;
         let output = excerpt(bytes);
         let advice = self.advice_on_stray_output();
@@ -203,6 +208,8 @@ impl Coprocess {
             self.hidden.hint(&self.process)
         };
         match hint {
+            // The program may only be slow to start, for example behind ssh.
+            Some(hint) if !sent.is_written() && !self.process.waits_for_input() => self.remarks.push_advice(&hint),
             Some(hint) => self.remarks.push(&hint),
             None => sent.hint_at = Some(now + HINT_AFTER),
         }
