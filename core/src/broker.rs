@@ -504,9 +504,9 @@ impl Machine {
 
     /// Sets each key's permissions, and ends the Hits whose owners may no longer use their pool.
     pub fn set_access(&mut self, access: Access, out: &mut Vec<Action>) {
-        self.access = access;
+        let previous = std::mem::replace(&mut self.access, access);
         self.handle(self.shared.now, out, |machine| {
-            guests::end_all_forbidden(&machine.access, &mut machine.leasing, &mut machine.shared);
+            guests::end_all_forbidden(&previous, &machine.access, &mut machine.leasing, &mut machine.shared);
         });
     }
 

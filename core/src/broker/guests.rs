@@ -69,11 +69,26 @@ pub(super) fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registr
 }
 
 /// Ends all Hits whose owners may no longer use the pool. Call this after the layout changes.
-pub(super) fn end_all_forbidden(access: &Access, leasing: &mut Leasing, shared: &mut Shared) {
+pub(super) fn end_all_forbidden(previous: &Access, access: &Access, leasing: &mut Leasing, shared: &mut Shared) {
     let owned: Vec<HitKey> = leasing.owners().map(|(hit, _)| hit).collect();
     for hit in owned {
+        if let Some(pending) = leasing.queued(hit)
+            && let Some(owner) = leasing.owner_of(hit)
+            && is_revoked(previous, access, owner, &pending.open.pool)
+        {
+            refuse_waiting(shared, pending);
+        }
         end_if_forbidden(access, leasing, shared, hit);
     }
+}
+
+/// Whether a guest has lost its access to the pool. One that was only renamed has not, and its waiting clients simply queue again.
+fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bool {
+    let has_access = access.iter().any(|(key, guest)| {
+        let was_owner = previous.get(key).is_some_and(|old| old.name == owner);
+        (guest.name == owner || was_owner) && guest.may_use(pool)
+    });
+    !owner.is_empty() && !has_access
 }
 
 /// Ends a Hit if its owner may no longer use the pool.
@@ -86,9 +101,6 @@ pub(super) fn end_if_forbidden(access: &Access, leasing: &mut Leasing, shared: &
     };
     if owner.is_none_or(may_go_on) {
         return;
-    }
-    if let Some(pending) = leasing.queued(hit) {
-        refuse_waiting(shared, pending);
     }
     if let Some(slot) = leasing.cancel(hit) {
         let why = "your key may no longer use its pool";

@@ -1336,6 +1336,21 @@ fn revoking_a_guest_refuses_only_its_waiting_clients() {
     );
 }
 
+#[test]
+fn renaming_a_guest_does_not_refuse_its_waiting_clients() {
+    let mut bench = Bench::new();
+    let web_key = bench.admit("web", AccessRole::Client, None);
+    bench.register("slot", 1, None);
+    bench.open("local", open(2, 1));
+    bench.receive_open("waiting", web_key, open(1, 1));
+    bench.sent();
+    let mut access = bench.machine.access.clone();
+    access.get_mut(&web_key).unwrap().name = "shop".to_owned();
+    bench.machine.set_access(access, &mut bench.out);
+    let sent = bench.sent();
+    assert!(sent.is_empty(), "{sent:?}");
+}
+
 /// The guest may only use the pool that it has named. The slot of the Hit had not registered yet.
 #[test]
 fn an_open_for_another_pool_does_not_get_a_reported_hit() {
