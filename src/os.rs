@@ -41,6 +41,7 @@ pub use about::{is_dumping_core, number_in_its_container, program_name, resident
 pub use archive::{Archive, ArchiveLimits};
 pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};
+pub(crate) use descriptors::original_limit;
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
 pub use group::give_to_group;
 pub use mapped::Words;

@@ -1106,8 +1106,6 @@ class _Template:
             self._control.close()
             entries, granted = os.fsdecode(order).split("\0")[:-1], set(map(_Descriptor.of, files))
             link = files.pop(0)
-            sqlite_tmpdir = os.fsdecode(self._getenv(b"SQLITE_TMPDIR") or b"")  # A `Pool` hides the worker's value from `os.environ`.
-            own_tmpdir = _own_tmpdir(sqlite_tmpdir)
             try:
                 for entry in entries:
                     self._apply(entry, files)
@@ -1127,12 +1125,21 @@ class _Template:
             os.close(link)
             if outside is not None:
                 _revoke_descriptors(outside, granted)
-                _restore_sqlite_directory(sqlite_tmpdir, own_tmpdir)
+                self._unset_sqlite_directory()
             self._check(self._prctl(self._PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
             if os.getppid() != int(os.environ["ZHIT_PARENT"]):
                 os._exit(1)
             self._prctl(self._PR_SET_PTRACER, os.getppid(), 0, 0, 0)
             os.environ["LISTEN_PID"] = str(os.getpid())
+
+    def _unset_sqlite_directory(self) -> None:
+        """Keeps the worker's `SQLITE_TMPDIR` from overriding a `TMPDIR` that this copy sets later. If the template has loaded SQLite, it
+        still remembers that path."""
+        path = self._getenv(b"SQLITE_TMPDIR") or b""  # A `Pool` hides the worker's value from `os.environ`.
+        with contextlib.suppress(OSError):
+            if path.startswith(b"/proc/self/fd/") and os.path.samefile(path, "."):
+                os.unsetenv("SQLITE_TMPDIR")
+                os.environ.pop("SQLITE_TMPDIR", None)
 
     def _apply(self, entry: str, files: list[int]) -> None:
         name, is_variable, value = entry.partition("=")
@@ -1224,31 +1231,6 @@ class _ForkHooks:
         if first := self._pending.pop(threading.get_ident(), None):
             first()
             self._has_run = True
-
-
-def _own_tmpdir(sqlite_tmpdir: str) -> str | None:
-    """Returns the `TMPDIR` that a sandboxed program has chosen instead of its private directory."""
-    with contextlib.suppress(KeyError, OSError):
-        if not os.path.samefile(os.environ["TMPDIR"], sqlite_tmpdir):
-            return os.environ["TMPDIR"]
-    return None
-
-
-def _restore_sqlite_directory(sqlite_tmpdir: str, own_tmpdir: str | None) -> None:
-    """Keeps the worker's `SQLITE_TMPDIR`, which names a descriptor, from overriding the program's choice. Runs in a sandboxed copy."""
-    descriptor = re.fullmatch(r"/proc/self/fd/(\d+)", sqlite_tmpdir)
-    with contextlib.suppress(OSError):
-        if not descriptor or not os.path.samefile(descriptor[0], "."):
-            return
-        os.unsetenv("SQLITE_TMPDIR")  # If the template has loaded SQLite, it remembers this path. Otherwise `TMPDIR` will do.
-        os.environ.pop("SQLITE_TMPDIR", None)
-        if own_tmpdir:
-            import tempfile
-
-            tempfile.TemporaryFile(dir=own_tmpdir).close()  # Fails unless the sandbox may write there.
-            directory = os.open(own_tmpdir, os.O_PATH)
-            os.dup2(directory, int(descriptor[1]))
-            os.close(directory)
 
 
 def _pause_openmp() -> None:

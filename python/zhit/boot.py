@@ -66,6 +66,7 @@ def main() -> None:
         ending.handle_signals()
         if is_sandboxed:
             refusals.on_copy()
+            sqlite_directory.update()
         if plan["recipe"]["name"] == functions.NAME:
             functions.name_process()
 
@@ -74,7 +75,7 @@ def main() -> None:
         from zhit._serve import template
 
         if is_sandboxed:
-            template.hide_sqlite_directory()
+            sqlite_directory = template.SqliteDirectory()
         serve = functools.partial(template.serve, control, keeper.close, in_copy)  # The keeper signals each process that is connected.
     arguments, preloads = functools.partial(setup_arguments.load, plan["setup_args"]), "preload" in plan["recipe"]
     hosting.serve_class(load, arguments, plan["key"], report, ending, serve=serve, before_input=works, preloads=preloads)

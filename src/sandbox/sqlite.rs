@@ -10,26 +10,22 @@ use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
 
 use crate::layout::Allowed;
+use crate::os::original_limit;
 
 /// `SQLite` prefers this variable to `TMPDIR`.
 pub(super) const VARIABLE: &str = "SQLITE_TMPDIR";
 
-/// The keeper of a Python pool sets this variable if its servers restore a `TMPDIR` of their own in each copy.
-const RESTORES_VARIABLE: &str = "ZHIT_RESTORES_SQLITE_TMPDIR";
-
-/// The lowest number for the descriptor. A child process is unlikely to reuse it for another directory, and it still fits within a
-/// limit of 32 open files.
+/// The lowest number for the descriptor. A child process is unlikely to reuse it for another directory.
 const NUMBER_MIN: RawFd = 30;
 
 /// Whether zhit can set [`VARIABLE`] without overriding a choice of the user or the program.
 ///
-/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see. Only the keeper of a
-/// Python pool can promise that its servers restore that choice in each copy.
+/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see. Python pools handle that
+/// case themselves, in `_serve/template.py`.
 /// Needed by: preloaded servers of 0.9.0 and earlier that set their own `TMPDIR`.
 pub(super) fn may_redirect(allowed: &Allowed) -> bool {
     let is_passed_on = allowed.env.iter().any(|name| name == VARIABLE) && std::env::var_os(VARIABLE).is_some();
-    let restores_choice = allowed.keeper.is_some() && std::env::var_os(RESTORES_VARIABLE).is_some();
-    !is_passed_on && (restores_choice || allowed.write.is_empty())
+    !is_passed_on && allowed.write.is_empty()
 }
 
 /// Reserves the descriptor number in the worker, so that no other descriptor that a template inherits can use it.
@@ -40,7 +36,13 @@ impl ReservedNumber {
     /// Call this early, while low numbers are still free.
     pub(super) fn new() -> io::Result<Self> {
         let placeholder = File::open("/dev/null")?;
-        Ok(Self(rustix::io::fcntl_dupfd_cloexec(placeholder, NUMBER_MIN)?))
+        let reserved = Self(rustix::io::fcntl_dupfd_cloexec(placeholder, NUMBER_MIN)?);
+        // Templates get the original limit on open files, which may be lower than the worker's.
+        let limit = original_limit().and_then(|limit| limit.current);
+        if limit.is_some_and(|limit| u64::from(reserved.get().cast_unsigned()) >= limit) {
+            return Err(rustix::io::Errno::MFILE.into());
+        }
+        Ok(reserved)
     }
 
     pub(super) fn get(&self) -> RawFd {

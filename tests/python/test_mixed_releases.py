@@ -162,10 +162,9 @@ with zhit.Executor(1) as executor:
     equal(type(executor.submit(int, "x").exception()), ValueError)
 """
 
-# The template chooses a temporary directory before it loads SQLite. The worker must not override it, because this package cannot restore it.
+# The template chooses a temporary directory before it loads SQLite. The worker must not override it.
 OWN_TMPDIR = """
 import os, zhit
-from support import equal
 
 class Sorter:
     @classmethod
@@ -174,7 +173,7 @@ class Sorter:
 
 if __name__ == "__main__":
     with zhit.Pool(Sorter, processes=1, preload=True, sandbox=zhit.Sandbox(write=["scratch"]), wait=60) as pool:
-        equal(pool.call("override"), None)
+        print(pool.call("override"))
 """
 
 
@@ -232,4 +231,4 @@ def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
 @pytest.mark.parametrize("release", [pytest.param("0.9.0", marks=SLOW)])
 def test_an_old_package_keeps_its_own_directory_for_sqlite(site, previous):
     site.write("scratch/file", "")
-    site.run(sys.executable, site.write("sorter.py", OWN_TMPDIR), env=using(previous))
+    equal(site.run(sys.executable, site.write("sorter.py", OWN_TMPDIR), env=using(previous)), "None\n")

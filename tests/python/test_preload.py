@@ -649,9 +649,11 @@ int main(void) {
     ["import sqlite3", "", f"os.chdir({READ_ONLY!r}); assert {SORTS_AT_HOME}"],
     ids=["imported by the template", "imported by the copy", "used by a template that changed its directory"],
 )
-def test_sqlite_sorts_in_the_private_directory_of_each_copy(here, code):
+@pytest.mark.parametrize("may_write_elsewhere", [False, True])
+def test_sqlite_sorts_in_the_private_directory_of_each_copy(here, code, may_write_elsewhere):
+    sandbox = zhit.Sandbox(write=[here.write("scratch/file", "").parent]) if may_write_elsewhere else True
     elsewhere = f"os.chdir({READ_ONLY!r}) or {SORTS_AT_HOME}"
-    equal(in_copies(SORT + code, SORTS_AT_HOME, elsewhere, sandbox=True), [True, True])
+    equal(in_copies(SORT + code, SORTS_AT_HOME, elsewhere, sandbox=sandbox), [True, True])
 
 
 def test_sqlite_sorts_in_the_child_of_a_copy(here):
@@ -680,6 +682,10 @@ def test_sqlite_keeps_the_directory_that_the_user_chose(here, monkeypatch, sourc
         pytest.param("os.environ.update(TMPDIR=SCRATCH, HOME=SCRATCH); import sqlite3", "None", id="TMPDIR in the template"),
         pytest.param("os.environ.setdefault('SQLITE_TMPDIR', SCRATCH); import sqlite3", "None", id="a default in the template"),
         pytest.param("os.environ.setdefault('SQLITE_TMPDIR', SCRATCH)", "None", id="a default in the template, imported by the copy"),
+        pytest.param("os.environ.update(TMPDIR=SCRATCH); assert sort() == {SCRATCH}", "None", id="used by the template"),
+        pytest.param("os.putenv('TMPDIR', SCRATCH); import sqlite3", "None", id="putenv"),
+        pytest.param("os.environ.update(TMPDIR='.'); import sqlite3", "os.chdir(SCRATCH)", id="the working directory"),
+        pytest.param("os.environ.update(TMPDIR=SCRATCH); import sqlite3; del os.environ['TMPDIR']", "None", id="only for the import"),
         pytest.param("", "os.environ.update(TMPDIR=SCRATCH)", id="TMPDIR in the copy"),
         pytest.param("", "os.environ.setdefault('SQLITE_TMPDIR', SCRATCH)", id="a default in the copy"),
     ],
@@ -694,6 +700,32 @@ def test_sqlite_follows_a_program_that_sets_its_own_temporary_directory(here, in
 def test_sqlite_ignores_a_temporary_directory_that_a_copy_cannot_write_to(here, directory):
     code = f"import tempfile; os.environ['TMPDIR'] = {directory}; import sqlite3"
     equal(in_copies(SORT + code, SORTS_AT_HOME, sandbox=True), [True])
+
+
+OWN_SPOOL = """
+import os, subprocess, sys, zhit
+
+class Spool:
+    @classmethod
+    def setup(cls): cls.directory = os.environ["TMPDIR"]
+    def name(self): return os.path.basename(self.directory)
+
+if __name__ == "__main__":
+    with zhit.Pool("spool:Spool", processes=1, preload=True, wait=60) as pool:
+        print(pool.call("name"), flush=True)
+        if sys.argv[1:]:
+            subprocess.run([sys.executable, __file__], env={**os.environ, "TMPDIR": sys.argv[1]}, check=True)
+"""
+
+
+def test_programs_with_different_temporary_directories_do_not_share_a_pool(site):
+    first, second = (site.write(f"{name}/file", "").parent for name in "ab")
+    equal(site.run(sys.executable, site.write("spool.py", OWN_SPOOL), second, env={"TMPDIR": str(first)}), "a\nb\n")
+
+
+def test_a_sandboxed_template_starts_with_few_descriptors(site):
+    program = "import zhit; print(zhit.Pool(dict, processes=1, preload=True, sandbox=True, wait=60).call('get', 'key', 'served'))"
+    equal(site.run("sh", "-c", 'ulimit -Sn 30; exec "$@"', "sh", sys.executable, "-c", program), "served\n")
 
 
 def test_a_template_may_reuse_the_descriptor_of_its_private_directory(here):

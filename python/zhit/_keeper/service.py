@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 OUTPUT_SECONDS = 5  # After the exit of `zhit serve`, the keeper has read the rest of its output within this time.
 COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
 LAST_LINES = 20  # So many lines of output explain a failed start.
-RESTORES_SQLITE = "ZHIT_RESTORES_SQLITE_TMPDIR"  # Tells the worker that it may set SQLITE_TMPDIR, because our servers restore their own.
 
 KILLED_BY_SIGSYS = (
     "was killed by SIGSYS: the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; "
@@ -59,7 +58,6 @@ class Service:
         self._environment.update(folders.variables_for(folder))
         if plan.get("sandbox"):
             self._environment = {**folders.variables_for_sandbox(folder), **self._environment}
-            self._environment[RESTORES_SQLITE] = "1"
         self._check_flags(plan["flags"])
         self._last_lines: deque[bytes] = deque(maxlen=LAST_LINES)
         self.address = os.path.join(folder, plan["socket"])

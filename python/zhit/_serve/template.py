@@ -3,21 +3,38 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import importlib
 from collections.abc import Callable
+from posix import environ  # The data behind `os.environ`. Using it neither changes the real environment nor counts as reading a setting.
 from typing import Any, NoReturn
 
 from zhit import _warning, server
 
 _LATE_MODULES = ("cloudpickle", "inspect")  # Other servers import these only when a call needs them.
+_VARIABLE_BYTES = 8192  # Room for a name and the longest path that Linux accepts.
 
 
-def hide_sqlite_directory() -> None:
-    """Removes the worker's `SQLITE_TMPDIR` from `os.environ`, so that the program's `setdefault` can replace it. SQLite still sees it."""
-    from posix import environ  # This holds the data of `os.environ`, and changing it leaves the process's environment alone.
+class SqliteDirectory:
+    """Leads SQLite to the private directory of each sandboxed copy, unless the program has chosen another one.
 
-    if environ.get(b"SQLITE_TMPDIR", b"").startswith(b"/proc/self/fd/"):
-        del environ[b"SQLITE_TMPDIR"]
+    The worker sets `SQLITE_TMPDIR` only if the sandbox may write nowhere else. Otherwise SQLite keeps the pointer that `getenv("TMPDIR")`
+    returned in the template, so this class moves that variable into a buffer that each copy overwrites. A program that sets its own `TMPDIR`
+    gives SQLite a different pointer."""
+
+    def __init__(self) -> None:
+        """Call this in the template, before it loads the program."""
+        if environ.get(b"SQLITE_TMPDIR", b"").startswith(b"/proc/self/fd/"):
+            del environ[b"SQLITE_TMPDIR"]  # SQLite still sees it, but the program's `setdefault` can now replace it.
+        libc = ctypes.CDLL(None)
+        libc.malloc.restype = ctypes.POINTER(ctypes.c_char * _VARIABLE_BYTES)
+        self._variable = libc.malloc(_VARIABLE_BYTES).contents  # Never freed, because the environment outlives the interpreter.
+        self.update()
+        libc.putenv(self._variable)
+
+    def update(self) -> None:
+        """Call this in each copy, once it has its own `TMPDIR`."""
+        self._variable.value = b"TMPDIR=" + environ[b"TMPDIR"]
 
 
 def serve(control: int, in_template: Callable[[], None], in_copy: Callable[[], None], *functions: Any, **named: Any) -> NoReturn:
