@@ -55,6 +55,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+SPECULATIVE_COLLECTIONS = 30  # After a cycle, this many states that are too large to search each get a full collection.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
 ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
@@ -222,6 +223,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     server.owes_ready = bool(inherited) and "ZHIT_READY" in os.environ
+    _large_states.has_one_slot = bool(inherited) and os.environ.get("ZHIT_SLOTS") == "1"
     _enlarge_stacks()
     _keep_freed_memory()
     server.run()
@@ -1489,9 +1491,21 @@ def _free(states: list[Any], resource: object = None) -> None:
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
-    if not _leaves_garbage(states, resource):
+    objects, parts = _graph(states, resource)
+    has_cycle = _leaves_garbage(states, objects, parts)
+    is_fully_searched = len(parts) == len(objects)
+    objects.clear()
+    if has_cycle:
+        _collect_all(states)
+        _large_states.expect_cycles()
+    elif is_fully_searched:
         states.clear()
-        return
+    else:
+        _large_states.free(states)
+
+
+def _collect_all(states: list[Any]) -> int:
+    """Drops the state and runs a full collection on this thread. Returns the number of unreachable objects."""
     with _freeing:
         began_at = _thread_time()
         was_enabled = gc.isenabled()
@@ -1499,12 +1513,40 @@ def _free(states: list[Any], resource: object = None) -> None:
         try:
             states.clear()
             collections = gc.get_stats()[-1]["collections"]
-            while not gc.collect() and gc.get_stats()[-1]["collections"] == collections:  # Another thread is still collecting.
-                time.sleep(0.001)
+            while not (found := gc.collect()) and gc.get_stats()[-1]["collections"] == collections:
+                time.sleep(0.001)  # Another thread is still collecting.
         finally:
             if was_enabled:
                 gc.enable()
         _freeze_advice.count_collection(_thread_time() - began_at)
+    return found
+
+
+class _LargeStates:
+    """Frees states that are too large to search. A full collection is slow, so they get one only if this server has recently seen a cycle.
+
+    Needed by: programs for 0.9.0, whose servers freed such cycles before the next Hit if they had one slot."""
+
+    def __init__(self) -> None:
+        self.has_one_slot = False  # With several, a collection could finalise another Hit's garbage on the wrong thread.
+        self._collections_left = 0
+
+    def expect_cycles(self) -> None:
+        self._collections_left = SPECULATIVE_COLLECTIONS
+
+    def free(self, states: list[Any]) -> None:
+        if self.has_one_slot and self._collections_left:
+            self._collections_left -= 1
+            if _collect_all(states) > STATE_OBJECTS:
+                self.expect_cycles()
+            return
+        states.clear()
+        if self.has_one_slot and gc.isenabled() and gc.collect(1) > STATE_OBJECTS:
+            _collect_all(states)  # Parts of the cycle may be older.
+            self.expect_cycles()
+
+
+_large_states = _LargeStates()
 
 
 class _FreezeAdvice:
@@ -1548,9 +1590,8 @@ class _FreezeAdvice:
 _freeze_advice = _FreezeAdvice()
 
 
-def _leaves_garbage(root: list[Any], resource: object) -> bool:
+def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, list[int]]) -> bool:
     """Returns whether a reference cycle remains if `root` is cleared. This search is much faster than a run of the garbage collector."""
-    objects, parts = _graph(root, resource)
     if sum(map(len, parts.values())) < len(objects):  # Each object has one reference in the graph, so it is a tree.
         return False
     inner = Counter(part for keys in parts.values() for part in keys)

@@ -51,6 +51,7 @@ class Book:
 REFERENCE_COMMIT = "cb570006"  # Release 0.8.0.
 USE_REFERENCE = "import reference_server; zhit.server._free = reference_server._free"
 CYCLE = "self.sheet = Cycle('sheet', self)"
+LARGE_CYCLE = "self.sheet = Thing('sheet', *map(list, [[self]] * 2000))"
 ADVICE = "call gc.freeze() at the end of setup"
 FEW_COLLECTIONS = "zhit.server.ADVICE_COLLECTIONS = 10"
 LARGE_HEAP = "LOADED += [[number] for number in range(200_000)]"
@@ -128,6 +129,24 @@ def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, 
         assert name in actual, f"{name} was never freed"
         assert actual[name][0] <= hit, f"{name} was freed late"
         assert actual[name][1] or not is_on_own_thread, f"{name} was freed on another thread"
+
+
+@everywhere
+def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books):
+    with books("gc.set_threshold(100_000)") as pool:
+        # The second cycle survives a collection, so a search among young objects would miss it.
+        for source in LARGE_CYCLE, f"{LARGE_CYCLE}; gc.collect()":
+            run(pool, source)
+            equal(get(pool, "alive"), set())
+
+
+def test_one_cycle_does_not_slow_down_large_instances_forever(books):
+    full_collections = "gc.get_stats()[-1]['collections']"
+    with books("zhit.server.SPECULATIVE_COLLECTIONS = 3", "gc.set_threshold(100_000)") as pool:
+        run(pool, CYCLE)
+        before = get(pool, full_collections)
+        run(pool, *["self.rows = [[] for _ in range(2000)]"] * 10)
+        equal(get(pool, full_collections), before + 3)
 
 
 @everywhere

@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple, NoReturn, overload
 
 from .constants import KEPT_BYTES, UNLIMITED_STACK_BYTES
 from .context import _find_memory
+from .cycles import _large_states
 from .hit import _takes_nothing
 from .lasting_server import _LastingServer
 from .listener import find_listener, listen
@@ -122,6 +123,7 @@ def _serve(library: _Library, address: str | None) -> NoReturn:
     kind = _LastingServer if library.setup or library.teardown else _Server
     server = kind(library, inherited or listen(address), is_private=not inherited and not address)
     server.owes_ready = bool(inherited) and "ZHIT_READY" in os.environ
+    _large_states.has_one_slot = bool(inherited) and os.environ.get("ZHIT_SLOTS") == "1"
     _enlarge_stacks()
     _keep_freed_memory()
     server.run()

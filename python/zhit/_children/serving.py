@@ -62,6 +62,7 @@ def main() -> None:
     nesting.note_server(plan["recipe"]["name"])
     _prepare_output(plan["lends_stdout"])
     server._retirement = threading.Event()
+    server._large_states.has_one_slot = True
 
     def report(error: BaseException) -> None:
         pages.send(b"E", messages.joined(failures.pack_error(error, may_pickle=True)))
