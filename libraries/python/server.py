@@ -55,7 +55,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
-SPECULATIVE_COLLECTIONS = 30  # After a cycle, this many states that are too large to search each get a full collection.
+SPECULATIVE_COLLECTIONS = 30  # After a large cycle, this many states that are too large to search each get a full collection.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
 ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
@@ -1493,15 +1493,14 @@ def _free(states: list[Any], resource: object = None) -> None:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
     objects, parts = _graph(states, resource)
     has_cycle = _leaves_garbage(states, objects, parts)
-    is_fully_searched = len(parts) == len(objects)
+    if len(parts) < len(objects) and _large_states.has_one_slot:
+        _large_states.free(states, objects, has_cycle)
+        return
     objects.clear()
     if has_cycle:
         _collect_all(states)
-        _large_states.expect_cycles()
-    elif is_fully_searched:
-        states.clear()
     else:
-        _large_states.free(states)
+        states.clear()
 
 
 def _collect_all(states: list[Any]) -> int:
@@ -1523,27 +1522,31 @@ def _collect_all(states: list[Any]) -> int:
 
 
 class _LargeStates:
-    """Frees states that are too large to search. A full collection is slow, so they get one only if this server has recently seen a cycle.
+    """Frees states that are too large to search. A full collection is slow, so they get one only if there are signs of a cycle.
 
-    Needed by: programs for 0.9.0, whose servers freed such cycles before the next Hit if they had one slot."""
+    Needed by: programs for 0.9.0, whose servers usually freed such cycles before the next Hit if they had one slot."""
 
     def __init__(self) -> None:
         self.has_one_slot = False  # With several, a collection could finalise another Hit's garbage on the wrong thread.
         self._collections_left = 0
+        self._trusts_samples = True  # Cleared once a sample has led to a cycle that stays in use, such as a shared model.
 
-    def expect_cycles(self) -> None:
-        self._collections_left = SPECULATIVE_COLLECTIONS
-
-    def free(self, states: list[Any]) -> None:
-        if self.has_one_slot and self._collections_left:
-            self._collections_left -= 1
+    def free(self, states: list[Any], nearest: dict[int, Any], has_cycle: bool) -> None:
+        """`nearest` and `has_cycle` are the results of the incomplete search."""
+        has_cyclic_sample = not has_cycle and self._trusts_samples and _has_cyclic_sample(nearest)
+        nearest.clear()
+        if has_cycle or has_cyclic_sample or self._collections_left:
             if _collect_all(states) > STATE_OBJECTS:
-                self.expect_cycles()
+                self._collections_left = SPECULATIVE_COLLECTIONS
+            elif self._collections_left:
+                self._collections_left -= 1
+            elif has_cyclic_sample:
+                self._trusts_samples = False
             return
         states.clear()
-        if self.has_one_slot and gc.isenabled() and gc.collect(1) > STATE_OBJECTS:
+        if gc.isenabled() and gc.collect(1) > STATE_OBJECTS:
             _collect_all(states)  # Parts of the cycle may be older.
-            self.expect_cycles()
+            self._collections_left = SPECULATIVE_COLLECTIONS
 
 
 _large_states = _LargeStates()
@@ -1611,6 +1614,21 @@ def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, l
     return any(count for key, count in inner.items() if key not in used)
 
 
+def _has_cyclic_sample(objects: dict[int, Any]) -> bool:
+    """Whether the first items of the large containers lead back to one of them, as rows do that refer to their table."""
+    containers = list(filter(_is_large_container, objects.values()))
+    samples: list[Any] = []
+    for container in containers:
+        with contextlib.suppress(RuntimeError, StopIteration):  # Another thread may change the container.
+            samples.append(next(iter(container.values() if type(container) is dict else container)))
+    reached, _ = _graph(samples, None)
+    return any(id(container) in reached for container in containers)
+
+
+def _is_large_container(item: Any) -> bool:
+    return type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS
+
+
 def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
     """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
     objects, keys = {id(root): root}, [id(root)]
@@ -1619,7 +1637,7 @@ def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[
         item = objects[key]
         if len(keys) > STATE_OBJECTS:
             break
-        if type(item) in (dict, list, set, tuple) and len(item) > STATE_OBJECTS:
+        if _is_large_container(item):
             continue
         found = [item.__closure__, item.__defaults__] if type(item) is FunctionType else gc.get_referents(item)
         parts[key] = []

@@ -52,6 +52,9 @@ REFERENCE_COMMIT = "cb570006"  # Release 0.8.0.
 USE_REFERENCE = "import reference_server; zhit.server._free = reference_server._free"
 CYCLE = "self.sheet = Cycle('sheet', self)"
 LARGE_CYCLE = "self.sheet = Thing('sheet', *map(list, [[self]] * 2000))"
+HIDDEN_CYCLE = f"{LARGE_CYCLE}; self.sheet.parts[0] = 'heading'"
+MANY_ROWS = "self.rows = [[] for _ in range(2000)]"
+RARE_COLLECTIONS = "gc.set_threshold(100_000)"
 ADVICE = "call gc.freeze() at the end of setup"
 FEW_COLLECTIONS = "zhit.server.ADVICE_COLLECTIONS = 10"
 LARGE_HEAP = "LOADED += [[number] for number in range(200_000)]"
@@ -132,21 +135,36 @@ def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, 
 
 
 @everywhere
-def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books):
-    with books("gc.set_threshold(100_000)") as pool:
-        # The second cycle survives a collection, so a search among young objects would miss it.
-        for source in LARGE_CYCLE, f"{LARGE_CYCLE}; gc.collect()":
+@pytest.mark.parametrize(
+    "sources",
+    [
+        pytest.param([f"{LARGE_CYCLE}; gc.collect()"], id="every row is part of it"),
+        pytest.param([HIDDEN_CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="the first row is not"),
+    ],
+)
+def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books, sources):
+    """After `gc.collect()`, the cycle is old, and only a full collection frees it."""
+    with books(RARE_COLLECTIONS) as pool:
+        for source in sources:
             run(pool, source)
             equal(get(pool, "alive"), set())
 
 
-def test_one_cycle_does_not_slow_down_large_instances_forever(books):
+@pytest.mark.parametrize(
+    ("first", "later", "collections"),
+    [
+        pytest.param(CYCLE, MANY_ROWS, 0, id="after a small cycle"),
+        pytest.param(LARGE_CYCLE, MANY_ROWS, 3, id="after a large cycle"),
+        pytest.param("LOADED.extend([LOADED] for _ in range(2000)); gc.collect()", "self.model = LOADED", 1, id="a shared cycle"),
+    ],
+)
+def test_large_instances_without_garbage_cause_few_full_collections(books, first, later, collections):
     full_collections = "gc.get_stats()[-1]['collections']"
-    with books("zhit.server.SPECULATIVE_COLLECTIONS = 3", "gc.set_threshold(100_000)") as pool:
-        run(pool, CYCLE)
+    with books("zhit.server.SPECULATIVE_COLLECTIONS = 3", RARE_COLLECTIONS) as pool:
+        run(pool, first)
         before = get(pool, full_collections)
-        run(pool, *["self.rows = [[] for _ in range(2000)]"] * 10)
-        equal(get(pool, full_collections), before + 3)
+        run(pool, *[later] * 10)
+        equal(get(pool, full_collections), before + collections)
 
 
 @everywhere
