@@ -173,6 +173,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request, without its newline'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l wide-pipes -d 'Enlarge the pipes on stdin and stdout to 1 MiB if a body is large'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'

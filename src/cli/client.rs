@@ -82,6 +82,12 @@ pub(super) struct ClientArgs {
     /// while you type requests, or if stdout is a pipe.
     #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
+    /// Enlarge the pipes on stdin and stdout to 1 MiB if a body is large
+    ///
+    /// This saves CPU time. However, Linux allows each user only 64 MiB of pipes by default, so with dozens of such clients at once, the
+    /// user's other programs get very small pipes.
+    #[arg(hide_short_help = true, long)]
+    wide_pipes: bool,
     /// Run a worker and a broker inside this command, for this Hit only
     #[arg(long, help_heading = LOCAL)]
     local: bool,
@@ -263,6 +269,7 @@ pub(super) fn options(
         others,
         format: args.json.choose(Format::Json, args.format),
         progress: args.progress,
+        widens_pipes: args.wide_pipes,
         hit_use,
         expected,
         place,

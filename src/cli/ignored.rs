@@ -236,7 +236,17 @@ impl Rules<'_> {
             Task::Votes => self.ignore(&["wait"], "with --vote, which reads the votes from files"),
             Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             Task::Close(_) => {
-                let flags = ["pool", "timeout", "ttl", "label", "route", "format", "json", "progress"];
+                let flags = [
+                    "pool",
+                    "timeout",
+                    "ttl",
+                    "label",
+                    "route",
+                    "format",
+                    "json",
+                    "progress",
+                    "wide-pipes",
+                ];
                 self.ignore(&flags, "with --close ID, which ends this Hit unconditionally");
             }
             _ => {}

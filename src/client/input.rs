@@ -50,7 +50,7 @@ pub(super) struct Source {
 
 impl Source {
     /// Takes the requests from the input that was chosen on the command line.
-    pub(super) fn new(input: &mut Input) -> Self {
+    pub(super) fn new(input: &mut Input, widens_pipe: bool) -> Self {
         let meter = Meter::new(input);
         let (arguments, stdin) = match input {
             Input::Arguments(requests) => (std::mem::take(requests), Stdin::Done),
@@ -63,7 +63,7 @@ impl Source {
             stdin,
             is_mid_request: stdin == Stdin::Whole,
             start: Vec::new(),
-            widener: PipeWidener::default(),
+            widener: PipeWidener::new(widens_pipe),
             meter,
         }
     }

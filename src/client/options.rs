@@ -105,4 +105,6 @@ pub struct ClientOptions {
     pub format: Format,
     /// Whether to draw a progress bar.
     pub progress: Progress,
+    /// Whether to enlarge the pipes on stdin and stdout for a large body.
+    pub widens_pipes: bool,
 }

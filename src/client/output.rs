@@ -27,17 +27,19 @@ pub(super) struct Sink {
     /// Bytes that the thread has not written yet.
     unwritten: usize,
     error: Option<io::Error>,
+    widens_pipe: bool,
 }
 
 impl Sink {
     /// Creates a sink that wakes `waker` whenever the writer thread has written something.
-    pub(super) const fn new(waker: Waker, bar: Bar) -> Self {
+    pub(super) const fn new(waker: Waker, bar: Bar, widens_pipe: bool) -> Self {
         Self {
             bar,
             waker,
             thread: None,
             unwritten: 0,
             error: None,
+            widens_pipe,
         }
     }
 
@@ -59,7 +61,7 @@ impl Sink {
     fn hand_over(&mut self, job: Job) -> io::Result<()> {
         let (jobs, _) = match &self.thread {
             Some(thread) => thread,
-            None => self.thread.insert(start(self.waker.clone())?),
+            None => self.thread.insert(start(self.waker.clone(), self.widens_pipe)?),
         };
         self.unwritten += job.1.len();
         // If the thread has ended, it has reported an error, which `check_written` returns.
@@ -89,11 +91,11 @@ impl Sink {
     }
 }
 
-fn start(waker: Waker) -> io::Result<(Sender<Job>, Receiver<io::Result<usize>>)> {
+fn start(waker: Waker, widens_pipe: bool) -> io::Result<(Sender<Job>, Receiver<io::Result<usize>>)> {
     let (jobs, queue) = channel::<Job>();
     let (report, results) = channel();
     signals::spawn("writer", move || {
-        let mut widener = PipeWidener::default();
+        let mut widener = PipeWidener::new(widens_pipe);
         for (mut output, bytes) in queue {
             if matches!(output, Output::Stdout) {
                 widener.on_transfer(rustix::stdio::stdout(), bytes.len());

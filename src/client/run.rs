@@ -108,7 +108,7 @@ impl Client {
         }
         let is_exact = options.input == Input::Stdin;
         let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
-        let source = Source::new(&mut options.input);
+        let source = Source::new(&mut options.input, options.widens_pipes);
         let replay = match &mut options.input {
             Input::Replay(record) => Some(Replay::new(std::mem::take(record))),
             _ => None,
@@ -154,6 +154,7 @@ impl Client {
             sink: Sink::new(
                 waker.clone(),
                 Bar::beside_input(options.progress, "client", clock::now(), is_typed),
+                options.widens_pipes,
             ),
             has_warned: false,
             patience: timing.patience,
@@ -209,7 +210,7 @@ impl Client {
             Some(ComparisonResult::Send) => {}
             // The client leaves cleanly, so that the next one can use the Hit.
             Some(ComparisonResult::Refuse(why)) => {
-                self.source = Source::new(&mut Input::Arguments(Vec::new()));
+                self.source = Source::new(&mut Input::Arguments(Vec::new()), false);
                 self.replay = None;
                 self.refusal = Some(why);
             }

@@ -13,18 +13,23 @@ const WIDE_PIPE_BYTES: usize = 1024 * 1024;
 const BULK_BYTES_MIN: usize = 32 * 1024;
 
 /// Widens one pipe after its first bulk transfer.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct PipeWidener {
-    has_tried: bool,
+    may_widen: bool,
 }
 
 impl PipeWidener {
+    /// Creates a widener, which does nothing unless `may_widen` is set.
+    pub const fn new(may_widen: bool) -> Self {
+        Self { may_widen }
+    }
+
     /// Notes a read or write of `bytes` on `fd`, which need not be a pipe.
     pub fn on_transfer(&mut self, fd: impl AsFd, bytes: usize) {
-        if self.has_tried || bytes < BULK_BYTES_MIN {
+        if !self.may_widen || bytes < BULK_BYTES_MIN {
             return;
         }
-        self.has_tried = true;
+        self.may_widen = false;
         if fcntl_getpipe_size(&fd).is_ok_and(|size| size < WIDE_PIPE_BYTES) {
             // If the user's limit is reached, the pipe keeps its size.
             let _ = fcntl_setpipe_size(&fd, WIDE_PIPE_BYTES);

@@ -99,14 +99,15 @@ fn lines_in_another_encoding_get_a_warning() {
 }
 
 #[test]
-fn only_a_large_body_widens_its_pipes() {
+fn pipes_are_widened_only_on_request_and_for_a_large_body() {
     let host = Host::new();
-    let pipe_sizes_after = |body_bytes: usize| {
+    let pipe_sizes_after = |body_bytes: usize, flags: &[&str]| {
         let (stdin, mut requests) = io::pipe().expect("a pipe");
         let (mut replies, stdout) = io::pipe().expect("a pipe");
         let kept_stdin = stdin.try_clone().expect("a descriptor");
         let mut client = Command::new(env!("CARGO_BIN_EXE_zhit"))
             .args(["client", "--local", "--builtin", "echo"])
+            .args(flags)
             .env("TMPDIR", host.room())
             .env("XDG_CONFIG_HOME", host.room())
             .stdin(stdin)
@@ -122,6 +123,7 @@ fn only_a_large_body_widens_its_pipes() {
     };
     let (unused, _) = io::pipe().expect("a pipe");
     let initial = fcntl_getpipe_size(unused).expect("a size");
-    assert_eq!(pipe_sizes_after(10_000), [initial; 2]);
-    assert_eq!(pipe_sizes_after(4_000_000), [1024 * 1024; 2]);
+    assert_eq!(pipe_sizes_after(4_000_000, &[]), [initial; 2]);
+    assert_eq!(pipe_sizes_after(10_000, &["--wide-pipes"]), [initial; 2]);
+    assert_eq!(pipe_sizes_after(4_000_000, &["--wide-pipes"]), [1024 * 1024; 2]);
 }
