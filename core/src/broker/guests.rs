@@ -82,7 +82,7 @@ pub(super) fn end_all_forbidden(previous: &Access, access: &Access, leasing: &mu
     }
 }
 
-/// Whether a guest has lost its access to the pool. One that was only renamed has not, and its waiting clients simply queue again.
+/// Whether a guest has lost its access to the pool. A renamed guest has not, and its waiting clients simply queue again.
 fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bool {
     let has_access = access.iter().any(|(key, guest)| {
         let was_owner = previous.get(key).is_some_and(|old| old.name == owner);
