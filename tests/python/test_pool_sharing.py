@@ -132,3 +132,11 @@ def test_the_servers_of_an_edited_module_end_even_if_the_old_pool_exists(site):
     new = user(f"call(zhit.Pool({READS}))")
     wait_for_end(old)
     equal(user(), new)
+
+
+def test_pools_that_start_within_one_second_are_listed_oldest_first(tmp_path, monkeypatch):
+    created = []
+    for moment in [1_800_000_000 + tenths / 10 for tenths in range(10)]:
+        monkeypatch.setattr(folders.time, "time", lambda moment=moment: moment)
+        created.append(folders.create(str(tmp_path), "family"))
+    equal(folders.of_family(str(tmp_path), "family"), created)

@@ -54,7 +54,8 @@ def create(base: str, family: str) -> str:
     for name in os.listdir(base):
         if name.count("-") == 2 and not is_kept(other := os.path.join(base, name)):
             remove(other)
-    folder = os.path.join(base, f"{family}-{int(time.time()):x}-{os.urandom(2).hex()}")
+    seconds, fraction = divmod(int(time.time() * 256), 256)  # The names must sort by age, even within one second.
+    folder = os.path.join(base, f"{family}-{seconds:x}-{fraction:02x}{os.urandom(1).hex()}")
     os.mkdir(folder, 0o700)
     fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_EX)
     return folder
