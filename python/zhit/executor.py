@@ -98,7 +98,8 @@ class Executor(concurrent.futures.Executor):
         origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
-        journals, may_share = serve_flags.journals(access_log, record_failed, record_raised), max_hits is None and not record_failed
+        journals = serve_flags.journals(access_log, record_failed, record_raised)
+        may_share = jobs.may_share_hits(max_hits, bool(record_failed), max_memory, kill_memory)
         rights = None
         if sandbox := checked(sandbox):
             from concurrent.futures.process import BrokenProcessPool

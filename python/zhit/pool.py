@@ -238,7 +238,8 @@ class Pool(Generic[P, T]):
             )
             self._served.sender = origin.sender
         raise_pending()
-        self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share=max_hits is None and not record_failed)
+        may_share = jobs.may_share_hits(max_hits, bool(record_failed), max_memory, kill_memory)
+        self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share)
         self._jobs.has_logging = logging
         self.__target, self._class = target, target if isinstance(target, type) else None
 

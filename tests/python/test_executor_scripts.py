@@ -297,6 +297,13 @@ def test_only_a_private_executor_keeps_its_hit(here, monkeypatch, arguments, is_
         equal(len(set(numbers)), 3 if is_kept else 1)  # Each Hit counts its requests from 1.
 
 
+def test_a_job_is_not_killed_for_what_earlier_jobs_have_leaked(here, monkeypatch):
+    monkeypatch.setattr(jobs, "SHARE_SECONDS", 100 * PATIENCE)
+    leak = "vars(__import__('sys')).setdefault('leaked', []).append(b'x' * (20 << 20))"
+    with zhit.Executor(1, max_memory="100MiB", kill_memory="130MiB") as executor:
+        equal(list(executor.map(eval, [leak] * 30)), [None] * 30)
+
+
 @pytest.mark.parametrize(("job_lengths", "is_kept"), [(0.5, True), (1.5, True), (2.5, False)])
 def test_a_runner_gives_up_its_hit_only_for_an_overdue_one(monkeypatch, job_lengths, is_kept):
     """The other runner's first job is probably just running, unless it takes much longer than this runner's jobs."""

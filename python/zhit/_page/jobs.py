@@ -73,6 +73,13 @@ class _Job:
         return not self.future.cancelled()
 
 
+def may_share_hits(max_hits: int | None, is_recorded: bool, max_memory: int | str | None, kill_memory: int | str | None) -> bool:
+    """Whether several jobs may use one Hit. zhit checks `max_memory` only between Hits, so with both limits, a job in a shared Hit could be
+    killed for what the previous ones leaked."""
+    has_both_limits = max_memory is not None and kill_memory is not None
+    return max_hits is None and not is_recorded and not has_both_limits
+
+
 class Jobs(PerProcess):
     """The jobs of one pool. Each running job has a thread, which then takes the next one."""
 
