@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import math
 import re
 from dataclasses import dataclass
 
 import page
+from ratios import Ratio
+from rounds import Figures
 
 BEGIN = "<!-- benches/run.py writes this table. -->\n"
 RIVALS_SHOWN = 2
 NO_RIVALS = ("ratio", "a lock", "the work alone")  # A rival runs the code in another process.
 POOL = "`zhit.Pool`"
+MARGIN_HIDDEN = 10  # In percent. A row prints its margin only if it is wider than this.
 SECONDS = {"µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
@@ -38,6 +42,26 @@ ROWS = [
 ]
 
 
+def margin_note(measure: str, figures: Figures, *ours: str, is_rate: bool = False) -> str:
+    """Returns a comment for docs/benchmarks.md with the widest margin among the comparisons that the README's row shows."""
+    rivals = [figure for name, figure in figures.items() if is_rival(page.NAMES.get(name, name))]
+    shown = sorted(rivals, reverse=is_rate)[:RIVALS_SHOWN]
+    spread = max(Ratio.of(figures[name], rival).spread for name in ours for rival in shown)
+    return f"<!-- The README's margin for {measure}: {100 * spread:.0f} % -->"
+
+
+def margin(section: str, measure: str) -> float:
+    """Returns the percentage that `margin_note` has recorded. It is infinite after too few rounds."""
+    found = re.search(rf"<!-- The README's margin for {re.escape(measure)}: (\w+) % -->", section)
+    if not found:
+        raise LookupError(f"cannot find the margin of {measure!r} in docs/benchmarks.md; call margin_note in benches/sections.py")
+    return float(found[1])
+
+
+def is_rival(name: str) -> bool:
+    return "zhit" not in name and name not in NO_RIVALS
+
+
 def cells(section: str, measure: str) -> dict[str, str]:
     """Returns each subject with its cell."""
     for table in re.findall(r"^(?:\|.*\n?)+", section, re.MULTILINE):
@@ -61,15 +85,21 @@ def cost(cell: str) -> float | None:
 
 def line(row: Row, sections: dict[str, str]) -> list[str]:
     subjects = cells(sections[row.section], row.measure)
-    rivals = {name: cell for name, cell in subjects.items() if "zhit" not in name and name not in NO_RIVALS}
+    rivals = {name: cell for name, cell in subjects.items() if is_rival(name)}
     ranked = sorted((score, name) for name, cell in rivals.items() if (score := cost(cell)) is not None)
     better = "lower" if subjects[row.ours].endswith(tuple(SECONDS)) else "higher"
     ours = subjects[row.ours]
     if row.option:
         with_option = subjects[f"{row.ours} with {row.option}"]
         ours += f", or {with_option} with {row.option}"
+    title = f"{row.title} ({better} is better)"
+    percent = margin(sections[row.section], row.measure)
+    if math.isinf(percent):
+        title += ", too few rounds for a margin"
+    elif percent > MARGIN_HIDDEN:
+        title += f", ± {percent:.0f} %"
     return [
-        f"{row.title} ({better} is better)",
+        title,
         ours,
         ", ".join(f"{name} {rivals[name]}" for _, name in ranked[:RIVALS_SHOWN]),
     ]

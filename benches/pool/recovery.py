@@ -9,10 +9,9 @@ import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from statistics import median
 from typing import Union
 
-from ratios import LEAST_ROUNDS
+from ratios import LEAST_ROUNDS, Figure
 from rounds import FAULTS, TIMEOUT_SECONDS, Plan
 
 from . import measure as pool
@@ -58,7 +57,7 @@ def measure_fault(plan: Plan, python: Path, fault: str) -> dict[str, Outcome]:
     recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
     for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn).items():
         failures = times.count(math.inf)
-        outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else median(times)
+        outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else Figure.of(times)
     return outcomes
 
 
