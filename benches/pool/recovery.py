@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import itertools
 import math
 import signal
@@ -55,7 +56,11 @@ def measure_fault(plan: Plan, python: Path, fault: str) -> dict[str, Outcome]:
         return math.inf if isinstance(outcome, str) else outcome
 
     recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
-    for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn).items():
+    # After a crash, pebble's time depends mostly on the pause. Only many rounds, with each pause equally often, give a useful margin.
+    runs_all_rounds = fault == "crash"
+    if runs_all_rounds:
+        plan = dataclasses.replace(plan, row_seconds=math.inf)
+    for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn, is_settled=lambda _: not runs_all_rounds).items():
         failures = times.count(math.inf)
         outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else Figure.of(times)
     return outcomes
