@@ -55,7 +55,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
-SPECULATIVE_COLLECTIONS = 30  # After a large cycle, this many states that are too large to search each get a full collection.
+SPECULATIVE_COLLECTIONS = 30  # After a cycle, this many states that are too large to search each get a full collection.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
 ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
@@ -1492,14 +1492,14 @@ def _free(states: list[Any], resource: object = None) -> None:
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
     objects, parts = _graph(states, resource)
-    has_cycle = _leaves_garbage(states, objects, parts)
-    if len(parts) < len(objects) and _large_states.has_one_slot:
-        _large_states.free(states, objects, has_cycle)
-        return
-    objects.clear()
-    if has_cycle:
+    if _leaves_garbage(states, objects, parts):
+        objects.clear()
         _collect_all(states)
+        _large_states.expect_cycles()
+    elif len(parts) < len(objects) and _large_states.has_one_slot:
+        _large_states.free(states, objects)
     else:
+        objects.clear()
         states.clear()
 
 
@@ -1531,13 +1531,17 @@ class _LargeStates:
         self._collections_left = 0
         self._trusts_samples = True  # Cleared once a sample has led to a cycle that stays in use, such as a shared model.
 
-    def free(self, states: list[Any], nearest: dict[int, Any], has_cycle: bool) -> None:
-        """`nearest` and `has_cycle` are the results of the incomplete search."""
-        has_cyclic_sample = not has_cycle and self._trusts_samples and _has_cyclic_sample(nearest)
+    def expect_cycles(self) -> None:
+        """Call this when a state had a cycle, because larger states of the same class probably have one too."""
+        self._collections_left = SPECULATIVE_COLLECTIONS
+
+    def free(self, states: list[Any], nearest: dict[int, Any]) -> None:
+        """`nearest` holds the objects that the search reached without finding a cycle."""
+        has_cyclic_sample = self._trusts_samples and _has_cyclic_sample(nearest)
         nearest.clear()
-        if has_cycle or has_cyclic_sample or self._collections_left:
+        if has_cyclic_sample or self._collections_left:
             if _collect_all(states) > STATE_OBJECTS:
-                self._collections_left = SPECULATIVE_COLLECTIONS
+                self.expect_cycles()
             elif self._collections_left:
                 self._collections_left -= 1
             elif has_cyclic_sample:
@@ -1546,7 +1550,7 @@ class _LargeStates:
         states.clear()
         if gc.isenabled() and gc.collect(1) > STATE_OBJECTS:
             _collect_all(states)  # Parts of the cycle may be older.
-            self._collections_left = SPECULATIVE_COLLECTIONS
+            self.expect_cycles()
 
 
 _large_states = _LargeStates()

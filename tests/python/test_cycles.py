@@ -140,6 +140,7 @@ def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, 
     [
         pytest.param([f"{LARGE_CYCLE}; gc.collect()"], id="every row is part of it"),
         pytest.param([HIDDEN_CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="the first row is not"),
+        pytest.param([CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="a smaller instance had a cycle"),
     ],
 )
 def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books, sources):
@@ -153,7 +154,8 @@ def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books,
 @pytest.mark.parametrize(
     ("first", "later", "collections"),
     [
-        pytest.param(CYCLE, MANY_ROWS, 0, id="after a small cycle"),
+        pytest.param("pass", MANY_ROWS, 0, id="without any cycle"),
+        pytest.param(CYCLE, MANY_ROWS, 3, id="after a small cycle"),
         pytest.param(LARGE_CYCLE, MANY_ROWS, 3, id="after a large cycle"),
         pytest.param("LOADED.extend([LOADED] for _ in range(2000)); gc.collect()", "self.model = LOADED", 1, id="a shared cycle"),
     ],

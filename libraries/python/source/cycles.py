@@ -24,14 +24,14 @@ def _free(states: list[Any], resource: object = None) -> None:
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
     objects, parts = _graph(states, resource)
-    has_cycle = _leaves_garbage(states, objects, parts)
-    if len(parts) < len(objects) and _large_states.has_one_slot:
-        _large_states.free(states, objects, has_cycle)
-        return
-    objects.clear()
-    if has_cycle:
+    if _leaves_garbage(states, objects, parts):
+        objects.clear()
         _collect_all(states)
+        _large_states.expect_cycles()
+    elif len(parts) < len(objects) and _large_states.has_one_slot:
+        _large_states.free(states, objects)
     else:
+        objects.clear()
         states.clear()
 
 
@@ -63,13 +63,17 @@ class _LargeStates:
         self._collections_left = 0
         self._trusts_samples = True  # Cleared once a sample has led to a cycle that stays in use, such as a shared model.
 
-    def free(self, states: list[Any], nearest: dict[int, Any], has_cycle: bool) -> None:
-        """`nearest` and `has_cycle` are the results of the incomplete search."""
-        has_cyclic_sample = not has_cycle and self._trusts_samples and _has_cyclic_sample(nearest)
+    def expect_cycles(self) -> None:
+        """Call this when a state had a cycle, because larger states of the same class probably have one too."""
+        self._collections_left = SPECULATIVE_COLLECTIONS
+
+    def free(self, states: list[Any], nearest: dict[int, Any]) -> None:
+        """`nearest` holds the objects that the search reached without finding a cycle."""
+        has_cyclic_sample = self._trusts_samples and _has_cyclic_sample(nearest)
         nearest.clear()
-        if has_cycle or has_cyclic_sample or self._collections_left:
+        if has_cyclic_sample or self._collections_left:
             if _collect_all(states) > STATE_OBJECTS:
-                self._collections_left = SPECULATIVE_COLLECTIONS
+                self.expect_cycles()
             elif self._collections_left:
                 self._collections_left -= 1
             elif has_cyclic_sample:
@@ -78,7 +82,7 @@ class _LargeStates:
         states.clear()
         if gc.isenabled() and gc.collect(1) > STATE_OBJECTS:
             _collect_all(states)  # Parts of the cycle may be older.
-            self._collections_left = SPECULATIVE_COLLECTIONS
+            self.expect_cycles()
 
 
 _large_states = _LargeStates()
