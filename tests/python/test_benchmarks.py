@@ -95,6 +95,18 @@ def test_measuring_one_section_keeps_the_figures_and_versions_of_the_others(load
 def test_the_readme_shows_a_figure_with_and_without_its_option_beside_other_processes(load):
     readme, page = load("readme"), load("page")
     figures = {"zhit": "567 ms", "zhit with `preload`": "35 ms", "a lock": "2 µs", "slow": "1.1 s", "broken": "fails", "fast": "82 ms"}
-    sections = {"Faults": page.table(["crash"], map(list, figures.items()))}
+    sections = {"Faults": page.table(["crash"], map(list, figures.items())) + "\n\n<!-- The README's margin for crash: 5 % -->"}
     row = readme.Row("recovery", "Faults", "crash", "zhit", "`preload`")
     assert readme.line(row, sections) == ["recovery (lower is better)", "567 ms, or 35 ms with `preload`", "fast 82 ms, slow 1.1 s"]
+
+
+@pytest.mark.parametrize(
+    ("rounds", "suffix"),
+    [([1.1, 1, 1, 1, 1, 1], ""), ([1.25, 1, 1, 1, 1, 1], ", ± 25 %"), ([1, 1], ", too few rounds for a margin")],
+)
+def test_a_row_of_the_readme_prints_its_margin_only_if_it_is_wide(load, rounds, suffix):
+    readme, page, figure = load("readme"), load("page"), load("ratios").Figure.of
+    table = page.table(["crash"], [["zhit", "1 s"], ["rival", "2 s"]])
+    note = readme.margin_note("crash", {"zhit": figure(rounds), "rival": figure([2] * len(rounds))}, "zhit")
+    title, _, _ = readme.line(readme.Row("recovery", "Faults", "crash", "zhit"), {"Faults": f"{table}\n\n{note}"})
+    assert title == f"recovery (lower is better){suffix}"
