@@ -172,6 +172,7 @@ public final class Zhit implements Closeable {
     private final boolean endsSession;
     private final SSLSocketFactory tls;
     private final Duration deadline;
+    private final boolean waitsForStreams;
     private final ReentrantLock turn = new ReentrantLock();
     private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
     private volatile boolean mustCloseInstance;
@@ -186,13 +187,14 @@ public final class Zhit implements Closeable {
     private boolean isAsking;
     private IOException over;
 
-    private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline) throws IOException {
+    private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline, boolean waitsForStreams) throws IOException {
         this.addresses = Address.parseAll(addresses);
         this.options = options.getBytes(StandardCharsets.UTF_8);
         this.keepsSession = ("\n" + options).contains("\nttl=");
         this.endsSession = ("\n" + options).contains("\nhit=") && !keepsSession;
         this.tls = tls;
         this.deadline = deadline;
+        this.waitsForStreams = waitsForStreams;
         if (this.options.length > MAX_CONTROL_BYTES) {
             throw new IllegalArgumentException(
                     "cannot use the options: they have " + this.options.length + " bytes, and the limit is " + MAX_CONTROL_BYTES);
@@ -230,7 +232,7 @@ public final class Zhit implements Closeable {
      * @throws IOException if an address is invalid, or none answers
      */
     public static Zhit connect(String addresses, String options) throws IOException {
-        return new Zhit(addresses, options, null, null);
+        return new Zhit(addresses, options, null, null, false);
     }
 
     /**
@@ -246,7 +248,7 @@ public final class Zhit implements Closeable {
      */
     public static Zhit connect(String addresses, String options, String certificate, String ca)
             throws IOException, GeneralSecurityException {
-        return new Zhit(addresses, options, Pem.load(certificate, ca).getSocketFactory(), null);
+        return new Zhit(addresses, options, Pem.load(certificate, ca).getSocketFactory(), null, false);
     }
 
     /**
@@ -532,15 +534,30 @@ public final class Zhit implements Closeable {
             }
         } finally {
             isAsking = false;
-            if (timer != null) {
-                timer.cancel(false);
-            }
+            request.isAbandoned = true;
             if (!goesOn) { // A part of the reply may be unread, also after an error such as OutOfMemoryError.
                 connection.close();
                 if (over == null) {
                     over = new Lost("the last request was interrupted before the end of its reply", asked - 1, asked);
                 }
             }
+            if (request.stream != null && (waitsForStreams || request.hasServletStream())) {
+                awaitPendingRead(request);
+            }
+            if (timer != null) {
+                timer.cancel(false);
+            }
+        }
+    }
+
+    /**
+     * A web server reuses its stream for the next visitor, and ignores close and interrupts, so a read must not outlive the call.
+     * If the sender still runs, the connection is already closed and the slot is free. Exchange waits for writes.
+     */
+    private void awaitPendingRead(Request request) {
+        boolean isPending = request.sender != null;
+        while (isPending && abortReason == null && (request.control == null || !request.control.isCancelled())) {
+            isPending = Threads.isStillRunning(request.sender, Exchange.WATCH_MILLIS);
         }
     }
 
@@ -627,6 +644,7 @@ public final class Zhit implements Closeable {
             } else { // The server may answer before it has read the whole request.
                 hasSent = true;
                 sender = Threads.SENDERS.submit(this::send);
+                request.sender = sender;
             }
             Failed failure;
             try {
@@ -641,7 +659,7 @@ public final class Zhit implements Closeable {
 
         /** After an early reply, the listener ends the Hit if the upload misses the deadline. The reply counts, and the next request throws. */
         private void watchUpload() throws IOException {
-            while (sender != null && over == null && abortReason == null && isStillSending()) {
+            while (sender != null && over == null && abortReason == null && Threads.isStillRunning(sender, WATCH_MILLIS)) {
                 try {
                     if (link.hasLastFrame()) {
                         receive();
@@ -653,18 +671,6 @@ public final class Zhit implements Closeable {
                     }
                 }
             }
-        }
-
-        /** Waits briefly. awaitSender handles all errors. */
-        private boolean isStillSending() {
-            try {
-                sender.get(WATCH_MILLIS, TimeUnit.MILLISECONDS);
-            } catch (InterruptedException error) {
-                Thread.currentThread().interrupt();
-            } catch (ExecutionException | TimeoutException error) {
-                return error instanceof TimeoutException;
-            }
-            return false;
         }
 
         synchronized void cancel() {
@@ -811,10 +817,17 @@ public final class Zhit implements Closeable {
                     abort("the request was cancelled, and the stream of its reply has stalled for " + cancelledMillis + " ms");
                 }
                 if (abortReason != null) {
-                    writer.cancel(true);
+                    abandon(writer);
                     throw lose(abortReason);
                 }
             }
+        }
+
+        private void abandon(Future<?> writer) {
+            if (reply instanceof Reply) {
+                ((Reply) reply).isAbandoned = true; // The writer may hold further pieces.
+            }
+            writer.cancel(true);
         }
 
         private boolean hasWritten(Future<?> writer) throws IOException {
@@ -823,7 +836,7 @@ public final class Zhit implements Closeable {
             } catch (TimeoutException error) {
                 return false;
             } catch (InterruptedException error) {
-                writer.cancel(true);
+                abandon(writer);
                 Thread.currentThread().interrupt();
                 throw lose("the thread was interrupted");
             } catch (ExecutionException error) {
@@ -927,6 +940,8 @@ public final class Zhit implements Closeable {
         private int arrayIndex;
         private int keptIndex;
         private boolean isComplete;
+        private Future<?> sender; // The latest task that reads the stream, or null.
+        private volatile boolean isAbandoned; // Set when the call ends. No read may start after that.
 
         Request(List<Bulk> arrays, InputStream stream, Control control) {
             long bytes = 0;
@@ -941,6 +956,16 @@ public final class Zhit implements Closeable {
 
         boolean isShort() {
             return stream == null && arrayBytes <= PIECE_BYTES;
+        }
+
+        /** Compares names, which covers both javax and jakarta without depending on either. */
+        boolean hasServletStream() {
+            for (Class<?> type = stream.getClass(); type != null; type = type.getSuperclass()) {
+                if (type.getName().endsWith(".servlet.ServletInputStream")) {
+                    return true;
+                }
+            }
+            return false;
         }
 
         /** The frame is valid until the next one is made. */
@@ -988,6 +1013,9 @@ public final class Zhit implements Closeable {
             if (frame == null || frame.isDirect() || frame.capacity() < size) {
                 dropFrame();
                 frame = ByteBuffer.allocate(size);
+            }
+            if (isAbandoned) {
+                throw new IOException("cannot read the stream: the call has ended");
             }
             int count = stream.read(frame.array(), HEAD_BYTES, size - HEAD_BYTES);
             seal(count < 0, Math.max(count, 0));
@@ -1665,6 +1693,7 @@ public final class Zhit implements Closeable {
         private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
         private Object value;
         private List<Reference> references;
+        private volatile boolean isAbandoned; // Set if the call ends during a write. No further write may start.
 
         Reply(Into into) {
             this.into = into;
@@ -1677,7 +1706,7 @@ public final class Zhit implements Closeable {
 
         @Override
         public void write(byte[] bytes, int offset, int length) throws IOException {
-            for (int at = offset, end = offset + length; at < end && defect == null;) {
+            for (int at = offset, end = offset + length; at < end && defect == null && !isAbandoned;) {
                 if (pieceBytes > 0) {
                     int count = (int) Math.min(pieceBytes, end - at);
                     into.stream.write(bytes, at, count);
@@ -3184,6 +3213,18 @@ public final class Zhit implements Closeable {
             TIMER.setRemoveOnCancelPolicy(true);
         }
 
+        /** Waits for a task, and ignores its outcome. Also returns false if this thread is interrupted. */
+        static boolean isStillRunning(Future<?> task, int millis) {
+            try {
+                task.get(millis, TimeUnit.MILLISECONDS);
+            } catch (InterruptedException error) {
+                Thread.currentThread().interrupt();
+            } catch (CancellationException | ExecutionException | TimeoutException error) {
+                return error instanceof TimeoutException;
+            }
+            return false;
+        }
+
         private static Thread create(Runnable work) {
             var thread = new Thread(work, "zhit");
             thread.setDaemon(true);
@@ -3264,6 +3305,7 @@ public final class Zhit implements Closeable {
         private String ca;
         private SSLContext sslContext;
         private Duration deadline;
+        private boolean waitsForStreams;
 
         private Builder(String addresses) {
             this.addresses = Objects.requireNonNull(addresses, "addresses");
@@ -3377,6 +3419,18 @@ public final class Zhit implements Closeable {
         }
 
         /**
+         * Treats every stream like a servlet's own: a call that ends early frees its slot, and then waits for a pending read or write. Set
+         * this if you wrap the request body. The {@link #deadline} and cancellation still end the call without waiting.
+         *
+         * @param always whether to wait for any stream; false by default
+         * @return this builder
+         */
+        public Builder waitForStreams(boolean always) {
+            waitsForStreams = always;
+            return this;
+        }
+
+        /**
          * Sets the client's certificate for {@code tls://}.
          *
          * @param path a PEM file with the certificate, its intermediate certificates if any, and its key in PKCS #8
@@ -3416,7 +3470,7 @@ public final class Zhit implements Closeable {
          * @throws IOException if a file or an address is invalid, or no address answers
          */
         public Zhit connect() throws IOException {
-            return new Zhit(addresses, String.join("\n", lines.values()), socketFactory(), deadline);
+            return new Zhit(addresses, String.join("\n", lines.values()), socketFactory(), deadline, waitsForStreams);
         }
 
         private SSLSocketFactory socketFactory() throws IOException {

@@ -11,6 +11,7 @@ public static final class Builder {
     private String ca;
     private SSLContext sslContext;
     private Duration deadline;
+    private boolean waitsForStreams;
 
     private Builder(String addresses) {
         this.addresses = Objects.requireNonNull(addresses, "addresses");
@@ -124,6 +125,18 @@ public static final class Builder {
     }
 
     /**
+     * Treats every stream like a servlet's own: a call that ends early frees its slot, and then waits for a pending read or write. Set
+     * this if you wrap the request body. The {@link #deadline} and cancellation still end the call without waiting.
+     *
+     * @param always whether to wait for any stream; false by default
+     * @return this builder
+     */
+    public Builder waitForStreams(boolean always) {
+        waitsForStreams = always;
+        return this;
+    }
+
+    /**
      * Sets the client's certificate for {@code tls://}.
      *
      * @param path a PEM file with the certificate, its intermediate certificates if any, and its key in PKCS #8
@@ -163,7 +176,7 @@ public static final class Builder {
      * @throws IOException if a file or an address is invalid, or no address answers
      */
     public Zhit connect() throws IOException {
-        return new Zhit(addresses, String.join("\n", lines.values()), socketFactory(), deadline);
+        return new Zhit(addresses, String.join("\n", lines.values()), socketFactory(), deadline, waitsForStreams);
     }
 
     private SSLSocketFactory socketFactory() throws IOException {

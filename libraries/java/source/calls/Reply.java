@@ -11,6 +11,7 @@ private static final class Reply extends OutputStream {
     private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
     private Object value;
     private List<Reference> references;
+    private volatile boolean isAbandoned; // Set if the call ends during a write. No further write may start.
 
     Reply(Into into) {
         this.into = into;
@@ -23,7 +24,7 @@ private static final class Reply extends OutputStream {
 
     @Override
     public void write(byte[] bytes, int offset, int length) throws IOException {
-        for (int at = offset, end = offset + length; at < end && defect == null;) {
+        for (int at = offset, end = offset + length; at < end && defect == null && !isAbandoned;) {
             if (pieceBytes > 0) {
                 int count = (int) Math.min(pieceBytes, end - at);
                 into.stream.write(bytes, at, count);

@@ -72,15 +72,30 @@ private void askInTurn(Request request, OutputStream reply) throws IOException {
         }
     } finally {
         isAsking = false;
-        if (timer != null) {
-            timer.cancel(false);
-        }
+        request.isAbandoned = true;
         if (!goesOn) { // A part of the reply may be unread, also after an error such as OutOfMemoryError.
             connection.close();
             if (over == null) {
                 over = new Lost("the last request was interrupted before the end of its reply", asked - 1, asked);
             }
         }
+        if (request.stream != null && (waitsForStreams || request.hasServletStream())) {
+            awaitPendingRead(request);
+        }
+        if (timer != null) {
+            timer.cancel(false);
+        }
+    }
+}
+
+/**
+ * A web server reuses its stream for the next visitor, and ignores close and interrupts, so a read must not outlive the call.
+ * If the sender still runs, the connection is already closed and the slot is free. Exchange waits for writes.
+ */
+private void awaitPendingRead(Request request) {
+    boolean isPending = request.sender != null;
+    while (isPending && abortReason == null && (request.control == null || !request.control.isCancelled())) {
+        isPending = Threads.isStillRunning(request.sender, Exchange.WATCH_MILLIS);
     }
 }
 

@@ -12,6 +12,7 @@ private final boolean keepsSession;
 private final boolean endsSession;
 private final SSLSocketFactory tls;
 private final Duration deadline;
+private final boolean waitsForStreams;
 private final ReentrantLock turn = new ReentrantLock();
 private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
 private volatile boolean mustCloseInstance;
@@ -26,13 +27,14 @@ private long asked;
 private boolean isAsking;
 private IOException over;
 
-private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline) throws IOException {
+private Zhit(String addresses, String options, SSLSocketFactory tls, Duration deadline, boolean waitsForStreams) throws IOException {
     this.addresses = Address.parseAll(addresses);
     this.options = options.getBytes(StandardCharsets.UTF_8);
     this.keepsSession = ("\n" + options).contains("\nttl=");
     this.endsSession = ("\n" + options).contains("\nhit=") && !keepsSession;
     this.tls = tls;
     this.deadline = deadline;
+    this.waitsForStreams = waitsForStreams;
     if (this.options.length > MAX_CONTROL_BYTES) {
         throw new IllegalArgumentException(
                 "cannot use the options: they have " + this.options.length + " bytes, and the limit is " + MAX_CONTROL_BYTES);

@@ -50,6 +50,7 @@ private final class Exchange {
         } else { // The server may answer before it has read the whole request.
             hasSent = true;
             sender = Threads.SENDERS.submit(this::send);
+            request.sender = sender;
         }
         Failed failure;
         try {
@@ -64,7 +65,7 @@ private final class Exchange {
 
     /** After an early reply, the listener ends the Hit if the upload misses the deadline. The reply counts, and the next request throws. */
     private void watchUpload() throws IOException {
-        while (sender != null && over == null && abortReason == null && isStillSending()) {
+        while (sender != null && over == null && abortReason == null && Threads.isStillRunning(sender, WATCH_MILLIS)) {
             try {
                 if (link.hasLastFrame()) {
                     receive();
@@ -76,18 +77,6 @@ private final class Exchange {
                 }
             }
         }
-    }
-
-    /** Waits briefly. awaitSender handles all errors. */
-    private boolean isStillSending() {
-        try {
-            sender.get(WATCH_MILLIS, TimeUnit.MILLISECONDS);
-        } catch (InterruptedException error) {
-            Thread.currentThread().interrupt();
-        } catch (ExecutionException | TimeoutException error) {
-            return error instanceof TimeoutException;
-        }
-        return false;
     }
 
     synchronized void cancel() {
@@ -234,10 +223,17 @@ private final class Exchange {
                 abort("the request was cancelled, and the stream of its reply has stalled for " + cancelledMillis + " ms");
             }
             if (abortReason != null) {
-                writer.cancel(true);
+                abandon(writer);
                 throw lose(abortReason);
             }
         }
+    }
+
+    private void abandon(Future<?> writer) {
+        if (reply instanceof Reply) {
+            ((Reply) reply).isAbandoned = true; // The writer may hold further pieces.
+        }
+        writer.cancel(true);
     }
 
     private boolean hasWritten(Future<?> writer) throws IOException {
@@ -246,7 +242,7 @@ private final class Exchange {
         } catch (TimeoutException error) {
             return false;
         } catch (InterruptedException error) {
-            writer.cancel(true);
+            abandon(writer);
             Thread.currentThread().interrupt();
             throw lose("the thread was interrupted");
         } catch (ExecutionException error) {

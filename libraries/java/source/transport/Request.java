@@ -13,6 +13,8 @@ private static final class Request {
     private int arrayIndex;
     private int keptIndex;
     private boolean isComplete;
+    private Future<?> sender; // The latest task that reads the stream, or null.
+    private volatile boolean isAbandoned; // Set when the call ends. No read may start after that.
 
     Request(List<Bulk> arrays, InputStream stream, Control control) {
         long bytes = 0;
@@ -27,6 +29,16 @@ private static final class Request {
 
     boolean isShort() {
         return stream == null && arrayBytes <= PIECE_BYTES;
+    }
+
+    /** Compares names, which covers both javax and jakarta without depending on either. */
+    boolean hasServletStream() {
+        for (Class<?> type = stream.getClass(); type != null; type = type.getSuperclass()) {
+            if (type.getName().endsWith(".servlet.ServletInputStream")) {
+                return true;
+            }
+        }
+        return false;
     }
 
     /** The frame is valid until the next one is made. */
@@ -74,6 +86,9 @@ private static final class Request {
         if (frame == null || frame.isDirect() || frame.capacity() < size) {
             dropFrame();
             frame = ByteBuffer.allocate(size);
+        }
+        if (isAbandoned) {
+            throw new IOException("cannot read the stream: the call has ended");
         }
         int count = stream.read(frame.array(), HEAD_BYTES, size - HEAD_BYTES);
         seal(count < 0, Math.max(count, 0));

@@ -11,6 +11,18 @@ private static final class Threads {
         TIMER.setRemoveOnCancelPolicy(true);
     }
 
+    /** Waits for a task, and ignores its outcome. Also returns false if this thread is interrupted. */
+    static boolean isStillRunning(Future<?> task, int millis) {
+        try {
+            task.get(millis, TimeUnit.MILLISECONDS);
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+        } catch (CancellationException | ExecutionException | TimeoutException error) {
+            return error instanceof TimeoutException;
+        }
+        return false;
+    }
+
     private static Thread create(Runnable work) {
         var thread = new Thread(work, "zhit");
         thread.setDaemon(true);
