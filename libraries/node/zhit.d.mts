@@ -31,6 +31,8 @@
  */
 /** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
 /** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
+/** @typedef {ReturnType<typeof Buffer.alloc>} Reply A `Buffer<ArrayBuffer>`, which TypeScript before 5.7 cannot spell. */
+/** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 /** The base of the three errors of a Hit. */
 export class HitError extends Error {
     /**
@@ -125,17 +127,17 @@ export class Hit {
      *
      * @param {Bytes | Pieces} request
      * @param {AskOptions} [options]
-     * @returns {Promise<Buffer>}
+     * @returns {Promise<Reply>}
      * @throws {Failed | Busy | Lost}
      */
-    ask(request: Bytes | Pieces, options?: AskOptions): Promise<Buffer>;
+    ask(request: Bytes | Pieces, options?: AskOptions): Promise<Reply>;
     /**
      * The same as `ask`.
      *
      * @param {Bytes} request
-     * @returns {Promise<Buffer>}
+     * @returns {Promise<Reply>}
      */
-    exchange(request: Bytes): Promise<Buffer>;
+    exchange(request: Bytes): Promise<Reply>;
     /**
      * Sends a request, and yields the reply in pieces. So neither must fit into the memory.
      *
@@ -213,12 +215,12 @@ export class Instance {
      *
      * @param {Hit | string} hit A new Hit, or the addresses for one.
      * @param {readonly unknown[]} [args] The positional arguments of the class.
-     * @param {Record<string, unknown>} [kwargs] Its named arguments.
+     * @param {NamedArguments} [kwargs] Its named arguments.
      * @param {AskOptions} [options]
      * @returns {Promise<Instance>}
      * @throws {Raised | Failed | Busy | Lost}
      */
-    static open(hit: Hit | string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: AskOptions): Promise<Instance>;
+    static open(hit: Hit | string, args?: readonly unknown[], kwargs?: NamedArguments, options?: AskOptions): Promise<Instance>;
     /**
      * Like `open` without arguments, but arrays of numbers arrive as typed arrays. Use this for a C server.
      *
@@ -239,12 +241,12 @@ export class Instance {
      * @template [T=any]
      * @param {string} method
      * @param {readonly unknown[]} [args]
-     * @param {Record<string, unknown>} [kwargs]
+     * @param {NamedArguments} [kwargs]
      * @param {CallOptions} [options]
      * @returns {Promise<T>}
      * @throws {Raised | Failed | Lost}
      */
-    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: CallOptions): Promise<T>;
+    call<T = any>(method: string, args?: readonly unknown[], kwargs?: NamedArguments, options?: CallOptions): Promise<T>;
     /**
      * Returns the signature of each method, as text for people.
      *
@@ -273,12 +275,12 @@ export class Handle {
      * @template [T=any]
      * @param {string} method
      * @param {readonly unknown[]} [args]
-     * @param {Record<string, unknown>} [kwargs]
+     * @param {NamedArguments} [kwargs]
      * @param {CallOptions} [options]
      * @returns {Promise<T>}
      * @throws {Raised | Failed | Lost}
      */
-    call<T = any>(method: string, args?: readonly unknown[], kwargs?: Record<string, unknown>, options?: CallOptions): Promise<T>;
+    call<T = any>(method: string, args?: readonly unknown[], kwargs?: NamedArguments, options?: CallOptions): Promise<T>;
     /** Lets the server drop the object at the next call. */
     release(): void;
     /** Releases the handle at the end of a block with `using`. */
@@ -358,6 +360,16 @@ export type Bytes = string | ArrayBufferView | ArrayBufferLike | readonly number
  * Such as a generator or a readable stream, but no array.
  */
 export type Pieces = Iterable<Bytes> | AsyncIterable<Bytes>;
+/**
+ * A `Buffer<ArrayBuffer>`, which TypeScript before 5.7 cannot spell.
+ */
+export type Reply = ReturnType<typeof Buffer.alloc>;
+/**
+ * A plain object.
+ */
+export type NamedArguments = Record<string, unknown> | (object & {
+    [Symbol.iterator]?: never;
+});
 import tls from "node:tls";
 import net from "node:net";
 import { Buffer } from "node:buffer";

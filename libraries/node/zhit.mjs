@@ -17,6 +17,7 @@ import fs from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import process from "node:process";
+import { finished } from "node:stream";
 import tls from "node:tls";
 import { fileURLToPath } from "node:url";
 import { types } from "node:util";
@@ -111,6 +112,8 @@ const EMPTY = Buffer.alloc(0);
 
 /** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
 /** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
+/** @typedef {ReturnType<typeof Buffer.alloc>} Reply A `Buffer<ArrayBuffer>`, which TypeScript before 5.7 cannot spell. */
+/** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 
 /** The base of the three errors of a Hit. */
 export class HitError extends Error {
@@ -259,7 +262,7 @@ export class Hit {
    *
    * @param {Bytes | Pieces} request
    * @param {AskOptions} [options]
-   * @returns {Promise<Buffer>}
+   * @returns {Promise<Reply>}
    * @throws {Failed | Busy | Lost}
    */
   async ask(request, options) {
@@ -272,7 +275,7 @@ export class Hit {
    * The same as `ask`.
    *
    * @param {Bytes} request
-   * @returns {Promise<Buffer>}
+   * @returns {Promise<Reply>}
    */
   exchange(request) {
     return this.ask(request);
@@ -331,7 +334,7 @@ export class Hit {
 
   /** Replaces the connection by one to any of the remaining addresses. The Hit does this itself if necessary. */
   connect() {
-    this.socket.destroy();
+    this.#connection.close();
     this.#connection = this.#open();
     this.over = null;
   }
@@ -468,7 +471,7 @@ export class Hit {
   }
 
   #cancel() {
-    if (this.#answered === this.asked) return;
+    if (this.#answered === this.asked || this.over) return;
     if (this.#connection.isSending) {
       // The frame E would make the server run an incomplete request.
       this.#end(this.#lost("the last request was cancelled before all its pieces were sent"));
@@ -489,7 +492,7 @@ export class Hit {
    * @param {Error} error
    */
   #end(error) {
-    this.socket.destroy();
+    this.#connection.close();
     this.#endTurn(); // A stream that nobody reads would keep its turn forever.
     this.over ??= error;
     this.socket.emit(HIT_ENDED, this.over);
@@ -579,7 +582,7 @@ export class Instance {
    *
    * @param {Hit | string} hit A new Hit, or the addresses for one.
    * @param {readonly unknown[]} [args] The positional arguments of the class.
-   * @param {Record<string, unknown>} [kwargs] Its named arguments.
+   * @param {NamedArguments} [kwargs] Its named arguments.
    * @param {AskOptions} [options]
    * @returns {Promise<Instance>}
    * @throws {Raised | Failed | Busy | Lost}
@@ -610,7 +613,7 @@ export class Instance {
    * @template [T=any]
    * @param {string} method
    * @param {readonly unknown[]} [args]
-   * @param {Record<string, unknown>} [kwargs]
+   * @param {NamedArguments} [kwargs]
    * @param {CallOptions} [options]
    * @returns {Promise<T>}
    * @throws {Raised | Failed | Lost}
@@ -662,7 +665,7 @@ export class Handle {
    * @template [T=any]
    * @param {string} method
    * @param {readonly unknown[]} [args]
-   * @param {Record<string, unknown>} [kwargs]
+   * @param {NamedArguments} [kwargs]
    * @param {CallOptions} [options]
    * @returns {Promise<T>}
    * @throws {Raised | Failed | Lost}
@@ -709,7 +712,7 @@ class Calls {
 
   /**
    * @param {readonly unknown[]} [args]
-   * @param {Record<string, unknown>} [kwargs]
+   * @param {NamedArguments} [kwargs]
    * @param {AskOptions} [options]
    */
   async open(args, kwargs, options) {
@@ -785,7 +788,7 @@ class Calls {
    *
    * @param {Record<string, unknown>} head
    * @param {readonly unknown[]} [args]
-   * @param {Record<string, unknown>} [kwargs]
+   * @param {NamedArguments} [kwargs]
    * @param {CallOptions} [options]
    */
   async ask(head, args = [], kwargs = {}, options = {}) {
@@ -913,6 +916,82 @@ async function* withStream(message, stream) {
 }
 
 /**
+ * Returns whether destroying this stream would break a visitor's connection.
+ *
+ * @param {any} stream
+ * @returns {stream is import("node:stream").Readable}
+ */
+function isUpload(stream) {
+  if (typeof stream.read !== "function" || typeof stream.resume !== "function") return false;
+  const isRequest = Boolean(stream.httpVersion && stream.method); // A response has the same class, but no method.
+  const isHttp2ServerStream = typeof stream.respond === "function";
+  const isBusboyFile = typeof stream.truncated === "boolean"; // Its class is private, and minifiers rename it.
+  return isRequest || isHttp2ServerStream || isBusboyFile;
+}
+
+/** @type {WeakSet<object>} A retry would mistake what is left of these uploads for a whole one. */
+const discardedUploads = new WeakSet();
+
+/** Reads a web server's stream. Node's own iterator would destroy it, and cannot stop while it waits for a piece. */
+class Upload {
+  /** @type {{ error: unknown } | undefined} Set once the stream has ended or failed. */
+  #end;
+  #isReleased = false;
+  #stopListening = ignore;
+  #wake = ignore;
+  #stream;
+  #message;
+
+  /**
+   * @param {import("node:stream").Readable} stream
+   * @param {Buffer} message Is sent before the stream.
+   */
+  constructor(stream, message = EMPTY) {
+    this.#stream = stream;
+    this.#message = message;
+  }
+
+  /** @returns {AsyncGenerator<Bytes, void, void>} */
+  async *[Symbol.asyncIterator]() {
+    if (discardedUploads.has(this.#stream)) {
+      throw new TypeError("cannot send this upload again: an earlier call discarded it; save it to a file first");
+    }
+    this.#listen();
+    yield this.#message;
+    while (!this.#isReleased) {
+      const piece = this.#stream.destroyed ? null : this.#stream.read();
+      if (piece !== null) yield piece;
+      else if (this.#end?.error) throw this.#end.error;
+      else if (this.#end) return;
+      else await new Promise((resolve) => (this.#wake = () => resolve(undefined)));
+    }
+  }
+
+  /** Stops reading and lets Node discard the rest, so that the connection can carry the response and the next request. */
+  release() {
+    this.#isReleased = true;
+    this.#stopListening();
+    this.#wake();
+    if (this.#stream.readableEnded) return;
+    discardedUploads.add(this.#stream);
+    this.#stream.resume();
+  }
+
+  #listen() {
+    const wake = () => this.#wake();
+    this.#stream.on("readable", wake);
+    const stopWatching = finished(this.#stream, { writable: false }, (error) => {
+      this.#end ??= { error };
+      wake();
+    });
+    this.#stopListening = () => {
+      this.#stream.off("readable", wake);
+      stopWatching();
+    };
+  }
+}
+
+/**
  * Writes one message, and stops at the first limit. A small value can have a huge JSON if it repeats its parts.
  * `JSON.stringify` would also turn the floats -0 and 1e20 into integers.
  */
@@ -938,7 +1017,7 @@ class Encoder {
   /**
    * @param {Record<string, unknown>} head
    * @param {readonly unknown[]} args
-   * @param {Record<string, unknown>} kwargs
+   * @param {NamedArguments} kwargs
    */
   request(head, args, kwargs) {
     this.#write('{"args":');
@@ -952,7 +1031,7 @@ class Encoder {
     if (!this.#stream) return message;
     if (head.do) throw new TypeError("cannot open a class with a stream: pass it to a method");
     holdErrors(this.#stream);
-    return withStream(message, this.#stream);
+    return isUpload(this.#stream) ? new Upload(this.#stream, message) : withStream(message, this.#stream);
   }
 
   /**
@@ -1460,7 +1539,7 @@ class Connection {
     this.socket.on("data", (bytes) => this.#receive(bytes));
     for (const event of ["end", "error", "close"]) this.socket.on(event, () => this.#receiveEnd());
     this.#readAfterFailedWrites();
-    this.ready = this.#opened(address, isTls ? "secureConnect" : "connect");
+    this.ready = this.#opened(address, isTls ? "secureConnect" : "connect", target.host);
   }
 
   get isSending() {
@@ -1497,6 +1576,16 @@ class Connection {
   /** Ends the request. After the reply, the server does not need the other pieces. */
   finish() {
     if (this.#source) this.socket.write(frame("E", EMPTY));
+    this.#releaseSource();
+  }
+
+  close() {
+    this.socket.destroy();
+    this.#releaseSource();
+  }
+
+  #releaseSource() {
+    if (this.#source instanceof Upload) this.#source.release();
     this.#source = undefined;
   }
 
@@ -1576,9 +1665,10 @@ class Connection {
   /**
    * @param {string} address
    * @param {string} event
+   * @param {string} [host]
    * @returns {Promise<Error | undefined>}
    */
-  async #opened(address, event) {
+  async #opened(address, event, host = "") {
     const giveUp = () =>
       this.isOpen || this.socket.destroy(new Error(`${address} does not answer in ${CONNECT_MS} ms`));
     // If the application has blocked the event loop, the answer may wait behind this timer.
@@ -1586,13 +1676,26 @@ class Connection {
     const error = await new Promise((resolve) => {
       this.socket.once("error", resolve).once("close", () => resolve(undefined));
       this.socket.once(event, () => {
-        this.isOpen = true;
-        resolve(undefined);
+        const mismatch = this.socket instanceof tls.TLSSocket ? nameMismatch(this.socket, host) : undefined;
+        if (mismatch) this.socket.destroy();
+        else this.isOpen = true;
+        resolve(mismatch);
       });
     });
     clearTimeout(timer);
     return error;
   }
+}
+
+/**
+ * Returns an error if the listener's certificate is for another host. Node checks this itself, but Bun does not.
+ *
+ * @param {tls.TLSSocket} socket
+ * @param {string} host
+ */
+function nameMismatch(socket, host) {
+  if (process.env.NODE_TLS_REJECT_UNAUTHORIZED === "0") return undefined;
+  return tls.checkServerIdentity(host, socket.getPeerCertificate());
 }
 
 /** Splits bytes into frames. It passes long frames D and E on in parts, and only the last part of E has the type E. */
@@ -1727,7 +1830,7 @@ function bodyOf(request) {
     isObject(request) &&
     (Symbol.asyncIterator in request || (Symbol.iterator in request && !("length" in request)))
   ) {
-    return /** @type {Pieces} */ (request);
+    return isUpload(request) ? new Upload(request) : /** @type {Pieces} */ (request);
   }
   return dataFrames("E", bytesOf(/** @type {Bytes} */ (request)));
 }

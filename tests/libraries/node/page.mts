@@ -3,11 +3,16 @@
 import fs from "node:fs";
 import { Hit, type HitOptions, type Handle, Instance, Lost, Raised } from "zhit";
 
+interface Rendering {
+  scale: number;
+}
+const rendering: Rendering = { scale: 2 };
 const options: HitOptions = { label: "/orders", wait: 2000, ttl: "10m" };
 try {
   await using hit = new Hit("page.sock", options);
   const reply: Buffer = await hit.ask("a", { signal: AbortSignal.timeout(1), onProgress: ({ done }) => done + 1 });
   for await (const piece of hit.stream(fs.createReadStream("large.csv"))) piece.equals(reply);
+  new Response(await hit.ask("a"));
   // @ts-expect-error A number is no request.
   await hit.ask(1);
 } catch (error) {
@@ -21,6 +26,12 @@ try {
   await using doc = await Instance.open(new Hit("pdf.sock", options), [Buffer.alloc(1)]);
   using page = await doc.call<Handle>("page", [3]);
   (await page.call<Buffer>("render", [], { scale: 2 }, { signal: AbortSignal.timeout(1) })).readUInt8();
+  await Instance.open("pdf.sock", [], rendering);
+  await doc.call("render", [], rendering);
+  await page.call("render", [], rendering);
+  await page.call("render", [], {} as Record<string, unknown>);
+  // @ts-expect-error The named arguments are no array.
+  await doc.call("page", [], [3]);
   // @ts-expect-error The positional arguments are an array.
   await doc.call("page", 3);
 } catch (error) {
