@@ -32,7 +32,7 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Generator, Iterable, Iterator
 from datetime import timedelta
 from functools import partial
 from types import GeneratorType
@@ -42,10 +42,12 @@ if TYPE_CHECKING:
     import asyncio  # AsyncHit imports it when it is used, because that takes longer than all other imports together.
     import ssl  # Only an address with tls:// imports it.
 
+    from _typeshed import SupportsRead
     from typing_extensions import Buffer, Self
 
 CONNECT_SECONDS = 3  # After that, the client tries the next address. The TLS handshake has the same time again.
 CLOSE_SECONDS = 3  # How long `close` waits for the listener, if it must end a session without a request.
+RELEASE_SECONDS = 1  # How long `AsyncHit` waits for a cancelled read of a request to end. A source may ignore the cancellation.
 LABEL_BYTES = 256  # The listener keeps no more of a label.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body, such as the options.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
@@ -58,7 +60,7 @@ TCP_OPTIONS = {"NODELAY": 1, "KEEPIDLE": 15, "KEEPALIVE": 15, "KEEPINTVL": 15, "
 
 # A request: text, a buffer such as bytes or an array, or the pieces of a large one. A binary file is read in pieces, too.
 Request = Union[str, "Buffer", "Iterable[Buffer]"]
-AsyncRequest = Union[Request, "AsyncIterable[Buffer]"]
+AsyncRequest = Union[Request, "AsyncIterable[Buffer]", "SupportsRead[Awaitable[Buffer]]"]
 Duration = Union[float, timedelta, str]  # A number is in seconds. A text has a unit, such as "250ms".
 Progress = Callable[[int, int, str], object]  # Gets done, total (0 if unknown) and a text.
 
@@ -78,6 +80,10 @@ _STREAM = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)  # The flag s
 _WAKE_SECONDS = 1  # A thread that waits notices after this time at the latest that another thread has closed the Hit.
 _WAKE_TIME = struct.pack("ll", _WAKE_SECONDS, 0)
 _BACKLOG_SECONDS = 0.01  # The pause before another attempt, if too many clients wait at a Unix socket.
+_TCP_LIMIT = (
+    f"the listener accepted no data for {TCP_OPTIONS['USER_TIMEOUT'] // 1000} s, which is the limit over TCP; "
+    "check that its host is reachable, and use a Unix socket if a large request must wait longer"
+)
 
 # Hold this around an import in a function. A fork waits for it, because the child could never finish the import of another thread.
 _importing = _thread.RLock()
@@ -220,6 +226,7 @@ class _Connection:
     owner: int | None = None  # The process that has connected.
     _waited: float | None = None  # From a frame W: the seconds that a page with a trace has waited for its slot.
     _busy_cause: str | None = None  # From a frame B, until its frame X.
+    _has_timed_out = False  # Set once the kernel has given up on the TCP connection.
     _may_block = False  # Whether `recv` may wait for the reply to a short request. This saves a system call.
     _frames: Iterator[bytes] = iter(())  # The frames of the request that are not in `_unsent` yet.
     _poller: _Poller | None = None  # Most pages never need it.
@@ -557,6 +564,8 @@ class _Connection:
         """Returns what to wait for before more of the reply can arrive. The server may answer before it has read the whole request."""
         if not self._can_read:  # Never use an incomplete frame.
             reason = "the connection ended: this request " + ("may have run" if self._has_sent else "did not run")
+            if self._has_timed_out:
+                reason += "; " + _TCP_LIMIT
             self.over = Lost(reason, self.asked - 1, self.asked - (not self._has_sent))
             raise self.over
         if not self._is_last and not self._unsent and self._can_write:
@@ -565,10 +574,19 @@ class _Connection:
 
     def _transfer(self) -> None:
         if self._unsent:
+            if self._is_tls:
+                self._check_tcp_limit()
             self._write()
             if not self._is_open or not self._poll(_READ, 0):
                 return
         self._read()
+
+    def _check_tcp_limit(self) -> None:
+        """Asks the kernel before a TLS write, because the ssl module of older Pythons drops the errno. The write still fails."""
+        try:
+            self._has_timed_out |= self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == errno.ETIMEDOUT
+        except OSError as error:  # Another thread has closed the socket.
+            _raise_if_foreign(error)
 
     def _write(self) -> None:
         """Sends as many bytes as the socket accepts. A C frame follows the end of a cancelled request."""
@@ -634,6 +652,7 @@ class _Connection:
             _raise_if_from_handler(error)
         else:
             _raise_if_foreign(error)
+        self._has_timed_out |= error.errno == errno.ETIMEDOUT
 
 
 class Hit(_Connection):
@@ -829,6 +848,7 @@ class AsyncHit(_Connection):
         self._watches = contextlib.ExitStack()  # Undoes what the current wait has registered with the event loop.
         self._is_closed = False
         self._dial_error: Exception | None = None
+        self._upload: _Upload | None = None  # Set while a request has an asynchronous source.
 
     async def __aenter__(self) -> Self:
         return await self.connect()
@@ -852,6 +872,7 @@ class AsyncHit(_Connection):
         finally:
             self._is_closed = True
             self._close()
+            await self._release_upload()  # The caller may have left a `stream` unfinished.
 
     def cancel(self) -> None:
         super().cancel()
@@ -877,8 +898,11 @@ class AsyncHit(_Connection):
                 yield piece
 
     async def _pieces(self, request: AsyncRequest, progress: Progress | None) -> AsyncGenerator[bytes, None]:
-        frames = self._frames_of(request) if isinstance(request, AsyncIterable) else _frames(request)
+        pieces = _async_pieces(request)
+        upload = None if pieces is None else _Upload(pieces, self._wake)
+        frames = upload.frames() if upload else _frames(request)
         self._begin()
+        self._upload = upload
         try:
             self._send_first(frames)
             repeat = self._repeater(request)
@@ -896,6 +920,13 @@ class AsyncHit(_Connection):
             self._drop_frames()
             if self._is_asking:
                 self._abandon()
+            await self._release_upload()  # This comes last, so that the slot is free meanwhile.
+
+    async def _release_upload(self) -> None:
+        if upload := self._upload:
+            await upload.release()
+            if self._upload is upload:
+                self._upload = None
 
     async def _call(self, message: _Message, new_reader: Callable[[], _R], progress: Progress | None, at_once: bool = False) -> bytes | _R:
         """Like `Hit._call`. Before it first waits, it copies the unsent parts that other tasks could change."""
@@ -938,27 +969,6 @@ class AsyncHit(_Connection):
         await self._connect(busy)
         self.over = None
         self._send_first(repeat())
-
-    def _frames_of(self, pieces: AsyncIterable[Buffer]) -> Iterator[bytes]:
-        """Yields the frames of a request, or b"" while it waits for a piece. A task reads the pieces, so the reply can arrive meanwhile."""
-        import asyncio
-
-        async def read_pieces() -> None:
-            async for piece in pieces:
-                for frame in _data_frames(piece):
-                    await frames.put(frame)
-                    self._wake()
-
-        frames: asyncio.Queue[bytes] = asyncio.Queue(1)
-        reader = asyncio.ensure_future(read_pieces())
-        reader.add_done_callback(lambda _: self._wake())
-        try:
-            while not (frames.empty() and reader.done()):
-                yield b"" if frames.empty() else frames.get_nowait()
-            reader.result()
-            yield _frame(b"E", b"")
-        finally:
-            reader.cancel()
 
     async def _connect_once(self) -> None:
         if not self.owner:
@@ -1034,6 +1044,83 @@ class AsyncHit(_Connection):
     def _wake(self) -> None:
         if self._woken and not self._woken.done():
             self._woken.set_result(None)
+
+
+class _Upload:
+    """Reads an asynchronous request in a separate task, so that the reply can arrive meanwhile."""
+
+    def __init__(self, pieces: AsyncIterable[object], wake: Callable[[], None]) -> None:
+        self._pieces, self._wake = pieces, wake
+        self._reader: asyncio.Future[None] | None = None
+        self._is_stopped = False
+
+    def frames(self) -> Iterator[bytes]:
+        """Yields the frames of the request, or b"" while it waits for a piece."""
+        import asyncio
+
+        frames: asyncio.Queue[bytes] = asyncio.Queue(1)
+        self._reader = reader = asyncio.ensure_future(self._read(frames))
+        reader.add_done_callback(lambda _: self._wake())
+        try:
+            while not (frames.empty() and reader.done()):
+                yield b"" if frames.empty() else frames.get_nowait()
+            reader.result()
+            yield _frame(b"E", b"")
+        finally:
+            self._stop()
+
+    async def release(self) -> None:
+        """Ends a pending read, so that the caller can use the source again."""
+        import asyncio
+
+        self._stop()
+        if self._reader and not self._reader.done():
+            await asyncio.wait([self._reader], timeout=RELEASE_SECONDS)
+
+    def _stop(self) -> None:
+        if self._reader and not self._is_stopped:  # A second cancellation would interrupt the source's cleanup.
+            self._is_stopped = True
+            self._reader.cancel()
+
+    async def _read(self, frames: asyncio.Queue[bytes]) -> None:
+        async for piece in self._pieces:
+            if self._is_stopped:  # The source swallowed the cancellation.
+                return
+            for frame in _data_frames(piece):
+                await frames.put(frame)
+                self._wake()
+
+
+def _async_pieces(source: Any) -> AsyncIterable[object] | None:
+    """Returns the pieces of an asynchronous source, or None for any other. It prefers `read`, because iterating a file yields lines."""
+    if read := getattr(source, "read", None):
+        import inspect  # asyncio has already imported it.
+
+        if inspect.iscoroutinefunction(read):
+            if _accepts_size(read):
+                return _read_pieces(read)
+            if not isinstance(source, AsyncIterable):
+                raise TypeError(
+                    f"cannot stream from {type(source).__name__}: its read() accepts no size; pass its content or an async iterable of bytes"
+                )
+    return source if isinstance(source, AsyncIterable) else None
+
+
+def _accepts_size(read: Callable[..., object]) -> bool:
+    import inspect
+
+    try:
+        inspect.signature(read).bind(LONG_PIECE)
+    except TypeError:
+        return False
+    except ValueError:  # A compiled method may have no signature.
+        pass
+    return True
+
+
+async def _read_pieces(read: Callable[[int], Awaitable[object]]) -> AsyncIterable[object]:
+    while (piece := await read(LONG_PIECE)) != b"":
+        yield piece
 
 
 class _Turn:

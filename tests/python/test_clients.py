@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import pickle
 import signal
 import socket
@@ -204,6 +205,26 @@ def test_a_listener_that_dies_causes_no_sigpipe(site):
 
         with raises(zhit.Lost):
             hit.ask(pieces())
+
+
+@pytest.mark.parametrize("place", ["tcp", "tls"], indirect=True)
+def test_a_large_request_that_waits_too_long_names_the_tcp_limit(place: dict) -> None:
+    def shorten_limit(connection: socket.socket) -> None:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 100)
+
+    async def ask() -> None:
+        async with zhit.AsyncHit(**place) as hit:
+            shorten_limit(hit.socket)
+            await hit.ask(endless)
+
+    endless = itertools.repeat(bytes(100_000))
+    with zhit.Hit(**place) as holder:
+        holder.ask("first")
+        with zhit.Hit(**place) as hit, raises(zhit.Lost, "no data for 60 s"):
+            shorten_limit(hit.socket)
+            hit.ask(endless)
+        with raises(zhit.Lost, "no data for 60 s"):
+            asyncio.run(ask())
 
 
 def test_wrong_arguments_are_named(address):

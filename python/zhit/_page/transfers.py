@@ -15,7 +15,7 @@ from zhit._wire.keys import Request
 from zhit._wire.messages import Packed, Reader
 from zhit._wire.notes import START, Notes
 from zhit._wire.values import Upload, imported
-from zhit.client import LONG_PIECE, Progress, _bytes_of, _closing, _importing
+from zhit.client import LONG_PIECE, Progress, _async_pieces, _bytes_of, _closing, _importing
 
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
@@ -134,7 +134,9 @@ class Transfer:
 
     async def run_async(self, link: AsyncLink, request: Packed, progress: Progress | None, notes: Notes) -> bytes | Reader:
         inspect = _inspect()
-        parts = self._async_parts(_taken(request)) if self._is_async else self._parts(_taken(request))
+        start = _taken(request)
+        pieces = _async_pieces(self._source) if self._is_async else None
+        parts = self._parts(start) if pieces is None else _async_parts(start, pieces)
         async with _closing(link.transfer(parts, progress)) as reply:
             async for data in reply:
                 for piece in self._pieces(data, notes):
@@ -158,13 +160,6 @@ class Transfer:
         if (source := self._source) is not None:
             for piece in iter(partial(source.read, LONG_PIECE), b"") if hasattr(source, "read") else source:
                 yield from _cut(piece)
-
-    async def _async_parts(self, request: list[bytes]) -> AsyncIterator[bytes]:
-        for part in request:
-            yield part
-        async for piece in _read_async(self._source) if hasattr(self._source, "read") else self._source:
-            for part in _cut(piece):
-                yield part
 
     def _pieces(self, data: bytes, rest: Notes) -> Iterator[bytes]:
         """Yields the bytes that belong to pieces, and passes the others on. Notes may stand between pieces."""
@@ -225,9 +220,12 @@ def _taken(request: Packed) -> list[bytes]:
     return parts
 
 
-async def _read_async(file: Any) -> AsyncIterator[object]:
-    while (piece := await file.read(LONG_PIECE)) != b"":
-        yield piece
+async def _async_parts(request: list[bytes], pieces: AsyncIterable[object]) -> AsyncIterator[bytes]:
+    for part in request:
+        yield part
+    async for piece in pieces:
+        for part in _cut(piece):
+            yield part
 
 
 def _cut(piece: object) -> Iterator[bytes]:
