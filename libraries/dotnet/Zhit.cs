@@ -89,6 +89,7 @@ public sealed class Zhit : System.IDisposable
     private const int MaxControlBytes = 65536; // The payload of all frames but D and E.
     private const string LongestTime = "8760h"; // Listeners refuse longer ones.
     private const string LongestTtl = "24h";
+    private const int DeadHostMilliseconds = 60000; // Linux also applies it to a healthy listener that does not read.
     private const int HeadBytes = 5;
     private const int PieceBytes = 65536; // A socket takes this much even if the other side does not read.
     private const int NoBroker = 4;
@@ -187,6 +188,12 @@ public sealed class Zhit : System.IDisposable
 
     /// <summary>The key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
     public string Key;
+
+    /// <summary>
+    /// Treats every stream like ASP.NET's own: a call that ends early frees its slot, and then waits for a pending read or write. Set this
+    /// if you wrap the request body. The deadline and cancellation still end the call without waiting.
+    /// </summary>
+    public bool WaitForStreams { get; set; }
 
     /// <summary>Sends a request, and returns its reply.</summary>
     /// <param name="request">The bytes of the request.</param>
@@ -714,7 +721,7 @@ public sealed class Zhit : System.IDisposable
             ThrowIfOver();
             _asked++;
             transfer.HasBegun = true;
-            var failure = await AskAnyListenerAsync(transfer).ConfigureAwait(false);
+            var failure = await (transfer.Request.HasStream ? AskWithStreamAsync(transfer) : AskAnyListenerAsync(transfer)).ConfigureAwait(false);
             isOver = false;
             if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
             {
@@ -730,6 +737,7 @@ public sealed class Zhit : System.IDisposable
         }
         finally
         {
+            transfer.Abandon();
             if (timer != null)
             {
                 timer.Dispose();
@@ -826,6 +834,60 @@ public sealed class Zhit : System.IDisposable
         }
 
         throw _over = first;
+    }
+
+    // C# 5 cannot await in a catch or finally block.
+    private async System.Threading.Tasks.Task<Failed> AskWithStreamAsync(Transfer transfer)
+    {
+        System.Runtime.ExceptionServices.ExceptionDispatchInfo thrown;
+        try
+        {
+            return await AskAnyListenerAsync(transfer).ConfigureAwait(false);
+        }
+        catch (System.Exception error)
+        {
+            thrown = System.Runtime.ExceptionServices.ExceptionDispatchInfo.Capture(error);
+        }
+
+        await EndUploadAsync(transfer).ConfigureAwait(false);
+        thrown.Throw();
+        return null;
+    }
+
+    // Frees the slot, and then waits for a pending read of a web server's stream: Kestrel drops the visitor's connection if that read is
+    // cancelled or outlives the web request. Exchange waits for writes.
+    private async System.Threading.Tasks.Task EndUploadAsync(Transfer transfer)
+    {
+        transfer.Abandon();
+        if (_connection != null)
+        {
+            _connection.Dispose();
+        }
+
+        if (transfer.Sender == null || !(WaitForStreams || transfer.Request.HasWebServerStream))
+        {
+            return;
+        }
+
+        using (transfer.Token.Register(() => Abort("the call was cancelled during its upload")))
+        {
+            await AwaitOrAbortAsync(transfer.Sender, transfer.IsAsync).ConfigureAwait(false);
+        }
+    }
+
+    private System.Threading.Tasks.Task AwaitOrAbortAsync(System.Threading.Tasks.Task task, bool isAsync)
+    {
+        if (!task.IsCompleted && isAsync)
+        {
+            return System.Threading.Tasks.Task.WhenAny(task, _aborted.Task);
+        }
+
+        if (!task.IsCompleted)
+        {
+            System.Threading.Tasks.Task.WaitAny(task, _abortedAtOnce.Task);
+        }
+
+        return System.Threading.Tasks.Task.CompletedTask;
     }
 
     // Only a call through an interface has a binding.
@@ -6711,19 +6773,26 @@ public sealed class Zhit : System.IDisposable
 
         public bool HasBegun { get; set; }
 
-        // The call ends during a write. No further write may follow that one.
+        // The latest task that reads the request's stream, or null.
+        public System.Threading.Tasks.Task Sender { get; set; }
+
+        // The call is ending, so no further read or write of the caller's streams may start.
         public void Abandon()
         {
             _isAbandoned = true;
         }
 
-        public System.Threading.Tasks.Task WriteAsync(System.IO.Stream sink, byte[] bytes, int offset, int count)
+        public void ThrowIfAbandoned()
         {
             if (_isAbandoned)
             {
                 throw new System.OperationCanceledException();
             }
+        }
 
+        public System.Threading.Tasks.Task WriteAsync(System.IO.Stream sink, byte[] bytes, int offset, int count)
+        {
+            ThrowIfAbandoned();
             if (IsAsync)
             {
                 return sink.WriteAsync(bytes, offset, count, Token);
@@ -6779,6 +6848,16 @@ public sealed class Zhit : System.IDisposable
             get { return _source != null; }
         }
 
+        // The namespace also covers ASP.NET's own wrappers, such as a buffered body or a multipart section.
+        public bool HasWebServerStream
+        {
+            get
+            {
+                var name = _source == null ? "" : _source.GetType().FullName;
+                return name.StartsWith("Microsoft.AspNetCore.", System.StringComparison.Ordinal) || name.StartsWith("System.Web.", System.StringComparison.Ordinal);
+            }
+        }
+
         public bool IsAtEnd
         {
             get { return _isLastFrame && _rest.Count == 0; }
@@ -6825,7 +6904,7 @@ public sealed class Zhit : System.IDisposable
             return Seal(_source == null && _sentArrayBytes == _arrayBytes, filled);
         }
 
-        public async System.Threading.Tasks.Task<Block> NextFrameOfStreamAsync(bool isAsync, System.Threading.CancellationToken token)
+        public async System.Threading.Tasks.Task<Block> NextFrameOfStreamAsync(Transfer transfer)
         {
             if (_keptPosition < _kept.Count)
             {
@@ -6835,12 +6914,13 @@ public sealed class Zhit : System.IDisposable
             }
 
             ReserveMemory();
-            var count = isAsync
-                ? await _source.ReadAsync(_frame, HeadBytes, _frame.Length - HeadBytes, token).ConfigureAwait(false)
+            transfer.ThrowIfAbandoned();
+            var count = transfer.IsAsync
+                ? await _source.ReadAsync(_frame, HeadBytes, _frame.Length - HeadBytes, transfer.Token).ConfigureAwait(false)
                 : _source.Read(_frame, HeadBytes, _frame.Length - HeadBytes);
             if (_isCutByCancel)
             {
-                token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
+                transfer.Token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
                 _isCutByCancel = count > 0;
             }
 
@@ -6987,6 +7067,7 @@ public sealed class Zhit : System.IDisposable
         private System.Threading.Tasks.Task _sender = System.Threading.Tasks.Task.CompletedTask; // Writes the request, and then the frame C if there is one.
         private volatile System.Runtime.ExceptionServices.ExceptionDispatchInfo _requestError;
         private bool _hasSent;
+        private bool _isUploadCut; // Set if the upload timed out after the reply. The sender's outcome no longer matters then.
 
         public Exchange(Zhit hit, Transfer transfer)
         {
@@ -7009,6 +7090,7 @@ public sealed class Zhit : System.IDisposable
             if (_hasSent)
             {
                 _sender = StartSender();
+                _transfer.Sender = _sender;
             }
 
             using (var limit = _transfer.Token.CanBeCanceled ? new Alarm(GiveUp) : null)
@@ -7033,8 +7115,13 @@ public sealed class Zhit : System.IDisposable
         // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
         public async System.Threading.Tasks.Task AwaitSenderAsync()
         {
+            if (_isUploadCut)
+            {
+                return;
+            }
+
             var sender = _sender;
-            await AwaitOrAbortAsync(sender).ConfigureAwait(false);
+            await _hit.AwaitOrAbortAsync(sender, _transfer.IsAsync).ConfigureAwait(false);
             Check(sender.IsCompleted);
             ThrowRequestError();
         }
@@ -7060,6 +7147,7 @@ public sealed class Zhit : System.IDisposable
             }
             while (!_link.HasInput());
 
+            Lost end = null;
             try
             {
                 if (await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false) && _link.Peek() == 'X')
@@ -7069,27 +7157,15 @@ public sealed class Zhit : System.IDisposable
             }
             catch (Lost lost)
             {
-                if (lost.Code == TimedOut) // The sender may be stuck in the caller's stream.
-                {
-                    _hit.Abort(lost.Reason);
-                    _sender = System.Threading.Tasks.Task.CompletedTask;
-                }
+                end = lost;
             }
-        }
 
-        private System.Threading.Tasks.Task AwaitOrAbortAsync(System.Threading.Tasks.Task task)
-        {
-            if (!task.IsCompleted && _transfer.IsAsync)
+            if (end != null && end.Code == TimedOut) // The sender may be stuck in the caller's stream.
             {
-                return System.Threading.Tasks.Task.WhenAny(task, _hit._aborted.Task);
+                await _hit.EndUploadAsync(_transfer).ConfigureAwait(false);
+                _hit.Abort(end.Reason);
+                _isUploadCut = true;
             }
-
-            if (!task.IsCompleted)
-            {
-                System.Threading.Tasks.Task.WaitAny(task, _hit._abortedAtOnce.Task);
-            }
-
-            return System.Threading.Tasks.Task.CompletedTask;
         }
 
         // For a blocking call, this costs a thread. So it needs a deadline or a token.
@@ -7105,7 +7181,7 @@ public sealed class Zhit : System.IDisposable
         {
             var receiver = _transfer.IsAsync ? ReceiveAsync() : System.Threading.Tasks.Task.Factory.StartNew(
                 () => ReceiveAsync().GetAwaiter().GetResult(), System.Threading.CancellationToken.None, System.Threading.Tasks.TaskCreationOptions.LongRunning, System.Threading.Tasks.TaskScheduler.Default);
-            await AwaitOrAbortAsync(receiver).ConfigureAwait(false);
+            await _hit.AwaitOrAbortAsync(receiver, _transfer.IsAsync).ConfigureAwait(false);
             if (receiver.IsCompleted)
             {
                 return await receiver.ConfigureAwait(false);
@@ -7153,7 +7229,7 @@ public sealed class Zhit : System.IDisposable
                 while (goesOn)
                 {
                     var frame = _transfer.Request.IsAtStream
-                        ? await _transfer.Request.NextFrameOfStreamAsync(_transfer.IsAsync, _transfer.Token).ConfigureAwait(false)
+                        ? await _transfer.Request.NextFrameOfStreamAsync(_transfer).ConfigureAwait(false)
                         : _transfer.Request.NextOfArrays();
                     goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && !_transfer.Request.IsAtEnd;
                 }
@@ -7295,7 +7371,7 @@ public sealed class Zhit : System.IDisposable
         private System.Exception Disconnected()
         {
             ThrowRequestError();
-            var lost = Lose(_hit._abortReason ?? "the connection ended");
+            var lost = Lose(_hit._abortReason ?? _link.EndReason);
             return _transfer.Token.IsCancellationRequested ? new System.OperationCanceledException(lost.Reason, lost, _transfer.Token) : (System.Exception)lost;
         }
 
@@ -7321,6 +7397,8 @@ public sealed class Zhit : System.IDisposable
     {
         private const int FirstBufferBytes = 1024;
         private const int SendBufferBytes = 1 << 20; // The system may grant less.
+        private const int WriteErrorMilliseconds = 1000; // Once the connection has ended, a pending write gets this long to report why.
+        private const int PollMilliseconds = 5;
 
         private static readonly System.Threading.Tasks.Task<bool> Yes = System.Threading.Tasks.Task.FromResult(true);
 
@@ -7328,6 +7406,8 @@ public sealed class Zhit : System.IDisposable
         private readonly System.IO.Stream _stream;
         private int _start;
         private bool _isWide;
+        private volatile bool _isWriting;
+        private volatile bool _hasTimedOut;
 
         public Connection(System.Net.Sockets.Socket socket, System.IO.Stream stream)
         {
@@ -7340,6 +7420,15 @@ public sealed class Zhit : System.IDisposable
 
         // The number of unread bytes in the buffer.
         public int Count { get; private set; }
+
+        public string EndReason
+        {
+            get
+            {
+                return !_hasTimedOut ? "the connection ended" : "the listener accepted no data for " + (DeadHostMilliseconds / 1000)
+                    + " s, the limit over TCP (its host is down, or a large request waited that long; send a small request first to get a slot)";
+            }
+        }
 
         // Returns the position of the next bytes in the buffer, and counts them as read.
         public int Take(int count)
@@ -7401,6 +7490,8 @@ public sealed class Zhit : System.IDisposable
                 {
                     throw;
                 }
+
+                NoteTimeout(error);
             }
 
             var taken = System.Math.Min(got, frameBytes);
@@ -7413,6 +7504,7 @@ public sealed class Zhit : System.IDisposable
         // If this fails, the socket holds the reason.
         public async System.Threading.Tasks.Task<bool> TryWriteAsync(Block bytes, bool isAsync)
         {
+            _isWriting = true;
             try
             {
                 if (isAsync)
@@ -7441,7 +7533,12 @@ public sealed class Zhit : System.IDisposable
                     throw;
                 }
 
+                NoteTimeout(error);
                 return false;
+            }
+            finally
+            {
+                _isWriting = false;
             }
         }
 
@@ -7542,9 +7639,41 @@ public sealed class Zhit : System.IDisposable
                 {
                     throw;
                 }
+
+                NoteTimeout(error);
+            }
+
+            if (Count < count && _socket.AddressFamily != System.Net.Sockets.AddressFamily.Unix)
+            {
+                await AwaitWriteErrorAsync(isAsync).ConfigureAwait(false);
             }
 
             return Count >= count;
+        }
+
+        private void NoteTimeout(System.Exception error)
+        {
+            var cause = error.GetBaseException() as System.Net.Sockets.SocketException;
+            if (cause != null && cause.SocketErrorCode == System.Net.Sockets.SocketError.TimedOut)
+            {
+                _hasTimedOut = true;
+            }
+        }
+
+        // The system reports a timeout only once. If the writer receives it, the reader sees an ordinary end of the connection.
+        private async System.Threading.Tasks.Task AwaitWriteErrorAsync(bool isAsync)
+        {
+            for (var waited = 0; _isWriting && waited < WriteErrorMilliseconds; waited += PollMilliseconds)
+            {
+                if (isAsync)
+                {
+                    await System.Threading.Tasks.Task.Delay(PollMilliseconds).ConfigureAwait(false);
+                }
+                else
+                {
+                    System.Threading.Thread.Sleep(PollMilliseconds);
+                }
+            }
         }
 
 #if NET
@@ -7573,7 +7702,6 @@ public sealed class Zhit : System.IDisposable
     {
         private const int KeepAliveSeconds = 15;
         private const int KeepAliveProbes = 3;
-        private const int DeadHostMilliseconds = 60000;
 
         private readonly string _text;
         private readonly string _host; // Null for a Unix socket.

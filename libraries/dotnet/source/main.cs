@@ -78,6 +78,8 @@ public sealed class Zhit : IDisposable
 
     // #include "hit/Requests.cs"
 
+    // #include "hit/Streams.cs"
+
     // #include "hit/Calls.cs"
 
     // #include "hit/Catalogs.cs"

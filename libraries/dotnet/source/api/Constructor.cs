@@ -88,3 +88,9 @@ public Zhit(
 
 /// <summary>The key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
 public string Key;
+
+/// <summary>
+/// Treats every stream like ASP.NET's own: a call that ends early frees its slot, and then waits for a pending read or write. Set this
+/// if you wrap the request body. The deadline and cancellation still end the call without waiting.
+/// </summary>
+public bool WaitForStreams { get; set; }

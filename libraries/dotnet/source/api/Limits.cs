@@ -31,6 +31,7 @@ public const int MaxDepth = 100;
 private const int MaxControlBytes = 65536; // The payload of all frames but D and E.
 private const string LongestTime = "8760h"; // Listeners refuse longer ones.
 private const string LongestTtl = "24h";
+private const int DeadHostMilliseconds = 60000; // Linux also applies it to a healthy listener that does not read.
 private const int HeadBytes = 5;
 private const int PieceBytes = 65536; // A socket takes this much even if the other side does not read.
 private const int NoBroker = 4;

@@ -33,7 +33,7 @@ private async Task<byte[]> RunAsync(Transfer transfer)
         ThrowIfOver();
         _asked++;
         transfer.HasBegun = true;
-        var failure = await AskAnyListenerAsync(transfer).ConfigureAwait(false);
+        var failure = await (transfer.Request.HasStream ? AskWithStreamAsync(transfer) : AskAnyListenerAsync(transfer)).ConfigureAwait(false);
         isOver = false;
         if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
         {
@@ -49,6 +49,7 @@ private async Task<byte[]> RunAsync(Transfer transfer)
     }
     finally
     {
+        transfer.Abandon();
         if (timer != null)
         {
             timer.Dispose();

@@ -3,7 +3,6 @@ private sealed class Address
 {
     private const int KeepAliveSeconds = 15;
     private const int KeepAliveProbes = 3;
-    private const int DeadHostMilliseconds = 60000;
 
     private readonly string _text;
     private readonly string _host; // Null for a Unix socket.

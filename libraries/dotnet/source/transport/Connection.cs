@@ -3,6 +3,8 @@ private sealed class Connection : IDisposable
 {
     private const int FirstBufferBytes = 1024;
     private const int SendBufferBytes = 1 << 20; // The system may grant less.
+    private const int WriteErrorMilliseconds = 1000; // Once the connection has ended, a pending write gets this long to report why.
+    private const int PollMilliseconds = 5;
 
     private static readonly Task<bool> Yes = Task.FromResult(true);
 
@@ -10,6 +12,8 @@ private sealed class Connection : IDisposable
     private readonly Stream _stream;
     private int _start;
     private bool _isWide;
+    private volatile bool _isWriting;
+    private volatile bool _hasTimedOut;
 
     public Connection(Socket socket, Stream stream)
     {
@@ -22,6 +26,15 @@ private sealed class Connection : IDisposable
 
     // The number of unread bytes in the buffer.
     public int Count { get; private set; }
+
+    public string EndReason
+    {
+        get
+        {
+            return !_hasTimedOut ? "the connection ended" : "the listener accepted no data for " + (DeadHostMilliseconds / 1000)
+                + " s, the limit over TCP (its host is down, or a large request waited that long; send a small request first to get a slot)";
+        }
+    }
 
     // Returns the position of the next bytes in the buffer, and counts them as read.
     public int Take(int count)
@@ -83,6 +96,8 @@ private sealed class Connection : IDisposable
             {
                 throw;
             }
+
+            NoteTimeout(error);
         }
 
         var taken = Math.Min(got, frameBytes);
@@ -95,6 +110,7 @@ private sealed class Connection : IDisposable
     // If this fails, the socket holds the reason.
     public async Task<bool> TryWriteAsync(Block bytes, bool isAsync)
     {
+        _isWriting = true;
         try
         {
             if (isAsync)
@@ -123,7 +139,12 @@ private sealed class Connection : IDisposable
                 throw;
             }
 
+            NoteTimeout(error);
             return false;
+        }
+        finally
+        {
+            _isWriting = false;
         }
     }
 
@@ -224,9 +245,41 @@ private sealed class Connection : IDisposable
             {
                 throw;
             }
+
+            NoteTimeout(error);
+        }
+
+        if (Count < count && _socket.AddressFamily != AddressFamily.Unix)
+        {
+            await AwaitWriteErrorAsync(isAsync).ConfigureAwait(false);
         }
 
         return Count >= count;
+    }
+
+    private void NoteTimeout(Exception error)
+    {
+        var cause = error.GetBaseException() as SocketException;
+        if (cause != null && cause.SocketErrorCode == SocketError.TimedOut)
+        {
+            _hasTimedOut = true;
+        }
+    }
+
+    // The system reports a timeout only once. If the writer receives it, the reader sees an ordinary end of the connection.
+    private async Task AwaitWriteErrorAsync(bool isAsync)
+    {
+        for (var waited = 0; _isWriting && waited < WriteErrorMilliseconds; waited += PollMilliseconds)
+        {
+            if (isAsync)
+            {
+                await Task.Delay(PollMilliseconds).ConfigureAwait(false);
+            }
+            else
+            {
+                Thread.Sleep(PollMilliseconds);
+            }
+        }
     }
 
 #if NET

@@ -12,6 +12,7 @@ private sealed class Exchange
     private Task _sender = Task.CompletedTask; // Writes the request, and then the frame C if there is one.
     private volatile ExceptionDispatchInfo _requestError;
     private bool _hasSent;
+    private bool _isUploadCut; // Set if the upload timed out after the reply. The sender's outcome no longer matters then.
 
     public Exchange(Zhit hit, Transfer transfer)
     {
@@ -34,6 +35,7 @@ private sealed class Exchange
         if (_hasSent)
         {
             _sender = StartSender();
+            _transfer.Sender = _sender;
         }
 
         using (var limit = _transfer.Token.CanBeCanceled ? new Alarm(GiveUp) : null)
@@ -58,8 +60,13 @@ private sealed class Exchange
     // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
     public async Task AwaitSenderAsync()
     {
+        if (_isUploadCut)
+        {
+            return;
+        }
+
         var sender = _sender;
-        await AwaitOrAbortAsync(sender).ConfigureAwait(false);
+        await _hit.AwaitOrAbortAsync(sender, _transfer.IsAsync).ConfigureAwait(false);
         Check(sender.IsCompleted);
         ThrowRequestError();
     }
@@ -85,6 +92,7 @@ private sealed class Exchange
         }
         while (!_link.HasInput());
 
+        Lost end = null;
         try
         {
             if (await _link.FillAsync(1, _transfer.IsAsync).ConfigureAwait(false) && _link.Peek() == 'X')
@@ -94,27 +102,15 @@ private sealed class Exchange
         }
         catch (Lost lost)
         {
-            if (lost.Code == TimedOut) // The sender may be stuck in the caller's stream.
-            {
-                _hit.Abort(lost.Reason);
-                _sender = Task.CompletedTask;
-            }
+            end = lost;
         }
-    }
 
-    private Task AwaitOrAbortAsync(Task task)
-    {
-        if (!task.IsCompleted && _transfer.IsAsync)
+        if (end != null && end.Code == TimedOut) // The sender may be stuck in the caller's stream.
         {
-            return Task.WhenAny(task, _hit._aborted.Task);
+            await _hit.EndUploadAsync(_transfer).ConfigureAwait(false);
+            _hit.Abort(end.Reason);
+            _isUploadCut = true;
         }
-
-        if (!task.IsCompleted)
-        {
-            Task.WaitAny(task, _hit._abortedAtOnce.Task);
-        }
-
-        return Task.CompletedTask;
     }
 
     // For a blocking call, this costs a thread. So it needs a deadline or a token.
@@ -130,7 +126,7 @@ private sealed class Exchange
     {
         var receiver = _transfer.IsAsync ? ReceiveAsync() : Task.Factory.StartNew(
             () => ReceiveAsync().GetAwaiter().GetResult(), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
-        await AwaitOrAbortAsync(receiver).ConfigureAwait(false);
+        await _hit.AwaitOrAbortAsync(receiver, _transfer.IsAsync).ConfigureAwait(false);
         if (receiver.IsCompleted)
         {
             return await receiver.ConfigureAwait(false);
@@ -178,7 +174,7 @@ private sealed class Exchange
             while (goesOn)
             {
                 var frame = _transfer.Request.IsAtStream
-                    ? await _transfer.Request.NextFrameOfStreamAsync(_transfer.IsAsync, _transfer.Token).ConfigureAwait(false)
+                    ? await _transfer.Request.NextFrameOfStreamAsync(_transfer).ConfigureAwait(false)
                     : _transfer.Request.NextOfArrays();
                 goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && !_transfer.Request.IsAtEnd;
             }
@@ -320,7 +316,7 @@ private sealed class Exchange
     private Exception Disconnected()
     {
         ThrowRequestError();
-        var lost = Lose(_hit._abortReason ?? "the connection ended");
+        var lost = Lose(_hit._abortReason ?? _link.EndReason);
         return _transfer.Token.IsCancellationRequested ? new OperationCanceledException(lost.Reason, lost, _transfer.Token) : (Exception)lost;
     }
 

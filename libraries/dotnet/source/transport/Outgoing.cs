@@ -43,6 +43,16 @@ private sealed class Outgoing
         get { return _source != null; }
     }
 
+    // The namespace also covers ASP.NET's own wrappers, such as a buffered body or a multipart section.
+    public bool HasWebServerStream
+    {
+        get
+        {
+            var name = _source == null ? "" : _source.GetType().FullName;
+            return name.StartsWith("Microsoft.AspNetCore.", StringComparison.Ordinal) || name.StartsWith("System.Web.", StringComparison.Ordinal);
+        }
+    }
+
     public bool IsAtEnd
     {
         get { return _isLastFrame && _rest.Count == 0; }
@@ -89,7 +99,7 @@ private sealed class Outgoing
         return Seal(_source == null && _sentArrayBytes == _arrayBytes, filled);
     }
 
-    public async Task<Block> NextFrameOfStreamAsync(bool isAsync, CancellationToken token)
+    public async Task<Block> NextFrameOfStreamAsync(Transfer transfer)
     {
         if (_keptPosition < _kept.Count)
         {
@@ -99,12 +109,13 @@ private sealed class Outgoing
         }
 
         ReserveMemory();
-        var count = isAsync
-            ? await _source.ReadAsync(_frame, HeadBytes, _frame.Length - HeadBytes, token).ConfigureAwait(false)
+        transfer.ThrowIfAbandoned();
+        var count = transfer.IsAsync
+            ? await _source.ReadAsync(_frame, HeadBytes, _frame.Length - HeadBytes, transfer.Token).ConfigureAwait(false)
             : _source.Read(_frame, HeadBytes, _frame.Length - HeadBytes);
         if (_isCutByCancel)
         {
-            token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
+            transfer.Token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
             _isCutByCancel = count > 0;
         }
 

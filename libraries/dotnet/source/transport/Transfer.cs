@@ -30,19 +30,26 @@ private sealed class Transfer
 
     public bool HasBegun { get; set; }
 
-    // The call ends during a write. No further write may follow that one.
+    // The latest task that reads the request's stream, or null.
+    public Task Sender { get; set; }
+
+    // The call is ending, so no further read or write of the caller's streams may start.
     public void Abandon()
     {
         _isAbandoned = true;
     }
 
-    public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
+    public void ThrowIfAbandoned()
     {
         if (_isAbandoned)
         {
             throw new OperationCanceledException();
         }
+    }
 
+    public Task WriteAsync(Stream sink, byte[] bytes, int offset, int count)
+    {
+        ThrowIfAbandoned();
         if (IsAsync)
         {
             return sink.WriteAsync(bytes, offset, count, Token);

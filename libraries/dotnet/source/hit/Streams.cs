@@ -1,0 +1,53 @@
+// C# 5 cannot await in a catch or finally block.
+private async Task<Failed> AskWithStreamAsync(Transfer transfer)
+{
+    ExceptionDispatchInfo thrown;
+    try
+    {
+        return await AskAnyListenerAsync(transfer).ConfigureAwait(false);
+    }
+    catch (Exception error)
+    {
+        thrown = ExceptionDispatchInfo.Capture(error);
+    }
+
+    await EndUploadAsync(transfer).ConfigureAwait(false);
+    thrown.Throw();
+    return null;
+}
+
+// Frees the slot, and then waits for a pending read of a web server's stream: Kestrel drops the visitor's connection if that read is
+// cancelled or outlives the web request. Exchange waits for writes.
+private async Task EndUploadAsync(Transfer transfer)
+{
+    transfer.Abandon();
+    if (_connection != null)
+    {
+        _connection.Dispose();
+    }
+
+    if (transfer.Sender == null || !(WaitForStreams || transfer.Request.HasWebServerStream))
+    {
+        return;
+    }
+
+    using (transfer.Token.Register(() => Abort("the call was cancelled during its upload")))
+    {
+        await AwaitOrAbortAsync(transfer.Sender, transfer.IsAsync).ConfigureAwait(false);
+    }
+}
+
+private Task AwaitOrAbortAsync(Task task, bool isAsync)
+{
+    if (!task.IsCompleted && isAsync)
+    {
+        return Task.WhenAny(task, _aborted.Task);
+    }
+
+    if (!task.IsCompleted)
+    {
+        Task.WaitAny(task, _abortedAtOnce.Task);
+    }
+
+    return Task.CompletedTask;
+}
