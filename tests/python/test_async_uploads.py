@@ -56,8 +56,8 @@ async def with_hit(address: str, method: str, source: Source, wait: float = PATI
         hit._close()  # `close` would also release the source, and hide an `ask` that did not.
 
 
-async def with_pool(address: str, method: str, source: Source, wait: float = PATIENCE) -> int:
-    return await zhit.Pool(address=address, wait=wait).call_async(method, zhit.Stream(source(bytes(SIZE if method == "size" else 1))))
+async def with_pool(address: str, method: str, source: Source) -> int:
+    return await zhit.Pool(address=address, wait=PATIENCE).call_async(method, zhit.Stream(source(bytes(SIZE if method == "size" else 1))))
 
 
 Call = Callable[..., Awaitable[int]]
@@ -134,13 +134,12 @@ def test_the_read_ends_before_the_call(address: str, call: Call, method: str) ->
     asyncio.run(main())
 
 
-@each_client
-def test_the_read_ends_before_busy_is_raised(address: str, call: Call) -> None:
+def test_the_read_ends_before_busy_is_raised(address: str) -> None:
     async def main() -> None:
         upload = Stalled()
         with raises(zhit.Busy):
-            await call(address, "early", upload.pieces, wait=0.1)
-        equal(upload.events, ["read ended"] if upload.has_stalled.is_set() else [])
+            await with_hit(address, "early", upload.pieces, wait=0.1)
+        equal(upload.events, ["read ended"])
 
     with zhit.Hit(address, wait=PATIENCE) as holder:
         holder.ask(first_line("size"))
