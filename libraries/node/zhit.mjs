@@ -1688,7 +1688,7 @@ class Connection {
 }
 
 /**
- * Returns an error if the listener's certificate is for another host. Node checks this itself, but Bun does not.
+ * Returns an error if the listener's certificate is for another host. Node checks this itself, but older Bun does not.
  *
  * @param {tls.TLSSocket} socket
  * @param {string} host
