@@ -255,7 +255,7 @@ class Hit
     {
         while ($address = array_pop($this->addresses)) {
             try {
-                $this->connection = new Connection($address->connect());
+                $this->connection = $address->connect();
                 return;
             } catch (Unreachable $why) {
                 $error ??= $why;
@@ -1300,11 +1300,6 @@ final class Address
     /** PHP would cut a longer path, and connect to another socket. */
     private const PATH_BYTES = PHP_OS_FAMILY === 'Linux' ? 107 : 103;
 
-    /** With these options, the kernel notices a dead host within a minute. */
-    private const KEEPALIVE = ['TCP_KEEPIDLE' => 15, 'TCP_KEEPINTVL' => 15, 'TCP_KEEPCNT' => 3];
-    private const UNACKNOWLEDGED_MS = 60000;
-    private const LINUX_TCP_USER_TIMEOUT = 18;
-
     private string $scheme = 'unix';
     private string $target;
 
@@ -1333,11 +1328,8 @@ final class Address
         }
     }
 
-    /**
-     * @return resource
-     * @throws Unreachable
-     */
-    public function connect()
+    /** @throws Unreachable */
+    public function connect(): Connection
     {
         if ($this->scheme === 'unix' && strlen($this->text) > self::PATH_BYTES) {
             throw new Unreachable("$this->text: the path is too long: the limit is " . self::PATH_BYTES . ' bytes');
@@ -1354,8 +1346,7 @@ final class Address
         }
     }
 
-    /** @return resource|false */
-    private function open(?string &$why)
+    private function open(?string &$why): ?Connection
     {
         $context = stream_context_create(['socket' => ['tcp_nodelay' => true], 'ssl' => $this->tls]);
         $stream = stream_socket_client(
@@ -1364,32 +1355,14 @@ final class Address
             timeout: self::CONNECT_SECONDS,
             context: $context,
         );
-        if (!$stream || $this->scheme === 'unix') {
-            return $stream;
+        if (!$stream) {
+            return null;
         }
-        self::watchHost($stream);
+        $watch = $this->scheme === 'unix' ? null : HostWatch::start($stream);
         if ($this->scheme === 'tls' && !stream_socket_enable_crypto($stream, true, STREAM_CRYPTO_METHOD_TLS_CLIENT)) {
-            return false;
+            return null;
         }
-        return $stream;
-    }
-
-    /** @param resource $stream */
-    private static function watchHost($stream): void
-    {
-        $socket = function_exists('socket_import_stream') ? socket_import_stream($stream) : false;
-        if (!$socket) {
-            return;
-        }
-        socket_set_option($socket, SOL_SOCKET, SO_KEEPALIVE, 1);
-        foreach (self::KEEPALIVE as $name => $value) {
-            if (defined($name)) {
-                socket_set_option($socket, SOL_TCP, constant($name), $value);
-            }
-        }
-        if (PHP_OS_FAMILY === 'Linux') {
-            socket_set_option($socket, SOL_TCP, self::LINUX_TCP_USER_TIMEOUT, self::UNACKNOWLEDGED_MS);
-        }
+        return new Connection($stream, $watch);
     }
 
     private static function readable(string $name, ?string $path): ?string
@@ -1399,6 +1372,59 @@ final class Address
             throw new InvalidArgumentException("cannot use the option $name: cannot read the file $path");
         }
         return $path;
+    }
+}
+
+/**
+ * Lets the kernel notice a dead host within a minute, and tells whether that limit ended the connection.
+ *
+ * @internal
+ */
+final class HostWatch
+{
+    private const KEEPALIVE = ['TCP_KEEPIDLE' => 15, 'TCP_KEEPINTVL' => 15, 'TCP_KEEPCNT' => 3];
+
+    /** Linux also applies this limit to a healthy listener that does not read. */
+    private const UNACKNOWLEDGED_SECONDS = 60;
+    private const LINUX_TCP_USER_TIMEOUT = 18;
+
+    /** Set once the kernel has given up on the connection. */
+    public ?string $reason = null;
+
+    private function __construct(private \Socket $socket)
+    {
+    }
+
+    /**
+     * Returns null without the sockets extension.
+     *
+     * @param resource $stream PHP hides its socket once TLS has begun.
+     */
+    public static function start($stream): ?self
+    {
+        $socket = function_exists('socket_import_stream') ? socket_import_stream($stream) : false;
+        if (!$socket) {
+            return null;
+        }
+        socket_set_option($socket, SOL_SOCKET, SO_KEEPALIVE, 1);
+        foreach (self::KEEPALIVE as $name => $value) {
+            if (defined($name)) {
+                socket_set_option($socket, SOL_TCP, constant($name), $value);
+            }
+        }
+        if (PHP_OS_FAMILY === 'Linux') {
+            socket_set_option($socket, SOL_TCP, self::LINUX_TCP_USER_TIMEOUT, self::UNACKNOWLEDGED_SECONDS * 1000);
+        }
+        return new self($socket);
+    }
+
+    /** Call this before reading or writing, because PHP's streams clear the socket's error without returning it. */
+    public function check(): void
+    {
+        if (PHP_OS_FAMILY === 'Linux' && socket_get_option($this->socket, SOL_SOCKET, SO_ERROR) === SOCKET_ETIMEDOUT) {
+            $this->reason = 'the listener accepted no data for ' . self::UNACKNOWLEDGED_SECONDS . ' s, the limit over '
+                . 'TCP (its host is unreachable, or a large request waited too long for a slot or for the server)';
+        }
     }
 }
 
@@ -1435,7 +1461,7 @@ final class Connection
     private static ?\Closure $ignoreWarning = null;
 
     /** @param resource|null $stream */
-    public function __construct(private $stream)
+    public function __construct(private $stream, private ?HostWatch $watch = null)
     {
         stream_set_blocking($stream, false);
         stream_set_read_buffer($stream, 0);
@@ -1461,7 +1487,7 @@ final class Connection
         if ($this->stream) {
             Guard::release($this->stream);
         }
-        $this->stream = $this->frames = null;
+        $this->stream = $this->watch = $this->frames = null;
         $this->input = $this->unsent = '';
         $this->offset = 0;
     }
@@ -1588,7 +1614,7 @@ final class Connection
             if ($this->unsent === '' || !$this->write()) {
                 $this->wait($since);
             }
-            $bytes = $this->tryRead() ?? throw new Disconnected('the connection ended');
+            $bytes = $this->tryRead() ?? throw new Disconnected($this->watch?->reason ?? 'the connection ended');
         } while ($bytes === '');
         return $bytes;
     }
@@ -1599,6 +1625,7 @@ final class Connection
         if ($this->endsAt !== INF && self::now() >= $this->endsAt) {
             throw new TooLate();
         }
+        $this->watch?->check();
         set_error_handler(self::$ignoreWarning);
         try {
             $bytes = $this->stream ? fread($this->stream, Frame::PIECE_BYTES) : false;
@@ -1611,6 +1638,7 @@ final class Connection
     /** Sends as much of the current frame as fits. Returns whether anything has gone out. */
     private function write(): bool
     {
+        $this->watch?->check();
         set_error_handler(self::$ignoreWarning);
         try {
             $count = $this->stream ? fwrite($this->stream, $this->unsent) : 0;

@@ -1,0 +1,24 @@
+<?php
+
+/** Prints why a large request was lost: tcp_limit.php ADDRESS. */
+
+declare(strict_types=1);
+
+namespace Zhit;
+
+require __DIR__ . '/../../../libraries/php/zhit.php';
+
+const TCP_USER_TIMEOUT = 18;
+
+/** The client finds this function before PHP's own, which shortens its minute to a second. */
+function socket_set_option(\Socket $socket, int $level, int $name, int $value): bool
+{
+    $isLimit = $level === SOL_TCP && $name === TCP_USER_TIMEOUT;
+    return \socket_set_option($socket, $level, $name, $isLimit ? intdiv($value, 60) : $value);
+}
+
+try {
+    (new Hit($argv[1], certificate: 'own.pem', ca: 'ca.pem'))->ask(str_repeat('x', 30_000_000));
+} catch (Lost $error) {
+    echo $error->getMessage();
+}
