@@ -4386,6 +4386,7 @@ typedef struct zhit_call_ {
     int is_last;         /* the current frame is the last one */
     int has_sent;        /* the request may have run */
     int has_used_pieces; /* the user's functions were called, so the request cannot be repeated */
+    int has_timed_out;   /* TCP gave up after ZHIT_DEAD_SECONDS_ */
     const char *failure; /* why the client ends the Hit itself, or NULL */
     char *body;          /* the reply or the error: `length` bytes, in memory for `size` bytes */
     size_t length;
@@ -4464,6 +4465,7 @@ static inline int zhit_send_more_(zhit_call_ *call) {
         return 0;
     }
     if (count < 0) { /* the connection still holds the reason */
+        call->has_timed_out = zhit_last_error_() == ZHIT_TIMED_OUT_;
         zhit_stop_sending_(call);
         zhit_shut_down_writing_(call->client->fd);
         return 1;
@@ -4494,6 +4496,9 @@ static inline size_t zhit_await_bytes_(zhit_call_ *call, char *to, size_t size) 
     for (;;) {
         ssize_t count = zhit_receive_some_(fd, to, size, zhit_is_sent_(call));
         if (count != ZHIT_WOULD_WAIT_) {
+            if (count < 0 && zhit_last_error_() == ZHIT_TIMED_OUT_) {
+                call->has_timed_out = 1;
+            }
             return count > 0 ? (size_t)count : 0;
         }
         if (zhit_is_sent_(call)) {
@@ -4674,6 +4679,11 @@ static inline zhit_answer zhit_exchange_(zhit_call_ *call) {
     if (!type) {
         const char *ended = call->has_sent ? "the connection ended: this request may have run"
                                            : "the connection ended: this request did not run";
+        if (call->has_timed_out && !call->failure) {
+            snprintf(call->client->reason, sizeof call->client->reason,
+                     "%s; the listener accepted no data for %d s, the limit over TCP", ended, ZHIT_DEAD_SECONDS_);
+            ended = call->client->reason;
+        }
         return zhit_lost_(call->failure ? call->failure : ended, shared->answered,
                           shared->answered + (call->has_sent ? 1 : 0));
     }
