@@ -13,7 +13,7 @@ pub(crate) const OLDEST_PYTHON: &str = "oldest python3";
 pub(crate) const TCL: &str = "/usr/include/tcl/tcl.h";
 
 /// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
-const PROBES: [(&str, &str, &str); 19] = [
+const PROBES: [(&str, &str, &str); 20] = [
     (
         "landlock",
         "a kernel with Landlock",
@@ -59,6 +59,11 @@ const PROBES: [(&str, &str, &str); 19] = [
         "php-pcntl",
         "PHP with the extension pcntl",
         "php -r 'exit(function_exists(\"pcntl_fork\") ? 0 : 1);'",
+    ),
+    (
+        "php-sockets",
+        "PHP with the extension sockets",
+        "php -r 'exit(extension_loaded(\"sockets\") ? 0 : 1);'",
     ),
     ("python3", "Python with ssl", "python3 -I -S -c 'import _ssl'"),
     (

@@ -1,5 +1,5 @@
 """A large request that the listener does not read gets an error that names the time limit, over both TCP and TLS."""
-# needs: php php-openssl openssl
+# needs: php php-openssl php-sockets openssl
 
 from pathlib import Path
 
