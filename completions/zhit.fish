@@ -291,7 +291,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How lo
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent Hits, or programs [default: one per process]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes of CMD, which share the slots [default: the layout\'s, or 1]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
@@ -312,6 +312,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l keeper-socket -d 'Fo
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kept -d 'For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'

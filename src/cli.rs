@@ -205,7 +205,9 @@ enum CommandArgs {
     /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
     /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
     ///
-    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is instead an unmodified program that reads requests from
+    /// With --per-request, CMD is instead an ordinary program, such as pdftotext, which zhit runs once for each request.
+    ///
+    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is an unmodified program that keeps reading requests from
     /// stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that copy for later callers.
     ///
     /// This command combines a worker and a listener. Outside a terminal, SIGHUP replaces the server without downtime.

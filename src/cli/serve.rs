@@ -44,6 +44,12 @@ pub(super) struct ServeArgs {
     /// other hosts. Without --pool, the server handles only connections to this socket.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
+    /// Run CMD anew for each request
+    ///
+    /// The request is its stdin and the reply its stdout, as with `zhit worker -- CMD`. Use this for converters such as pdftotext, and set
+    /// the number of concurrent callers with --slots. A pool whose handler is such a program does not need this flag.
+    #[arg(long, conflicts_with_all = ["connect", "framing", "request_end", "reply_end", "warm", "kept"])]
+    per_request: bool,
     /// Restart the server when a file in CMD changes
     ///
     /// This is for development. If the new code does not start, zhit shows the error and waits for the next change.
@@ -97,7 +103,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
         "wait" => "How long to wait for a slot [default: the layout's, or 10s]",
         "timeout" => "Deadline for each request [default: the layout's, or 30s]",
         "slots" => "Concurrent Hits, or programs [default: one per process]",
-        "processes" => "Number of processes of CMD, which share the slots [default: the layout's, or 1]",
+        "processes" => "Number of processes [default: the layout's, or 1]",
         _ => return flag,
     };
     let long = flag.get_long_help().map(ToString::to_string).unwrap_or_default();
@@ -166,36 +172,40 @@ pub(super) fn options(
     })
 }
 
-/// Returns the server or program named on the command line, or else the pool's handler. CMD is treated as a program if `--request-end`,
-/// `--reply-end` or a pipe framing is given.
+/// Returns the server or program named on the command line, or else the pool's handler. CMD is treated as a program if `--per-request`,
+/// `--request-end`, `--reply-end` or a pipe framing is given.
 fn handler(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
     let flags = &args.settings.values.program;
     let marks = flags.marks()?;
     if marks.is_some() && args.cmd.is_empty() {
         return Err("--request-end and --reply-end need a CMD after --".to_owned());
     }
-    let is_program = marks.is_some() || matches!(args.framing, Some(AnyFraming::Pipes(_)));
+    let is_program = args.per_request || marks.is_some() || matches!(args.framing, Some(AnyFraming::Pipes(_)));
     let named = match (&args.connect, worker::program(args.cmd.clone())?) {
         (Some(address), _) => Handler::connected(address.clone()),
         (None, Some(program)) if is_program => program,
         (None, Some(server)) => Handler::started(server, Upkeep::default()),
-        (None, None) => return handler_of_pool(args.pool.as_deref().unwrap_or_default(), layout),
+        (None, None) => return handler_of_pool(args, layout),
     };
     named.framed(args.framing, marks, flags.warm, None)
 }
 
-fn handler_of_pool(pool: &str, layout: &Layout) -> Result<Handler, String> {
+fn handler_of_pool(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
+    let pool = args.pool.as_deref().unwrap_or_default();
     if layout.pools.is_empty() {
         return Err(format!(
             "cannot choose a server for pool {pool}: no layout has pools; name the server with -- CMD, or the layout with --layout"
         ));
     }
     match worker::handler_of(pool, layout)? {
-        handler @ (Handler::Server(_) | Handler::Coprocess { .. }) => Ok(handler),
-        Handler::Builtin(_) | Handler::Command(_) | Handler::Shell(_) => Err(format!(
-            "cannot serve pool {pool}: its handler is not a server, and has no request_end, reply_end or framing; write handler: \
-             {{server: [PROGRAM]}}, add one of those keys, or use zhit worker and zhit listen"
+        Handler::Builtin(_) => Err(format!(
+            "cannot serve pool {pool}: its handler is not a server or a program, but a builtin; use zhit worker and zhit listen"
         )),
+        Handler::Server(_) | Handler::Coprocess { .. } if args.per_request => Err(format!(
+            "cannot use --per-request: the handler of pool {pool} keeps running between requests; remove the flag, or name another \
+             program with -- CMD"
+        )),
+        handler => Ok(handler),
     }
 }
 

@@ -43,6 +43,8 @@ Restart the server whenever you save app.py
 zhit serve --listen app.sock --reload -- python3 app.py
 Serve eight callers at a time, on the threads of one process
 zhit serve --listen app.sock --slots 8 -- python3 app.py
+Run a program for each request, up to four at a time
+zhit serve --listen app.sock --per-request --slots 4 -- base64
 Share two copies of an unmodified program between all callers
 zhit serve --listen app.sock --slots 2 --reuse --framing lines -- ./filter
 Take the server, the socket and all flags from the layout

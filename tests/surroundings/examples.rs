@@ -145,6 +145,12 @@ const CASES: &[Case] = &[
         "got 22",
     ),
     serves(
+        "zhit serve --listen app.sock --per-request --slots 4 -- base64",
+        "",
+        CALL_APP,
+        "MjI=",
+    ),
+    serves(
         "zhit serve --pool pdf",
         "export ZHIT_LAYOUT=new.yaml",
         CALL_PDF,

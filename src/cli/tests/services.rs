@@ -154,7 +154,7 @@ fn reload_watches_the_files_of_the_command() {
 }
 
 #[test]
-fn only_an_end_flag_or_a_framing_for_pipes_makes_cmd_a_program() {
+fn an_end_flag_or_a_framing_for_pipes_makes_cmd_a_program() {
     for flags in [
         "--request-end {mark}",
         "--reply-end EOS",
@@ -187,7 +187,15 @@ fn errors_say_what_a_service_lacks() {
         ("serve --pool raw", "as listen under the pool raw"),
         ("serve -- app", "--listen <PATH>"),
         ("serve --listen s", "<CMD>"),
-        ("serve --pool sort", "its handler is not a server"),
+        ("serve --pool calc --per-request", "keeps running between requests"),
+        (
+            "serve --listen s --per-request --processes 2 -- app",
+            "number of programs with --slots",
+        ),
+        (
+            "serve --listen s --per-request --framing lines -- app",
+            "cannot be used with",
+        ),
         ("serve --pool calc --processes 2", "number of programs with --slots"),
         (
             "serve --pool calc --preload",

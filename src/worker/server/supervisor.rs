@@ -149,6 +149,11 @@ impl Supervisor {
             }
             let Some(exit) = exit else { return true };
             let exited = exits::conclude(process, exit, &self.servers);
+            if let Watched::Starting(listening, _) = watched
+                && listening.endpoint.has_waiting()
+            {
+                self.news.push(News::NeverAccepted);
+            }
             self.news.push(News::Exited(id, exited));
             false
         });

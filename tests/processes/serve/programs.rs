@@ -1,4 +1,4 @@
-//! `zhit serve` with an interactive program or a pipe framing.
+//! `zhit serve` with a program: one for each request, an interactive one, or one with a pipe framing.
 
 use std::fs;
 use std::path::Path;
@@ -76,6 +76,43 @@ fn callers_speak_frames_whatever_the_framing_of_the_pipes() {
         assert_eq!(text(connect(&host).ask(request.as_bytes())), request);
         serve.end_by(Signal::TERM).code(0);
     }
+    host.stop();
+}
+
+#[test]
+fn per_request_runs_a_new_program_for_each_request() {
+    let host = Host::new();
+    let serve = serve(&host, &["--per-request", "--slots", "2", "--", "sh"]);
+    let (mut first, mut second) = (connect(&host), connect(&host));
+    assert_eq!(text(first.ask(b"x=1; printf $x")), "1");
+    assert_eq!(text(second.ask(b"printf other")), "other");
+    let (code, reason) = failure(first.ask(b"echo not a PDF >&2; exit 3"));
+    assert_eq!(code, 3);
+    assert!(reason.ends_with("not a PDF"), "{reason}");
+    assert_eq!(text(first.ask(b"printf ${x-new}")), "new");
+    drop((first, second));
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
+fn a_pool_with_an_ordinary_program_needs_no_flag() {
+    let host = Host::new();
+    let layout = host.room().join("layout.yaml");
+    fs::write(&layout, "cluster: default\npools:\n  sort: {handler: [sort]}\n").unwrap();
+    let pool = ["--layout", layout.to_str().unwrap(), "--pool", "sort"];
+    for flags in [&[][..], &["--per-request"]] {
+        let serve = serve(&host, &[&pool, flags].concat());
+        assert_eq!(text(connect(&host).ask(b"b\na\n")), "a\nb\n");
+        serve.end_by(Signal::TERM).code(0);
+    }
+    host.stop();
+}
+
+#[test]
+fn a_filter_that_was_started_as_a_server_gets_a_hint() {
+    let host = Host::new();
+    command(&host, &["--", "sort"]).run().code(2).says("use --per-request");
     host.stop();
 }
 

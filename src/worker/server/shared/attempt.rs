@@ -9,6 +9,8 @@ pub(super) struct Attempt {
     pub(super) is_awaited: bool,
     /// The last non-blank line that the starting servers have printed.
     pub(super) last_line: Option<String>,
+    /// Set if a process exited before it accepted any connection, so it may not be a server at all.
+    pub(super) has_never_accepted: bool,
     /// Why the start failed.
     pub(super) failure: Option<String>,
 }

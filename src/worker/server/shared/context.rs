@@ -38,6 +38,11 @@ impl Context {
         self.foreground.as_ref().is_some_and(|one| one.is_ready())
     }
 
+    /// Whether a Python pool started this worker, so that the user did not write its command line.
+    pub(super) fn is_kept(&self) -> bool {
+        self.foreground.as_ref().is_some_and(|one| one.is_kept())
+    }
+
     /// Whether a new version gets a single attempt to start instead of a trial. This applies to the first start of `zhit serve`, and to
     /// every start if it watches files.
     pub(super) fn has_one_attempt(&self) -> bool {

@@ -55,6 +55,8 @@ pub(crate) enum News {
     Debugged(ServerId),
     /// A server that should have been stopped has no process, so it has already ended.
     Gone(ServerId),
+    /// A new process has exited without accepting the probe's connection. [`Exited`](Self::Exited) follows.
+    NeverAccepted,
     Exited(ServerId, Exited),
     /// This server's process has loaded its code. If it is not safe to fork, `fitness` gives the reason.
     TemplateLoaded {
@@ -148,6 +150,7 @@ impl State {
             News::ConnectionOverdue(connection) => self.on_connection_overdue(&connection),
             News::Debugged(id) => _ = self.on_event(id, Event::Debugged),
             News::Gone(id) => _ = self.on_event(id, Event::Failed),
+            News::NeverAccepted => self.attempt.has_never_accepted = true,
             News::Exited(id, exited) => self.on_exited(id, &exited),
             News::TemplateLoaded { id, fitness } => self.on_template_loaded(id, fitness),
             News::NoTemplate(id) => self.on_no_template(id),

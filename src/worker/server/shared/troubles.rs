@@ -128,7 +128,10 @@ impl State {
             self.log(LogLine::Error(format!("{why}; waiting for the next change")));
         }
         let failure = self.attempt.describe_failure(why, was_ready);
-        let failure = explain(self.context.sandbox.as_ref(), failure);
+        let mut failure = explain(self.context.sandbox.as_ref(), failure);
+        if self.attempt.has_never_accepted && !was_ready && !self.context.is_kept() {
+            failure.push_str("; if it is not a server, but reads stdin and writes stdout, use --per-request -- CMD");
+        }
         self.attempt.failure = Some(failure.clone());
         failure
     }
