@@ -287,7 +287,12 @@ fn of_unended_hit(fleet: &Fleet, facts: &Facts, symptom: &Symptom) -> Remedy {
         }
         Symptom::HitNotClosed => {
             let text = format!("{name} has not closed the connection although its Hit has ended; starting another one");
-            Remedy::if_news(Event::StuckHit, Level::Warning, text)
+            let remedy = Remedy::if_news(Event::StuckHit, Level::Warning, text);
+            if fleet.position(facts.id).is_in_use(facts.id) {
+                remedy.with_stacks(facts)
+            } else {
+                remedy
+            }
         }
         // One slow request proves nothing while the server answers others.
         Symptom::Late { grace, is_silent: true } if !belongs_to_hit => {

@@ -108,6 +108,8 @@ pub trait Line {
 pub enum News {
     /// A request has succeeded.
     Succeeded,
+    /// The server failed a request that nobody had cancelled.
+    Failed,
     /// A request missed its deadline at this time. The duration is the server's grace period.
     Late(Moment, Duration),
     /// The server closed the line after starting a request.
@@ -503,6 +505,24 @@ impl Dialogue {
     /// Whether a request is running and its last piece has not been fed yet.
     pub fn is_mid_request(&self) -> bool {
         self.request().is_some_and(|request| !request.is_complete)
+    }
+
+    /// Whether the server began the next request during a loan.
+    pub const fn is_resumed(&self) -> bool {
+        matches!(self.phase, Phase::Resumed { .. })
+    }
+
+    /// Whether the server is waiting for the caller, either for more of the request or for `room` for the reply. Returns `None` if no
+    /// request is running, or if it was cancelled.
+    ///
+    /// A hung server may appear to be waiting. It is found out when it fails to end the request after the deadline.
+    pub fn awaits_caller(&self, room: usize, line: &impl Line) -> Option<bool> {
+        let request = self.wanted()?;
+        // A raw request may be complete although its stream is still open, and a raw server at an address need not close a line that was
+        // cut. Silence is then the only sign of a hang.
+        let must_close = self.framing == SocketFraming::Zhit || line.is_own_process();
+        let awaits_input = must_close && !request.is_complete && line.unwritten() == 0;
+        Some(self.late.is_none() && (awaits_input || room == 0))
     }
 
     /// Whether the running request was cancelled.

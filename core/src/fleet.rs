@@ -66,6 +66,8 @@ pub enum Event {
     Replied,
     /// A request succeeded for the first time in its Hit.
     Succeeded,
+    /// A Hit's caller sent or read too slowly for the server to complete a reply. This event comes between `Replied` and `Released`.
+    ReplyHeldUp,
     /// The server closed a Hit's connection after starting a request.
     LostRequest,
     /// Like `LostRequest`, but zhit killed the server for using too much memory, which may be the visitor's fault.

@@ -28,6 +28,7 @@ mod routes;
 mod sandbox;
 mod servers;
 mod sessions;
+mod slow_callers;
 mod storm;
 mod supervision;
 mod tcp;

@@ -64,8 +64,8 @@ impl Dialogue {
         line: &mut impl Line,
         output: &mut impl FnMut(Bytes),
     ) -> Option<End> {
-        if request.cancel == Cancel::Due && request.is_complete {
-            self.cancel(now, &mut request, line);
+        if request.cancel == Cancel::Due {
+            self.cancel_if_due(now, &mut request, line);
         }
         let mut end = self.check_deadline(now, &mut request, line);
         if end.is_none() {
@@ -94,6 +94,19 @@ impl Dialogue {
                 self.finish(now, reply, line)
             }
             end_of_hit => end_of_hit,
+        }
+    }
+
+    /// Sends a postponed cancellation once the request is complete. If the caller takes the whole grace period to send the rest, this cuts
+    /// the request short, and only then does the server's own time begin.
+    fn cancel_if_due(&mut self, now: Moment, request: &mut Request, line: &mut impl Line) {
+        let has_kept_up = self.late.is_none() && line.unwritten() == 0;
+        let is_caller_late = has_kept_up && self.give_up_at.is_some_and(|at| at <= now);
+        if is_caller_late {
+            self.give_up_at = None;
+        }
+        if request.is_complete || is_caller_late {
+            self.cancel(now, request, line);
         }
     }
 
@@ -165,6 +178,9 @@ impl Dialogue {
                     }
                 }
                 Ok(Some(Frame::Failed { code, text })) => {
+                    if request.cancel == Cancel::No {
+                        line.notify(News::Failed);
+                    }
                     return Some(replied(Status::of_failure(code, &text), Next::Same));
                 }
                 Ok(Some(Frame::Progress(progress))) => request.progress = Some(progress),

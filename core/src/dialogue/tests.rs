@@ -222,6 +222,37 @@ fn a_cancellation_waits_for_the_end_of_the_request() {
 }
 
 #[test]
+fn a_cancelled_upload_that_stalls_is_cut_before_the_server_is_blamed() {
+    let mut bench = Bench::asked(false);
+    bench.dialogue.cancel_after_end(at(0), &mut bench.line);
+    assert_eq!([bench.turn(4), bench.turn(7)], [None, None]);
+    assert!(bench.line.is_output_closed);
+    assert_eq!(bench.turn(8), Some((None, nothing(HUNG))));
+}
+
+#[test]
+fn a_server_awaits_its_caller_only_if_it_has_kept_up() {
+    let awaits = |bench: &Bench, room| bench.dialogue.awaits_caller(room, &bench.line);
+    let mut bench = Bench::asked(false);
+    assert_eq!(awaits(&bench, 1), Some(true));
+    bench.line.unwritten = 1;
+    assert_eq!([awaits(&bench, 1), awaits(&bench, 0)], [Some(false), Some(true)]);
+
+    let mut bench = Bench::asked(true);
+    assert_eq!([awaits(&bench, 1), awaits(&bench, 0)], [Some(false), Some(true)]);
+    assert_eq!((bench.turn(1), awaits(&bench, 0)), (LATE, None));
+    bench.ask(2, false);
+    assert_eq!(awaits(&bench, 0), Some(false), "the server still owes a reply");
+
+    for is_own_process in [false, true] {
+        let mut raw = Bench::new(SocketFraming::Raw, 0);
+        raw.line.is_own_process = is_own_process;
+        raw.ask(0, false);
+        assert_eq!(awaits(&raw, 1), Some(is_own_process));
+    }
+}
+
+#[test]
 fn the_process_of_one_hit_has_until_after_its_deadline() {
     let mut bench = Bench::asked(true);
     bench.line.kill_after = Some(Duration::from_secs(1));

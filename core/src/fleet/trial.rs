@@ -6,6 +6,7 @@
 //! | a request succeeds | the trial is over, and the new version replaces the old one |
 //! | a Hit ends with failed requests only, or exceeds `--kill-memory` | the trial continues, because the visitor may be at fault |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
+//! | a Hit ends while the server is waiting for its caller | the Hit does not count |
 //! | no older server is left | it receives all Hits. Failed and lost ones are still reported as trouble |
 //!
 //! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless the old template can
@@ -106,6 +107,7 @@ impl Trial {
     pub(super) fn on(&mut self, event: Event, is_news: bool) {
         match event {
             Event::Replied => self.replied += 1,
+            Event::ReplyHeldUp => self.replied = self.replied.saturating_sub(1),
             Event::Released => {
                 self.open = self.open.saturating_sub(1);
                 // A request is known to have failed only if there are more replies than open Hits, because an open Hit can still succeed.

@@ -237,7 +237,7 @@ impl Supervisor {
                 }
             }
             Task::MoveWaiting(endpoint) => endpoint.refuse_waiting(self.servers.refusal(), context.sandbox.is_some()),
-            Task::AwaitClose { connection, until } => self.unended.add(connection, until, &mut self.news),
+            Task::AwaitClose { connection, until } => self.unended.add(&connection, until, &mut self.news),
             Task::ReadStacks(diagnosis) => {
                 let report = diagnosis.read_stacks(self.servers.reports());
                 self.news.push(News::StacksRead(diagnosis, report));
@@ -325,6 +325,7 @@ impl Supervisor {
             watched.wait_for(poll);
         }
         self.templates.wait_for(poll);
+        self.unended.wait_for(poll);
     }
 
     /// When the next turn is due if no event arrives.

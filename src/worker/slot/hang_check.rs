@@ -65,9 +65,8 @@ impl HangCheck {
         let request = loan.lent.request();
         let is_new = self.lent_request.replace(request) != Some(request);
         let state = loan.state();
-        let state = self
-            .stall
-            .update(now, state, loan.lent.progress(), is_new || state == WorkState::Held);
+        let is_excused = is_new || loan.lent.awaits_caller() || state == WorkState::Held;
+        let state = self.stall.update(now, state, loan.lent.progress(), is_excused);
         self.finish(now, state)
     }
 

@@ -473,6 +473,9 @@ impl Runner {
                 moved = true;
             }
             handler.turn(clock::now(), room, &mut self.result);
+            if let Some(connection) = self.handler.server() {
+                connection.follow_caller(hit.output_room().saturating_sub(self.result.output_bytes()));
+            }
             let late = self.handler.server().and_then(ServerConnection::late);
             self.file.set_late(late.map_or(0, |late| late.replies));
             if let HitHandler::Server(connection) = &mut self.handler

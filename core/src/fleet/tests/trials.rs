@@ -132,6 +132,15 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
 }
 
 #[test]
+fn a_reply_that_its_caller_held_up_does_not_count() {
+    let mut bench = reloaded();
+    bench.tries(1020, &[Event::Replied, Event::ReplyHeldUp, Event::Released]);
+    assert_eq!(bench.trouble(), "");
+    bench.tries(11_020, FAILS);
+    assert!(bench.trouble().contains("failed 1 Hit"));
+}
+
+#[test]
 fn failed_hits_keep_the_trial_and_are_a_trouble_until_one_succeeds() {
     let mut bench = reloaded();
     bench.tries(1020, &[Event::Released]);

@@ -124,6 +124,10 @@ pub struct Claim {
     /// How long a call may continue after its deadline. Set only if the process is dedicated to this Hit.
     pub(crate) kill_after: Option<Duration>,
     silence: Asker,
+    /// Whether the server is waiting for the caller to send or read. It stays set if the request is cut short in that state.
+    awaits_caller: Cell<bool>,
+    /// Whether the server has sent any output in this Hit.
+    has_replied: Cell<bool>,
     /// Whether the server has lost a request of this Hit.
     pub(crate) has_lost: Cell<bool>,
     /// The process at the other end; `None` if this worker did not start the server.
@@ -142,6 +146,8 @@ impl Claim {
             server: grant.server,
             kill_after: grant.kill_after,
             silence: grant.silence,
+            awaits_caller: Cell::new(false),
+            has_replied: Cell::new(false),
             has_lost: Cell::new(false),
             info: grant.process,
         };
@@ -173,6 +179,8 @@ impl Claim {
             server: Arc::new(server),
             kill_after: None,
             silence: Asker::default(),
+            awaits_caller: Cell::new(false),
+            has_replied: Cell::new(false),
             has_lost: Cell::new(false),
             info: None,
         }
@@ -312,9 +320,23 @@ impl Claim {
         !self.servers.as_ref().is_some_and(|servers| servers.may_serve())
     }
 
-    /// A request is being sent to the server.
+    /// A request is waiting for the server.
     pub fn report_request(&self, now: Moment, grace: Duration) {
+        self.awaits_caller.set(false);
         self.silence.on_request(now, grace);
+    }
+
+    /// Records whether the server is waiting for the caller to send more of a request or to read more of its reply.
+    pub fn set_awaits_caller(&self, awaits_caller: bool) {
+        let did_await = self.awaits_caller.replace(awaits_caller);
+        if awaits_caller && !did_await {
+            self.silence.withdraw();
+        }
+    }
+
+    /// See [`set_awaits_caller`](Self::set_awaits_caller).
+    pub const fn awaits_caller(&self) -> bool {
+        self.awaits_caller.get()
     }
 
     /// The server sent output at this time. `is_first` marks the first output of this Hit.
@@ -324,6 +346,7 @@ impl Claim {
             if let Some(endpoint) = &self.endpoint {
                 endpoint.on_answered(self.connection);
             }
+            self.has_replied.set(true);
             servers.on_replied(self.id);
         }
     }
@@ -388,8 +411,11 @@ impl Claim {
         }
     }
 
-    /// A request has passed its deadline.
+    /// A request has passed its deadline. That says nothing about a server that was waiting for the caller.
     pub fn report_late(&self, now: Moment, grace: Duration) {
+        if self.awaits_caller() {
+            return;
+        }
         let is_silent = self.silence.is_for(now, grace, self.held_at(now));
         self.report(Symptom::Late { grace, is_silent });
     }
@@ -421,7 +447,12 @@ impl Drop for Claim {
             process.slots().remove(&slot);
         }
         match (&self.servers, self.slot) {
-            (Some(servers), Some(_)) => servers.on_hit_ended(self.id),
+            (Some(servers), Some(_)) => {
+                if self.awaits_caller() && self.has_replied.get() && !self.has_lost.get() {
+                    servers.on_reply_held_up(self.id);
+                }
+                servers.on_hit_ended(self.id);
+            }
             (Some(servers), None) => servers.on_broadcast_ended(self.id),
             (None, _) => {}
         }

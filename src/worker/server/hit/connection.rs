@@ -98,6 +98,16 @@ impl ServerConnection {
         self.dialogue.is_cancel_due()
     }
 
+    /// Records who is holding up the request. Call this after each turn, with the `room` that the caller has left for the reply.
+    pub fn follow_caller(&self, room: usize) {
+        let claim = &self.line.claim;
+        match self.dialogue.awaits_caller(room, &self.line) {
+            Some(true) => claim.set_awaits_caller(true),
+            Some(false) if claim.awaits_caller() => claim.report_request(clock::now(), self.dialogue.grace()),
+            Some(false) | None => {}
+        }
+    }
+
     /// If the Hit has moved to another server since the last call, returns that server's pid and start time.
     pub fn take_move(&mut self) -> Option<(u32, u64)> {
         std::mem::take(&mut self.line.has_moved).then(|| self.line.claim.process())
@@ -157,8 +167,11 @@ impl RunningHandler for ServerConnection {
             Some(id) => Asker::Broadcast(id),
             None => Asker::Hit(context.slot, context.label),
         };
+        let awaits_caller = self.dialogue.is_resumed() && self.line.claim.awaits_caller();
         self.dialogue.begin(began_at, asker, context.timeout, &mut self.line);
-        self.line.claim.report_request(clock::now(), self.dialogue.grace());
+        if !awaits_caller {
+            self.line.claim.report_request(clock::now(), self.dialogue.grace());
+        }
     }
 
     fn wants_input(&self) -> bool {

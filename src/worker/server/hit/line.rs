@@ -332,6 +332,8 @@ impl Line for SocketLine {
     fn notify(&mut self, news: News) {
         match news {
             News::Succeeded => self.on_success(),
+            // Even in the middle of an upload, this failure is the server's own.
+            News::Failed => self.claim.set_awaits_caller(false),
             News::Late(at, grace) => self.claim.report_late(at, grace),
             News::LostRequest => self.claim.report_lost_request(),
             News::LostLine => self.claim.report_lost(),

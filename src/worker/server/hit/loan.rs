@@ -83,7 +83,8 @@ impl Loan {
         if let Some(at) = lent.take_output() {
             line.on_output(at);
         }
-        if lent.is_running() {
+        line.claim.set_awaits_caller(lent.awaits_caller());
+        if lent.is_running() && !lent.awaits_caller() {
             line.claim.report_request(now, server.dialogue.grace());
         }
         let mut answered = lent.read_answered(now);
@@ -140,6 +141,7 @@ fn add_methods(answered: &mut Answered, server: &ServerConnection) {
 fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Returned, Box<ServerConnection>) {
     server.dialogue.after_loan(returned.end, &returned.resume);
     let line = &mut server.line;
+    line.claim.set_awaits_caller(returned.awaits_caller);
     if returned.end.was_taken() {
         line.on_taken();
     }
@@ -195,6 +197,8 @@ pub struct LentConnection {
     has_left: bool,
     /// Set if the slot must check immediately, because it does not know what the client has sent.
     must_look: bool,
+    /// Whether the thread was waiting for the client at the last check.
+    awaits_caller: bool,
 }
 
 /// What comes back to the slot at the end of a loan.
@@ -216,6 +220,8 @@ pub struct Returned {
     pub output_at: Option<Moment>,
     /// Why the worker must end the Hit, although the server may still use it.
     pub why_lost: Option<String>,
+    /// Whether the server was waiting for the client to send or read.
+    pub awaits_caller: bool,
 }
 
 impl LentConnection {
@@ -267,6 +273,7 @@ impl LentConnection {
             progress: None,
             has_left: false,
             must_look,
+            awaits_caller: false,
         })
     }
 
@@ -320,7 +327,22 @@ impl LentConnection {
                 return ControlFlow::Break(self.end(now, end, Bytes::new()));
             }
         }
+        self.awaits_caller = self.is_caller_behind();
         ControlFlow::Continue(self)
+    }
+
+    /// Asks the kernel whether the current request is waiting for the client, either for more input or for room for the reply.
+    fn is_caller_behind(&self) -> bool {
+        match self.lender.requests().begun {
+            None => false,
+            Some(Begun::Part) => count_unread(&self.connection) == 0 || is_full(&self.connection),
+            Some(Begun::Whole) => is_full(&self.connection),
+        }
+    }
+
+    /// Whether, at the last check, the thread was waiting for the client to send or read.
+    pub const fn awaits_caller(&self) -> bool {
+        self.awaits_caller
     }
 
     /// Ends the loan, because the worker needs the Hit.
@@ -385,6 +407,8 @@ impl LentConnection {
         let Requests { answered, begun } = self.lender.requests();
         let (bytes_in, bytes_out) = self.memory.bytes();
         let bytes = [bytes_in.saturating_sub(unread.len() as u64), bytes_out];
+        // The last check counts too, because a slow client may have moved a few bytes just now.
+        let awaits_caller = begun.is_some() && (self.awaits_caller || self.is_caller_behind());
         if end.must_wake_thread() {
             // This fails if the client has disconnected.
             let _ = rustix::net::shutdown(&self.connection, Shutdown::Read);
@@ -406,6 +430,7 @@ impl LentConnection {
             active_at: self.lender.active_at(),
             unread,
             why_lost: None,
+            awaits_caller,
         }
     }
 
@@ -491,6 +516,13 @@ fn has_hung_up(connection: &OwnedFd) -> bool {
     let mut fds = [PollFd::new(connection, PollFlags::empty())];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     rustix::event::poll(&mut fds, Some(&at_once)).is_ok_and(|ready| ready > 0)
+}
+
+/// Whether the client has left so much unread that a writer has to wait.
+fn is_full(connection: &OwnedFd) -> bool {
+    let mut fds = [PollFd::new(connection, PollFlags::OUT)];
+    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
+    rustix::event::poll(&mut fds, Some(&at_once)) == Ok(0)
 }
 
 /// The number of bytes from the client that are waiting to be read.

@@ -131,6 +131,11 @@ impl Servers {
         self.update(|state| state.on_event(id, Event::Replied));
     }
 
+    /// A Hit is ending whose caller kept the server from completing a reply.
+    pub(crate) fn on_reply_held_up(&self, id: ServerId) {
+        self.update(|state| state.on_event(id, Event::ReplyHeldUp));
+    }
+
     /// A request has succeeded for the first time in a Hit.
     pub(crate) fn on_succeeded(&self, id: ServerId) {
         self.update(|state| state.on_event(id, Event::Succeeded));

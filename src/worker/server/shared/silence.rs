@@ -1,9 +1,13 @@
 //! Measures how long a server has been silent. One slow call proves nothing, so the clock starts only when a second Hit sends a request.
+//! A Hit is left out while the server waits for its caller.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
+
+/// The maximum number of unanswered Hits to remember. Two are enough evidence; the others stand in for Hits whose callers turn out to be slow.
+const UNANSWERED_MAX: usize = 64;
 
 /// How long a server process has been silent despite pending requests. All its Hits share this.
 #[derive(Clone, Debug, Default)]
@@ -14,10 +18,8 @@ pub(crate) struct Silence(Arc<Mutex<Unanswered>>);
 struct Unanswered {
     /// Number of Hits so far.
     askers: u64,
-    /// The Hit that sent the first request, and when.
-    first: Option<(u64, Moment)>,
-    /// When a different Hit sent a request.
-    since: Option<Moment>,
+    /// The Hits that are waiting for the server or have given up on it, and when each began to wait. The oldest comes first.
+    hits: Vec<(u64, Moment)>,
     last_request_at: Moment,
 }
 
@@ -50,27 +52,31 @@ impl Asker {
     pub(crate) fn on_request(&self, now: Moment, grace: Duration) {
         let mut state = self.silence.lock();
         let is_after_pause = now.since(std::mem::replace(&mut state.last_request_at, now)) > grace;
-        let (first, _) = *state.first.get_or_insert((self.number, now));
         if is_after_pause {
-            state.since = None;
+            state.hits.truncate(1);
         }
-        if first != self.number {
-            state.since.get_or_insert(now);
+        let is_known = state.hits.iter().any(|(number, _)| *number == self.number);
+        if !is_known && state.hits.len() < UNANSWERED_MAX {
+            state.hits.push((self.number, now));
         }
+    }
+
+    /// The server is waiting for this Hit's caller, so the request is no evidence of a hang until it is recorded again.
+    pub(crate) fn withdraw(&self) {
+        self.silence.lock().hits.retain(|(number, _)| *number != self.number);
     }
 
     /// The server sent output at this time. If a request was sent after that, the server may still count as silent.
     pub(crate) fn on_output(&self, at: Moment) {
         let mut state = self.silence.lock();
-        state.first.take_if(|(_, asked_at)| *asked_at <= at);
-        if state.first.is_none() {
-            state.since = None;
+        if state.hits.first().is_some_and(|(_, asked_at)| *asked_at <= at) {
+            state.hits.clear();
         }
     }
 
     /// Whether the server has sent nothing for `span`, although several Hits had requests and no debugger held it.
     pub(crate) fn is_for(&self, now: Moment, span: Duration, held_at: Option<Moment>) -> bool {
-        let since = self.silence.lock().since;
+        let since = self.silence.lock().hits.get(1).map(|(_, asked_at)| *asked_at);
         since.is_some_and(|since| now.since(since.max(held_at.unwrap_or_default())) >= span)
     }
 }
@@ -96,6 +102,23 @@ mod tests {
         other.on_request(START + GRACE * 2, GRACE);
         assert!(!slow.is_for(START + GRACE * 2, GRACE, None));
         assert!(slow.is_for(START + GRACE * 3, GRACE, None));
+    }
+
+    #[test]
+    fn a_slow_caller_neither_proves_nor_hides_a_hang() {
+        let silence = Silence::default();
+        let hits = [silence.asker(), silence.asker(), silence.asker()];
+        for hit in &hits {
+            hit.on_request(START, GRACE);
+        }
+        hits[0].withdraw();
+        assert!(hits[2].is_for(START + GRACE, GRACE, None));
+        hits[1].withdraw();
+        assert!(!hits[2].is_for(START + GRACE, GRACE, None));
+        // The server's time counts from the end of the upload.
+        hits[1].on_request(START + GRACE, GRACE);
+        assert!(!hits[2].is_for(START + GRACE, GRACE, None));
+        assert!(hits[2].is_for(START + GRACE * 2, GRACE, None));
     }
 
     /// A client that disconnects, or a crash, leaves a request without an answer.

@@ -1,44 +1,56 @@
 //! Waits for servers to close the connections of finished Hits, which occupy a place until then.
 
 use std::os::fd::OwnedFd;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use zhit_core::protocol::Moment;
 
+use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::worker::server::shared::{News, dial};
 
-/// The shared state owns these connections, and drops one once it no longer matters.
+/// The shared state owns these connections, and drops one once it no longer matters. They are held here only from one turn to the next.
 #[derive(Default)]
-pub(super) struct UnendedConnections(Vec<(Weak<OwnedFd>, Option<Moment>)>);
+pub(super) struct UnendedConnections(Vec<(Arc<OwnedFd>, Option<Moment>)>);
 
 impl UnendedConnections {
     /// `until` is the deadline for closing the connection, if there is one.
-    pub(super) fn add(&mut self, connection: Weak<OwnedFd>, until: Option<Moment>, news: &mut Vec<News>) {
-        if is_still_awaited(clock::now(), &connection, until, news) {
-            self.0.push((connection, until));
-        }
+    pub(super) fn add(&mut self, connection: &Weak<OwnedFd>, until: Option<Moment>, news: &mut Vec<News>) {
+        self.keep_if_awaited(clock::now(), connection, until, news);
     }
 
     pub(super) fn observe(&mut self, now: Moment, news: &mut Vec<News>) {
-        self.0
-            .retain(|(connection, until)| is_still_awaited(now, connection, *until, news));
+        for (held, until) in std::mem::take(&mut self.0) {
+            let connection = Arc::downgrade(&held);
+            drop(held);
+            self.keep_if_awaited(now, &connection, until, news);
+        }
     }
-}
 
-/// Discards the server's output, so that it does not block, and reports a connection that is closed or overdue.
-fn is_still_awaited(now: Moment, connection: &Weak<OwnedFd>, until: Option<Moment>, news: &mut Vec<News>) -> bool {
-    let Some(connection) = connection.upgrade() else {
-        return false;
-    };
-    dial::discard(&connection);
-    if dial::is_closed(&connection) {
-        news.push(News::ConnectionClosed(connection));
-        return false;
+    /// A server that has a deadline must not spend it waiting for its output to be discarded. Without a deadline, the output could keep
+    /// this thread busy for ever.
+    pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
+        for (connection, until) in &self.0 {
+            poll.connection(connection, Interest::READ.when(until.is_some()));
+        }
     }
-    if until.is_some_and(|until| until <= now) {
-        news.push(News::ConnectionOverdue(connection));
-        return false;
+
+    /// Discards the server's output, so that it does not block, and reports a connection that is closed or overdue.
+    fn keep_if_awaited(
+        &mut self,
+        now: Moment,
+        connection: &Weak<OwnedFd>,
+        until: Option<Moment>,
+        news: &mut Vec<News>,
+    ) {
+        let Some(connection) = connection.upgrade() else { return };
+        dial::discard(&connection);
+        if dial::is_closed(&connection) {
+            news.push(News::ConnectionClosed(connection));
+        } else if until.is_some_and(|until| until <= now) {
+            news.push(News::ConnectionOverdue(connection));
+        } else {
+            self.0.push((connection, until));
+        }
     }
-    true
 }
