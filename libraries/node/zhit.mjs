@@ -930,7 +930,7 @@ function isUpload(stream) {
 }
 
 /** @type {WeakSet<object>} A retry would mistake what is left of these uploads for a whole one. */
-const discardedUploads = new WeakSet();
+const consumedUploads = new WeakSet();
 
 /** Reads a web server's stream. Node's own iterator would destroy it, and cannot stop while it waits for a piece. */
 class Upload {
@@ -953,15 +953,17 @@ class Upload {
 
   /** @returns {AsyncGenerator<Bytes, void, void>} */
   async *[Symbol.asyncIterator]() {
-    if (discardedUploads.has(this.#stream)) {
-      throw new TypeError("cannot send this upload again: an earlier call discarded it; save it to a file first");
+    if (consumedUploads.has(this.#stream)) {
+      throw new TypeError("cannot send this upload again: an earlier call consumed it; save it to a file first");
     }
     this.#listen();
     yield this.#message;
     while (!this.#isReleased) {
       const piece = this.#stream.destroyed ? null : this.#stream.read();
-      if (piece !== null) yield piece;
-      else if (this.#end?.error) throw this.#end.error;
+      if (piece !== null) {
+        consumedUploads.add(this.#stream);
+        yield piece;
+      } else if (this.#end?.error) throw this.#end.error;
       else if (this.#end) return;
       else await new Promise((resolve) => (this.#wake = () => resolve(undefined)));
     }
@@ -973,7 +975,7 @@ class Upload {
     this.#stopListening();
     this.#wake();
     if (this.#stream.readableEnded) return;
-    discardedUploads.add(this.#stream);
+    consumedUploads.add(this.#stream);
     this.#stream.resume();
   }
 

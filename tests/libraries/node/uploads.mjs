@@ -140,6 +140,17 @@ for (const [wayName, way] of Object.entries(ways)) {
     call.visitor.end(REST);
     await assert.rejects(way(await connect(), call.stream), /cannot send this upload again/);
   };
+
+  cases[`${wayName} refuses to retry an upload that it has read to the end`] = async () => {
+    const call = await stalledCall(spared["a request"], way);
+    call.visitor.end("the end");
+    while (!call.received().includes(`the end${frame("E", "")}`)) await once(call.link, "data");
+    endings.Busy(call);
+    await call.outcome;
+    const retry = await connect();
+    retry.link.once("data", () => endings.reply(retry));
+    await assert.rejects(way(retry, call.stream), /cannot send this upload again/);
+  };
 }
 
 cases["an upload stays whole if no address answers"] = async () => {
