@@ -23,6 +23,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
 RELEASES = {
+    "0.10.0": "2a2b32f3",
     "0.9.0": "e4e5c994",
     "0.8.0": "cb570006",
     "0.7.0": "c59304d7",
