@@ -1,4 +1,4 @@
-//! Builds the program of the previous release from its sources, for the tests of upgrades.
+//! Builds the previous release for the upgrade tests, with the `Cargo.lock`, features and libzmq that it was released with.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,7 +10,7 @@ use super::host::Start;
 
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The name of the previous program. Both programs are in one directory, so the names must differ.
+/// The name of the previous program. Both programs may be in one directory, so the names must differ.
 const NAME: &str = "zhit-previous";
 
 /// Returns the path of the previous program, or the reason why this machine cannot build it.
@@ -46,102 +46,74 @@ fn commit() -> String {
         .to_owned()
 }
 
-/// Unpacks the sources of the previous release into Cargo's directory for test files, if they are not there yet.
-fn sources(commit: &str) -> Result<PathBuf, String> {
-    let git = |words: &[&str]| {
-        let output = Command::new("git").args(["-C", TOP]).args(words).output();
-        let output = output.map_err(|error| format!("cannot run git: {error}"))?;
+fn git(words: &[&str]) -> Result<Vec<u8>, String> {
+    let output = Command::new("git").args(["-C", TOP]).args(words).output();
+    let output = output.map_err(|error| format!("cannot run git: {error}"))?;
+    if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);
-        let why = format!(
-            "cannot get the sources of the previous release from git: {}",
-            why.trim()
-        );
-        output.status.success().then_some(output.stdout).ok_or(why)
-    };
-    let previous_manifest = git(&["show", &format!("{commit}:Cargo.toml")])?;
-    let manifest = manifest(&String::from_utf8_lossy(&previous_manifest), commit);
-    let lock = include_str!("../../Cargo.lock");
+        return Err(format!("cannot get an earlier release from git: {}", why.trim()));
+    }
+    Ok(output.stdout)
+}
+
+/// Unpacks a release into Cargo's directory for test files, unless it is already there.
+fn sources(commit: &str) -> Result<PathBuf, String> {
+    let manifest = git(&["show", &format!("{commit}:Cargo.toml")])?;
+    let manifest = rename_program(&String::from_utf8_lossy(&manifest), commit);
+    let shares_libzmq = has_our_libzmq(commit)?;
     let unpack = |tree: &Path| {
         let archive = git(&["archive", commit]).expect("git has the commit");
         Start::new("tar", &["-x", "-C"]).arg(tree).stdin(archive).run().code(0);
-        for (file, text) in [("Cargo.toml", &*manifest), ("Cargo.lock", lock)] {
-            fs::write(tree.join(file), text).expect("cannot write into the previous release");
+        fs::write(tree.join("Cargo.toml"), &manifest).expect("cannot write the release's manifest");
+        if shares_libzmq {
+            // Cargo compares modification times, so it could rebuild an identical copy.
+            fs::remove_dir_all(tree.join("libzmq")).expect("cannot remove the release's libzmq");
+            symlink(Path::new(TOP).join("libzmq"), tree.join("libzmq")).expect("cannot link libzmq");
         }
-        // For Cargo, a library is the same one if its path is the same below the top.
-        let _ = fs::remove_dir_all(tree.join("libzmq"));
-        symlink(Path::new(TOP).join("libzmq"), tree.join("libzmq")).expect("cannot link a library");
     };
+    let inputs = (TOP, commit, &manifest, shares_libzmq);
     Ok(harness::build_once(
         env!("CARGO_TARGET_TMPDIR"),
         "release",
-        (TOP, &manifest, lock),
+        inputs,
         unpack,
     ))
 }
 
-/// Returns a Cargo.toml for the previous release: ours, and the libraries that we no longer use.
-///
-/// Both releases are built in one target directory, with the same profile, features, libzmq and versions of libraries. So
-/// Cargo compiles only zhit itself. The version number distinguishes the two packages.
-fn manifest(previous_manifest: &str, commit: &str) -> String {
-    let our_manifest = include_str!("../../Cargo.toml");
-    let version = format!("version = \"{}\"", env!("CARGO_PKG_VERSION"));
-    let line_with = |start| {
-        our_manifest
-            .lines()
-            .find(|line| line.starts_with(start))
-            .unwrap_or(start)
-    };
-    let changes = [
-        (
-            &*version,
-            format!("version = \"{}-g{commit}\"", env!("CARGO_PKG_VERSION")),
-        ),
-        ("[[bin]]\nname = \"zhit\"", format!("[[bin]]\nname = \"{NAME}\"")),
-        (line_with("members = "), "members = []".to_owned()),
-        (line_with("default-members = "), String::new()),
-        (
-            "[dependencies]\n",
-            format!("[dependencies]\n{}", removed_libraries(previous_manifest, our_manifest)),
-        ),
-    ];
-    changes
-        .into_iter()
-        .fold(our_manifest.to_owned(), |manifest, (old, new)| {
-            assert!(manifest.contains(old), "cannot adapt our Cargo.toml: it lacks {old:?}");
-            manifest.replacen(old, &new, 1)
-        })
+/// Whether `libzmq/` in the working tree has the same code as in that commit.
+fn has_our_libzmq(commit: &str) -> Result<bool, String> {
+    let changed = git(&["diff", "--name-only", commit, "--", "libzmq", ":!*.md"])?;
+    let untracked = git(&["ls-files", "--others", "--exclude-standard", "libzmq"])?;
+    Ok(changed.is_empty() && untracked.is_empty())
 }
 
-/// Returns the lines of the libraries that only the previous release uses.
-fn removed_libraries(previous_manifest: &str, our_manifest: &str) -> String {
-    let libraries = |manifest: &str| -> Vec<String> {
-        let lines = manifest.lines().skip_while(|line| *line != "[dependencies]").skip(1);
-        let lines = lines.take_while(|line| !line.starts_with('['));
-        let named =
-            lines.filter(|line| line.contains(" = ") && !line.starts_with('#') && !line.contains("optional = true"));
-        named.map(str::to_owned).collect()
-    };
-    let name = |line: &str| line.split([' ', '.']).next().map(str::to_owned);
-    let our_names: Vec<_> = libraries(our_manifest).iter().map(|line| name(line)).collect();
-    let lines = libraries(previous_manifest)
-        .into_iter()
-        .filter(|line| !our_names.contains(&name(line)));
-    // A library of the workspace has its version further down.
-    let definition = |line: String| {
-        let start = format!("{} = ", name(&line)?);
-        previous_manifest.lines().find(|line| line.starts_with(&start))
-    };
-    lines.filter_map(definition).flat_map(|line| [line, "\n"]).collect()
+/// Gives a release's program a distinct name and version, so that its build cannot overwrite ours.
+fn rename_program(manifest: &str, commit: &str) -> String {
+    let version = manifest.lines().find(|line| line.starts_with("version = "));
+    let version = version.expect("the release's manifest has no version");
+    let unquoted = version.trim_end_matches('"');
+    manifest
+        .replacen(&format!("\n{version}"), &format!("\n{unquoted}-g{commit}\""), 1)
+        .replacen("[[bin]]\nname = \"zhit\"", &format!("[[bin]]\nname = \"{NAME}\""), 1)
+}
+
+/// Returns our own target directory if the release can safely share it.
+///
+/// Cargo reuses a crate from the registry only if its version, features and dependencies are the same. But it identifies the crates in
+/// `libzmq/` by their relative path, so it would mistake a different libzmq for ours.
+fn target_directory(sources: &Path) -> PathBuf {
+    if !sources.join("libzmq").is_symlink() {
+        return sources.join("target");
+    }
+    let ours = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
+    ours.expect("the directory of test files has no parent").to_owned()
 }
 
 fn build(sources: &Path) -> Result<String, String> {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .parent()
-        .expect("the directory of test files has no parent");
+    let target = target_directory(sources);
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut cargo = Command::new(cargo);
-    cargo.args(["build", "--bin", NAME, "--target-dir"]).arg(target);
+    cargo.args(["build", "--bin", NAME, "--target-dir"]).arg(&target);
     // Only the simulators need an optimised core, and these sources never change.
     cargo.args(["--config", "profile.dev.package.zhit-core.opt-level=0"]);
     cargo.args(["--config", "profile.dev.package.zhit.incremental=false"]);
