@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws the charts in tests/machines/scale from scale.json, which the full run of that simulation writes.
+"""Draws the charts in tests/simulation/scale from scale.json, which the full run of that simulation writes.
 
 Both axes are logarithmic. A line that rises one decade for each decade of hosts shows linear growth, and two decades show quadratic
 growth.
@@ -9,7 +9,7 @@ import json
 import math
 import pathlib
 
-HERE = pathlib.Path(__file__).resolve().parent.parent / "tests" / "machines" / "scale"
+HERE = pathlib.Path(__file__).resolve().parent.parent / "tests" / "simulation" / "scale"
 WIDTH, HEIGHT = 820, 460
 LEFT, RIGHT, TOP, BOTTOM = 90, 230, 60, 60
 HOSTS_MAX = 4000  # the limit of a layout; the charts mark larger sizes with a star

@@ -32,7 +32,8 @@ RELEASES = {
     "0.4.0": "f3f2e052",
     "0.3.0": "94a00897",
 }
-DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md")
+# Up to 0.10.0, tests/system was called tests/surroundings.
+DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md", "tests/system/recipes.md")
 # In tests/libraries. The first three run the examples.
 TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
 # Since 0.6.0, the tests of Python are in tests/python. Today's wide run repeats them with other interpreters.

@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 use zhit_core::protocol::Message;
 use zhit_fuzz::{join, seed, split};
 
-#[path = "../../tests/support/samples.rs"]
+#[path = "../../tests/support/src/samples.rs"]
 mod samples;
 
 fn seeds() -> impl Iterator<Item = Vec<u8>> {

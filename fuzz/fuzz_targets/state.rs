@@ -14,7 +14,7 @@ use zhit_core::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, Work
 use zhit_core::state::Step;
 use zhit_fuzz::{join, seed, split};
 
-#[path = "../../tests/support/state_files.rs"]
+#[path = "../../tests/support/src/state_files.rs"]
 mod state_files;
 
 const MEMBER: Member = Member::new(WorkerId(1), Incarnation(7));

@@ -163,7 +163,7 @@ fn every_command_shows_valid_examples() {
                 .take_while(|w| !matches!(*w, "<" | ">"))
                 .collect::<Vec<_>>()
                 .join(" ");
-            // tests/surroundings/examples.rs runs them, with the files that they name.
+            // tests/system/examples.rs runs them, with the files that they name.
             assert!(Cli::try_parse_from(words.split(' ')).is_ok(), "{words}");
         }
     }

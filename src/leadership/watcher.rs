@@ -2,7 +2,7 @@
 //! what to do, and does it.
 //!
 //! It reaches the host through the trait [`Host`]. `this_host` implements this for the real host, and
-//! tests/machines/leadership for a simulated one.
+//! tests/simulation/leadership for a simulated one.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use rustix::system::uname;
 
-/// The oldest Linux on which zhit works. Later system calls are optional: `tests/surroundings/kernels.rs` runs zhit
+/// The oldest Linux on which zhit works. Later system calls are optional: `tests/system/kernels.rs` runs zhit
 /// without them.
 const OLDEST: (u32, u32) = (4, 18);
 

@@ -31,7 +31,7 @@ fn a_failed_test_keeps_its_logs_and_names_the_command_that_repeats_it() {
         panic!("the seed was 4711");
     }
     let output = examine("export ZHIT_STORM_SEED=4711", NAME).run().code(101).text();
-    let command = format!("ZHIT_STORM_SEED='4711' cargo test --test processes -- --exact isolation::{NAME}\n");
+    let command = format!("ZHIT_STORM_SEED='4711' cargo test --test integration -- --exact isolation::{NAME}\n");
     assert!(output.contains(&command), "{output}");
     let folder = evidence(&output);
     let failures = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("test-failures");

@@ -8,7 +8,7 @@
 #[macro_use]
 extern crate harness;
 
-#[path = "../support"]
+#[path = "../support/src"]
 mod support {
     pub(crate) mod cluster;
     pub(crate) mod host;

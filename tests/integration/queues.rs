@@ -1,4 +1,4 @@
-//! Rules Q1 and Q2 under steady load. `tests/machines/queues.rs` checks their bounds; this test only counts callers.
+//! Rules Q1 and Q2 under steady load. `tests/simulation/queues.rs` checks their bounds; this test only counts callers.
 
 use std::sync::Mutex;
 

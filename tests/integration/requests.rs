@@ -106,7 +106,7 @@ fn each_request_counts_once_whoever_answers_it() {
 
 #[test]
 fn a_server_and_its_worker_put_a_time_into_the_same_step() {
-    let program = compile("cc", "tests/processes/times.c", &[]);
+    let program = compile("cc", "tests/integration/times.c", &[]);
     for (step, most) in REQUEST_MICROS.into_iter().enumerate() {
         let words = [most.to_string(), (most + 1).to_string()];
         let steps = Start::new(&program, &[&words[0], &words[1]]).run();

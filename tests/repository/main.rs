@@ -4,7 +4,7 @@ mod description;
 mod generated;
 mod links;
 mod man_page;
-#[path = "../support/manual.rs"]
+#[path = "../support/src/manual.rs"]
 mod manual;
 mod markup;
 mod modules;

@@ -9,7 +9,7 @@
 #[macro_use]
 extern crate harness;
 
-#[path = "../support"]
+#[path = "../support/src"]
 mod support {
     pub(crate) mod rng;
     pub(crate) mod samples;

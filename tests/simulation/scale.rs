@@ -1,7 +1,7 @@
 //! Counts the messages of broadcasts in clusters of many hosts. The program's own state machines run on a network with
 //! a simple model of costs. README.md explains the model and shows the results.
 //!
-//! `ZHIT_SCALE=full ZHIT_TEST_SECONDS=86400 cargo test --release --test machines scale -- --nocapture` simulates up to a million workers,
+//! `ZHIT_SCALE=full ZHIT_TEST_SECONDS=86400 cargo test --release --test simulation scale -- --nocapture` simulates up to a million workers,
 //! prints the table and writes scale.json. `benches/scale_chart.py` draws the charts from this file.
 
 mod cost;

@@ -11,7 +11,7 @@ use crate::named;
 use crate::needs::PLAIN_PYTHON;
 use crate::support::host::Host;
 
-const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/end_to_end");
+const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/end_to_end");
 const LIBRARIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries");
 
 /// A caller or a server. It is built and run in a folder with copies of the library's files and of [`SOURCES`].

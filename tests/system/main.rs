@@ -1,7 +1,7 @@
 //! Tests that need more than a compiler: other programs, root, or the history of git. If something is missing, the test counts as
 //! ignored, and the runner prints what it needs. All but a few belong to the wide run: see [`runs`].
 
-#[path = "../support"]
+#[path = "../support/src"]
 mod support {
     pub(crate) mod cluster;
     pub(crate) mod host;

@@ -263,7 +263,7 @@ fn a_caller_in_iis_streams_its_body_to_a_method() {
     }
     let caller = site.join("bin/Page.exe");
     let caller = caller.to_str().expect("a path");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surroundings/Page.cs");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/Page.cs");
     let out = format!("-out:{caller}");
     let compiler = remote.host.run_program("mcs", &["-r:System.Web.dll", &out, source]);
     compiler.run().code(0);

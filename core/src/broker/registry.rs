@@ -106,7 +106,7 @@ struct Thread {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Registry {
     workers: BTreeMap<Member, Worker>,
-    /// The slot of each connection. Sorted, because `tests/machines/all_orders.rs` compares machines as text.
+    /// The slot of each connection. Sorted, because `tests/simulation/all_orders.rs` compares machines as text.
     peers: BTreeMap<Peer, SlotKey>,
     pools: BTreeMap<String, Pool>,
     /// The workers that serve only this host, with their pools.

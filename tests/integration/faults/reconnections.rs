@@ -1,4 +1,4 @@
-//! Nothing dies, but a connection breaks or is late, or a worker is stopped. `tests/machines/hits/hosts.rs` has the combinations.
+//! Nothing dies, but a connection breaks or is late, or a worker is stopped. `tests/simulation/hits/hosts.rs` has the combinations.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};

@@ -11,7 +11,7 @@ const NAME: &str = "program";
 
 /// Returns the path of the compiled program.
 pub(super) fn build() -> String {
-    compile("cc", "tests/processes/scripted/program.c", &[])
+    compile("cc", "tests/integration/scripted/program.c", &[])
 }
 
 /// All processes of the program that use one room.

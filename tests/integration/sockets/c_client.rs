@@ -17,7 +17,7 @@ fn client(host: &Host, program: &str) -> (UnixListener, Start) {
 }
 
 fn program(flags: &[&str]) -> String {
-    compile("cc", "tests/processes/sockets/c_client.c", flags)
+    compile("cc", "tests/integration/sockets/c_client.c", flags)
 }
 
 #[test]

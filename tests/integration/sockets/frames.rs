@@ -131,7 +131,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let blocks = manual.split("```").filter_map(|block| block.split_once('\n'));
     let mut blocks = blocks.filter(|(_, text)| text.starts_with("client  45 "));
     let (_, shown) = blocks.next().expect("a conversation on the page");
-    let server = compile("cc", "tests/processes/sockets/frames.c", &[]);
+    let server = compile("cc", "tests/integration/sockets/frames.c", &[]);
     let worker = [
         "--pool",
         "digits",

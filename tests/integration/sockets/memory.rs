@@ -13,7 +13,7 @@ const LIMIT: [&str; 2] = ["--kill-memory", "64MiB"];
 const EXCEEDED: &str = " MiB) exceeded --kill-memory (64 MiB)";
 
 fn program() -> String {
-    compile("cc", "tests/processes/sockets/memory.c", &[])
+    compile("cc", "tests/integration/sockets/memory.c", &[])
 }
 
 fn site_on(mut host: Host, flags: &[&str]) -> Site {

@@ -4,7 +4,7 @@ use crate::support::host::{Host, eventually};
 use crate::support::site::{Site, compile, text};
 
 fn host(then: &str) -> Host {
-    let program = compile("cc", "tests/processes/sockets/ready.c", &[]);
+    let program = compile("cc", "tests/integration/sockets/ready.c", &[]);
     let mut host = Host::new();
     host.start_worker(&["--server", "--", &program, then]);
     host

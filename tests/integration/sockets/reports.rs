@@ -1,4 +1,4 @@
-//! Reports about servers that crash or hang. The tests of their stacks need gdb, so they are in `surroundings`.
+//! Reports about servers that crash or hang. The tests of their stacks need gdb, so they are in `system`.
 
 use std::fs;
 

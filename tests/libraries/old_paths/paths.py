@@ -1,4 +1,4 @@
-"""The old paths in examples/ lead to the libraries, and work. tests/surroundings/remote.rs starts the other clients there."""
+"""The old paths in examples/ lead to the libraries, and work. tests/system/remote.rs starts the other clients there."""
 # needs: cc
 
 import sys

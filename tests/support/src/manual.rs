@@ -12,13 +12,13 @@ pub(crate) fn parts(text: &'static str) -> impl Iterator<Item = (&'static str, &
 /// and its meaning. Programs read these objects, so keys are added, and never renamed or removed.
 pub(crate) fn json_objects(command: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     parts(match command {
-        "client" => include_str!("../../man/source/json/client.txt"),
-        "broadcast" => include_str!("../../man/source/json/broadcast.txt"),
-        "ping" => include_str!("../../man/source/json/ping.txt"),
-        "worker" => include_str!("../../man/source/json/worker.txt"),
-        "reload" => include_str!("../../man/source/json/reload.txt"),
-        "drain" => include_str!("../../man/source/json/drain.txt"),
-        "resume" => include_str!("../../man/source/json/resume.txt"),
+        "client" => include_str!("../../../man/source/json/client.txt"),
+        "broadcast" => include_str!("../../../man/source/json/broadcast.txt"),
+        "ping" => include_str!("../../../man/source/json/ping.txt"),
+        "worker" => include_str!("../../../man/source/json/worker.txt"),
+        "reload" => include_str!("../../../man/source/json/reload.txt"),
+        "drain" => include_str!("../../../man/source/json/drain.txt"),
+        "resume" => include_str!("../../../man/source/json/resume.txt"),
         _ => "",
     })
 }

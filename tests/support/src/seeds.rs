@@ -1,6 +1,6 @@
 //! Runs the simulators with many seeds. If a seed fails, runs it again and prints its events.
 //!
-//! `ZHIT_SIM_SEEDS=100000 cargo test --test machines NAME` runs more seeds. `ZHIT_SIM_SEED=7` runs one seed and prints
+//! `ZHIT_SIM_SEEDS=100000 cargo test --test simulation NAME` runs more seeds. `ZHIT_SIM_SEED=7` runs one seed and prints
 //! its events.
 
 use std::cell::RefCell;

@@ -210,7 +210,7 @@ fn a_silent_host_is_greeted_and_then_counts_as_unreachable_until_it_answers() {
 }
 
 /// Rule A3: a broker that was stopped for a while still forwards messages. Found by a seed of
-/// tests/machines/broadcasts.
+/// tests/simulation/broadcasts.
 #[test]
 fn a_broker_that_was_stopped_does_not_report_other_hosts_as_unreachable() {
     let mut bench = Bench::new();

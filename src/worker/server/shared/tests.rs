@@ -3,7 +3,7 @@
 //! The test plays both sides: slots that claim and release servers, and a control thread that takes a turn only if it was woken, a deadline
 //! has passed or it has observed something. Slots may act between any two steps of that turn.
 
-#[path = "../../../../tests/support/rng.rs"]
+#[path = "../../../../tests/support/src/rng.rs"]
 mod rng;
 
 use std::cell::Cell;

@@ -27,7 +27,7 @@ impl Server {
     pub(super) fn all() -> Vec<Self> {
         let c = Self {
             language: Language::C,
-            command: vec![compile("cc", "tests/processes/sockets/storm/server.c", &[])],
+            command: vec![compile("cc", "tests/integration/sockets/storm/server.c", &[])],
         };
         let python = Self::python();
         if python.is_none() {
@@ -59,7 +59,7 @@ impl Server {
         let program = String::from_utf8(found.stdout)
             .ok()
             .filter(|_| found.status.success())?;
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/sockets/storm/server.py");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/sockets/storm/server.py");
         Some(Self {
             language: Language::Python,
             command: vec![program, "-BS".to_owned(), source.to_owned()],

@@ -68,7 +68,7 @@ fn a_host_that_cannot_list_its_workers_is_unreachable() {
 }
 
 /// Rule B3: a host that could not be reached counts as unreachable, even if the broadcast ends early. Found by a seed
-/// of tests/machines/broadcasts.
+/// of tests/simulation/broadcasts.
 #[test]
 fn an_unreachable_host_is_not_skipped() {
     let mut bench = Bench::new(Config {
@@ -121,7 +121,7 @@ fn outstanding_workers_of_a_lost_host_are_unreachable() {
     assert_eq!(bench.books(), books);
 }
 
-/// Rule A3: messages that date from a pause are ignored. Found by a seed of tests/machines/broadcasts.
+/// Rule A3: messages that date from a pause are ignored. Found by a seed of tests/simulation/broadcasts.
 #[test]
 fn an_issuer_that_was_stopped_ignores_old_messages() {
     let mut bench = Bench::new(two_hosts());
