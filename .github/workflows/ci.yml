@@ -4,12 +4,18 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # From release-checks.yml
+    inputs:
+      stages:
+        description: The stages of .ci/run, as a JSON array
+        type: string
+        required: true
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -18,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lints, tests, wide, extras]
+        stage: ${{ fromJSON(inputs.stages || '["lints", "tests", "wide", "extras"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
