@@ -13,7 +13,7 @@
 //!     members/w3.…        the state file of worker w3 (`state/worker.rs`), also for a while after its death
 //!     members/w3.2        the socket of its slot 2
 //!     scratch/w3.…/       directories for its handlers ($ZHIT_DIR)
-//!     failed-starts/      notes about Python pools that cannot start (`inspect/failed_starts.rs`)
+//!     failed-starts/      notes about Python pools that cannot start (`inspect/query/failed_starts.rs`)
 //!     crashes/w3-….txt    reports about servers that crashed or hung (`worker/crashes/`)
 //! ```
 

@@ -3,7 +3,9 @@
 //! One thread serves all clients and never blocks on any of them. Clients that arrive while the thread is waiting for the broker share the
 //! broker's answer.
 
+pub(super) mod health;
 mod http;
+mod prometheus;
 
 use std::collections::VecDeque;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -16,10 +18,10 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::INTERVAL;
 use zhit_core::protocol::time::earliest;
 
+use self::health::Health;
 use self::http::{HEAD_BYTES_MAX, HttpEndpoint, Request};
 use super::PingOptions;
-use super::health::Health;
-use super::prober::Prober;
+use super::query::prober::Prober;
 use crate::net::{self, Address, Context, Interest, NetError, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, notify};

@@ -9,10 +9,10 @@ use zhit_core::Exit;
 use zhit_core::text::one_line;
 
 use super::PingOptions;
-use super::cluster::busy_slots;
-use super::inquiry::{Inquiry, Question};
-use super::prober::Prober;
-use super::slots::{client, seen};
+use super::query::cluster::busy_slots;
+use super::query::inquiry::{Inquiry, Question};
+use super::query::prober::Prober;
+use super::query::slots::{client, seen};
 use crate::runtime::running_clusters;
 use crate::term::exit::Failure;
 use crate::term::{Output, print};

@@ -1,4 +1,18 @@
 //! The pings of one command: to this host and the others, or to one host, worker or slot.
+//!
+//! | module | task |
+//! |---|---|
+//! | `report` | formats the pings to one host |
+//! | `broadcasts` | lists the running and waiting broadcasts |
+//! | `rollout` | finds the processes and hosts that do not use the current layout |
+//! | `hits`, `hops`, `votes` | `--hits`, `--hops` and `--vote` |
+
+mod broadcasts;
+pub(super) mod hits;
+pub(super) mod hops;
+mod report;
+mod rollout;
+pub(super) mod votes;
 
 use std::collections::BTreeSet;
 
@@ -6,11 +20,12 @@ use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
 use zhit_core::text::one_line;
 
-use super::inquiry::{Answer, Inquiry};
-use super::prober::{Obstacle, Prober};
-use super::report::Report;
-use super::rollout::Rollout;
-use super::{PingOptions, broadcasts, hosts, ready, slots};
+use self::report::Report;
+use self::rollout::Rollout;
+use super::PingOptions;
+use super::query::inquiry::{Answer, Inquiry};
+use super::query::prober::{Obstacle, Prober};
+use super::query::{hosts, ready, slots};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
 use crate::runtime::RuntimeDir;

@@ -35,9 +35,9 @@ use view::{Choices, Quit};
 use zhit_core::Exit;
 
 use super::PingOptions;
-use super::cluster::busy_slots;
-use super::inquiry::{Inquiry, Question};
-use super::prober::Prober;
+use super::query::cluster::busy_slots;
+use super::query::inquiry::{Inquiry, Question};
+use super::query::prober::Prober;
 use crate::os::fault::Point;
 use crate::os::signals::Stop;
 use crate::os::{clock, fault};

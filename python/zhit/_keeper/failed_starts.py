@@ -1,4 +1,4 @@
-"""Tells `zhit ping` about pools that cannot start (src/inspect/failed_starts.rs). Such a pool has neither a worker nor a keeper.
+"""Tells `zhit ping` about pools that cannot start (src/inspect/query/failed_starts.rs). Such a pool has no worker or keeper.
 
 Each of its users writes a file, which counts while that process locks it. The first keeper of the family that serves removes them all."""
 

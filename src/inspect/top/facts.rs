@@ -8,10 +8,10 @@ use zhit_core::protocol::message::{Pong, Waiting};
 
 use super::rates::{Rates, Recent};
 use super::requests::Request;
-use crate::inspect::cluster::{Unasked, pool_of};
-use crate::inspect::hosts::{OFF, drained_by, short_problem};
-use crate::inspect::inquiry::{Answer, Inquiry, Question};
-use crate::inspect::troubles::{self, PoolState};
+use crate::inspect::query::cluster::{Unasked, pool_of};
+use crate::inspect::query::hosts::{OFF, drained_by, short_problem};
+use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
+use crate::inspect::query::troubles::{self, PoolState};
 use crate::term::{Cell, Paint};
 
 /// Requests are shown only after running this long. Shorter ones would flicker in and out with each refresh.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use zhit_core::protocol::message::{State, WorkState};
 use zhit_core::protocol::{Moment, SlotId};
 
-use crate::inspect::hits::does_since;
-use crate::inspect::inquiry::{Answer, Inquiry, Question, Recipient};
+use crate::inspect::query::inquiry::{Answer, Inquiry, Question, Recipient};
+use crate::inspect::query::slots::does_since;
 
 /// The maximum number of slots asked at a time. The connected broker has to forward each question and answer.
 const ASKED_MAX: usize = 60;

@@ -11,9 +11,8 @@ use super::facts::{Facts, Host, Load};
 use super::filter::Filter;
 use super::rates::limit;
 use super::requests::Request;
-use crate::inspect::hits::activity;
-use crate::inspect::slots::{client, progress};
-use crate::inspect::troubles::SERVERS;
+use crate::inspect::query::slots::{activity, client, progress};
+use crate::inspect::query::troubles::SERVERS;
 use crate::term::{Cell, Paint, Table};
 
 /// A narrow screen drops these columns of pools and hosts, in this order, before it truncates a state. SLOTS is roughly the sum of the next

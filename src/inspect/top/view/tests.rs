@@ -8,7 +8,7 @@ use zhit_core::protocol::{HitId, Message, Moment, SlotId, WorkerId};
 use super::super::rates::Rates;
 use super::super::requests::Request;
 use super::*;
-use crate::inspect::inquiry::{Inquiry, Question};
+use crate::inspect::query::inquiry::{Inquiry, Question};
 
 const NONCE: u64 = 1;
 

@@ -4,19 +4,18 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use zhit_core::Exit;
-use zhit_core::protocol::message::{State, WorkState};
 use zhit_core::text::human::{count, span};
 
-use super::PingOptions;
-use super::cluster::{busy_slots, pool_of};
-use super::inquiry::{Answer, Inquiry, Question};
-use super::prober::{Obstacle, Prober};
-use super::slots::{Seen, client, object, progress, seen};
+use crate::inspect::PingOptions;
+use crate::inspect::query::cluster::{busy_slots, pool_of};
+use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
+use crate::inspect::query::prober::{Obstacle, Prober};
+use crate::inspect::query::slots::{Seen, activity, client, does_since, object, progress, seen};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, error, json, print, shell};
 
 /// Asks all brokers and busy slots, prints the Hits, and returns the exit code.
-pub(super) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(in crate::inspect) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let hosts = prober.ask_cluster(options, &[Question::Usage], String::new(), options.wait)?;
     if hosts.pongs().next().is_none() && prober.signal().is_none() {
         let reasons = hosts.answers().filter_map(|(_, answer)| match answer {
@@ -80,23 +79,6 @@ pub(super) fn sorted(slots: &Inquiry) -> Vec<Seen<'_>> {
     hits
 }
 
-/// How long the slot has been running its request or waiting for one, if known.
-pub(super) fn does_since(state: &State) -> Option<Duration> {
-    let idle_ms = state.idle_ms.or((state.elapsed_ms > 0).then_some(state.elapsed_ms));
-    idle_ms.map(Duration::from_millis)
-}
-
-/// What the slot is doing for its Hit, in one word.
-pub(super) fn activity(state: &State) -> Cell {
-    match state.state {
-        WorkState::Idle => "idle".into(),
-        WorkState::Running => "runs".into(),
-        WorkState::Ending | WorkState::Killing => Cell::painted("ends", Paint::Warn),
-        WorkState::Held => Cell::painted("debugged", Paint::Warn),
-        WorkState::Stopped | WorkState::Stalled => Cell::painted("hung", Paint::Bad),
-    }
-}
-
 /// Formats the Hits in these slots. `hosts` holds the brokers' answers, which supply the pool names.
 fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> String {
     let hits = sorted(slots);
@@ -147,6 +129,8 @@ fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> S
 mod tests {
     use zhit_core::protocol::message::{Pong, PongWorker, Usage};
     use zhit_core::protocol::{HitId, Message, SlotId, WorkerId};
+
+    use zhit_core::protocol::message::{State, WorkState};
 
     use super::*;
 

@@ -9,8 +9,9 @@ use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::message::State;
 use zhit_core::protocol::{Message, Moment};
 
+use super::failed_starts;
 use super::inquiry::{Answer, Inquiry};
-use super::{PingOptions, Task, failed_starts};
+use crate::inspect::{PingOptions, Task};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
@@ -25,15 +26,15 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const DIRECTORY_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// Why answers are missing, if the reason is known.
-pub(super) enum Obstacle {
+pub(crate) enum Obstacle {
     /// This host has no broker, and no worker that can start one.
     NoBroker,
     /// A host refuses access. The text says what to do about it.
     Refusal(String),
 }
 
-pub(super) struct Prober<'a> {
-    pub(super) brokers: BrokerClient,
+pub(crate) struct Prober<'a> {
+    pub(crate) brokers: BrokerClient,
     stop: &'a Stop,
     waker: Waker,
     /// The nonce of the most recently sent questions.
@@ -46,13 +47,13 @@ pub(super) struct Prober<'a> {
     /// The host to ping.
     target_host: String,
     /// Whether the command shows all hosts, and therefore needs to learn about hosts that are missing from its layout.
-    pub(super) shows_all_hosts: bool,
+    pub(crate) shows_all_hosts: bool,
     /// False for shell completions, which must print nothing but names.
     warns_of_cluster: bool,
 }
 
 impl<'a> Prober<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         options: &PingOptions,
         context: &Context,
         home: &RuntimePath,
@@ -83,23 +84,23 @@ impl<'a> Prober<'a> {
     }
 
     /// The runtime directory of this host. It may not exist.
-    pub(super) const fn home(&self) -> &RuntimePath {
+    pub(crate) const fn home(&self) -> &RuntimePath {
         self.brokers.home()
     }
 
     /// The host to ping, if it is not this one.
-    pub(super) fn remote_target(&self) -> Option<&str> {
+    pub(crate) fn remote_target(&self) -> Option<&str> {
         (self.target_host != self.own_host).then_some(&self.target_host)
     }
 
     /// Whether this machine is outside the cluster and has no broker, which is not an error.
-    pub(super) fn is_outside_without_broker(&self) -> bool {
+    pub(crate) fn is_outside_without_broker(&self) -> bool {
         self.is_outside && !expects_broker(self.home()).unwrap_or(true)
     }
 
     /// Pings the target's host once, and waits up to `wait` for the answer. Returns `None` if `needs_broker` is set and this host has
     /// neither a broker nor a worker that can start one.
-    pub(super) fn ping(&mut self, wait: Duration, needs_broker: bool) -> Result<Option<Answer>, NetError> {
+    pub(crate) fn ping(&mut self, wait: Duration, needs_broker: bool) -> Result<Option<Answer>, NetError> {
         let mut hosts = Inquiry::of_hosts(std::slice::from_ref(&self.target_host), &[]);
         if self.remote_target().is_some() {
             let uses_own_broker = !self.is_outside_without_broker();
@@ -113,7 +114,7 @@ impl<'a> Prober<'a> {
 
     /// Queries the brokers of several hosts through the connected broker. If no answer arrives within `wait`, switches to the next host's
     /// broker, until all of them have been tried. This host's broker is tried only if `uses_own_broker` is set.
-    pub(super) fn ask_hosts(
+    pub(crate) fn ask_hosts(
         &mut self,
         hosts: &Inquiry,
         wait: Duration,
@@ -142,7 +143,7 @@ impl<'a> Prober<'a> {
     /// The handshake with a distant host extends `wait`, up to the user's limit.
     ///
     /// Repeated questions get a new nonce, so that each round trip is measured from the right question.
-    pub(super) fn ask(
+    pub(crate) fn ask(
         &mut self,
         inquiry: &mut Inquiry,
         wait: Duration,
@@ -240,7 +241,7 @@ impl<'a> Prober<'a> {
     }
 
     /// Waits until this time, or until a signal arrives. Returns the signal.
-    pub(super) fn pause_until(&mut self, until: Moment) -> Result<Option<i32>, NetError> {
+    pub(crate) fn pause_until(&mut self, until: Moment) -> Result<Option<i32>, NetError> {
         while self.signal().is_none() && clock::now() < until {
             self.wait(until, Interest::NONE)?;
         }
@@ -248,7 +249,7 @@ impl<'a> Prober<'a> {
     }
 
     /// The signal that asked this process to exit, if any.
-    pub(super) fn signal(&self) -> Option<i32> {
+    pub(crate) fn signal(&self) -> Option<i32> {
         (self.stop.stage() > 0).then(|| self.stop.signal())
     }
 

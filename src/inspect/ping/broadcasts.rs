@@ -9,8 +9,8 @@ use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::protocol::message::Roll;
 use zhit_core::text::human::span;
 
-use super::PingOptions;
-use super::prober::Prober;
+use crate::inspect::PingOptions;
+use crate::inspect::query::prober::Prober;
 use crate::net::NetError;
 use crate::os::clock;
 use crate::term::fold;

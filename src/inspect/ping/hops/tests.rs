@@ -47,7 +47,7 @@ fn cut_short() -> Findings {
 
 #[test]
 fn the_man_page_shows_the_real_output() {
-    let manual = include_str!("../../../man/source/output/ping.txt");
+    let manual = include_str!("../../../../man/source/output/ping.txt");
     let text = findings().report(Format::Text, Screen::PLAIN);
     assert!(
         manual.ends_with(&format!("$ zhit ping --hops --pool web --request hello\n{text}")),

@@ -8,8 +8,8 @@ use zhit_core::protocol::message::{Pong, State, WorkState};
 use zhit_core::text::human::{count, millis, span};
 use zhit_core::text::one_line;
 
-use super::Target;
 use super::inquiry::{Answer, Inquiry, Question};
+use crate::inspect::Target;
 use crate::term::progress::bytes;
 use crate::term::{Cell, Format, Paint, Screen, Table, json};
 
@@ -20,7 +20,7 @@ const STATE_COLUMN: usize = 6;
 ///
 /// # Errors
 /// A message for the user, if the broker does not know this worker or slot.
-pub(super) fn inquiry(target: &Target, pong: &Pong) -> Result<Option<Inquiry>, String> {
+pub(crate) fn inquiry(target: &Target, pong: &Pong) -> Result<Option<Inquiry>, String> {
     let Some(id) = target.worker else { return Ok(None) };
     let host = &pong.host;
     let Some(worker) = pong.workers.iter().find(|worker| worker.worker == id) else {
@@ -44,32 +44,32 @@ pub(super) fn inquiry(target: &Target, pong: &Pong) -> Result<Option<Inquiry>, S
 }
 
 /// A slot, with its answer and the round-trip time.
-pub(super) struct Seen<'a> {
-    pub(super) host: &'a str,
-    pub(super) slot: SlotId,
-    pub(super) answer: Option<(&'a State, Duration)>,
+pub(crate) struct Seen<'a> {
+    pub(crate) host: &'a str,
+    pub(crate) slot: SlotId,
+    pub(crate) answer: Option<(&'a State, Duration)>,
 }
 
 impl Seen<'_> {
     /// Whether it serves no Hit.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.answer.is_some_and(|(state, _)| state.hit.is_none())
     }
 
     /// Whether the slot or its handler hangs.
-    pub(super) fn is_hung(&self) -> bool {
+    pub(crate) fn is_hung(&self) -> bool {
         self.answer
             .is_none_or(|(state, _)| matches!(state.state, WorkState::Stopped | WorkState::Stalled))
     }
 
     /// The slot's name, such as `alpha/w1/1`.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.host, self.slot)
     }
 }
 
 /// All slots that were asked.
-pub(super) fn seen(slots: &Inquiry) -> impl Iterator<Item = Seen<'_>> {
+pub(crate) fn seen(slots: &Inquiry) -> impl Iterator<Item = Seen<'_>> {
     slots.answers().filter_map(|((host, question), answer)| {
         let Question::Slot(slot) = *question else { return None };
         let answer = match answer {
@@ -81,7 +81,7 @@ pub(super) fn seen(slots: &Inquiry) -> impl Iterator<Item = Seen<'_>> {
 }
 
 /// Formats these slots. `has_server` is set if their worker can serve Hits.
-pub(super) fn report(slots: &Inquiry, format: Format, screen: Screen, has_server: bool) -> String {
+pub(crate) fn report(slots: &Inquiry, format: Format, screen: Screen, has_server: bool) -> String {
     if format == Format::Json {
         return seen(slots).map(|slot| json::line(&object(&slot))).collect();
     }
@@ -141,7 +141,7 @@ fn row(name: String, state: &State, rtt: Duration) -> Vec<Cell> {
 }
 
 /// The JSON object of a slot. Programs read it: add keys, but never change one. `null` means unknown or not applicable.
-pub(super) fn object(seen: &Seen<'_>) -> Value {
+pub(crate) fn object(seen: &Seen<'_>) -> Value {
     let host = seen.host;
     let answer = seen.answer;
     let state = answer.map(|(state, _)| state);
@@ -175,7 +175,7 @@ pub(super) fn object(seen: &Seen<'_>) -> Value {
 }
 
 /// The client that holds the Hit, such as `/orders (www-data, php-fpm 4711)`.
-pub(super) fn client(state: &State) -> String {
+pub(crate) fn client(state: &State) -> String {
     let user = match state.client_uid {
         Some(uid) if state.user.is_empty() => format!("uid {uid}"),
         _ => state.user.clone(),
@@ -217,7 +217,7 @@ fn state_cell(state: &State) -> Cell {
 }
 
 /// The running method and its progress, such as `Doc.render: 42% (21 of 50) halfway`. Empty if no request is running.
-pub(super) fn progress(state: &State) -> String {
+pub(crate) fn progress(state: &State) -> String {
     match &*state.method {
         _ if state.idle_ms.is_some() => String::new(),
         "" => amount_done(state),
@@ -236,6 +236,23 @@ fn amount_done(state: &State) -> String {
         None => done.to_string(),
     };
     format!("{share} {}", one_line(&progress.note)).trim_end().to_owned()
+}
+
+/// How long the slot has been running its request or waiting for one, if known.
+pub(crate) fn does_since(state: &State) -> Option<Duration> {
+    let idle_ms = state.idle_ms.or((state.elapsed_ms > 0).then_some(state.elapsed_ms));
+    idle_ms.map(Duration::from_millis)
+}
+
+/// What the slot is doing for its Hit, in one word.
+pub(crate) fn activity(state: &State) -> Cell {
+    match state.state {
+        WorkState::Idle => "idle".into(),
+        WorkState::Running => "runs".into(),
+        WorkState::Ending | WorkState::Killing => Cell::painted("ends", Paint::Warn),
+        WorkState::Held => Cell::painted("debugged", Paint::Warn),
+        WorkState::Stopped | WorkState::Stalled => Cell::painted("hung", Paint::Bad),
+    }
 }
 
 #[cfg(test)]

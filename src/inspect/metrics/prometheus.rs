@@ -10,7 +10,7 @@ use std::slice;
 use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::{Demand, MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
-use super::hosts::{SlotCounts, drained_by};
+use crate::inspect::query::hosts::{SlotCounts, drained_by};
 
 const MICROS_PER_SECOND: f64 = 1e6;
 

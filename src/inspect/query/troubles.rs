@@ -14,10 +14,10 @@ use crate::term::{Cell, Paint};
 const NAMED_MAX: usize = 3;
 
 /// The column with the running servers of a pool. It exists only if a pool has `--min-processes`.
-pub(super) const SERVERS: &str = ">SERVERS";
+pub(crate) const SERVERS: &str = ">SERVERS";
 
 /// A worker's problem, if it has one: a word for tables, and the reason.
-pub(super) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
+pub(crate) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
     Some(if worker.hung > 0 && stopped >= INTERVAL * LIVENESS {
         let span = span(stopped);
@@ -128,7 +128,7 @@ fn some_of(names: &[String]) -> String {
 
 /// Returns one line for each problem of these workers, followed by lines about their old and new servers. Workers in the same pool share a
 /// line if their text is identical. Each worker is paired with its host's name.
-pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
+pub(crate) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
     let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
     for (host, worker) in workers {
         let [old, replaced] = ending_servers(worker);
@@ -156,16 +156,16 @@ pub(super) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>
 
 /// The last crash or hang of a server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LastCrash {
-    pub(super) ago: Duration,
+pub(crate) struct LastCrash {
+    pub(crate) ago: Duration,
     /// How the server failed, such as `SIGSEGV`.
-    pub(super) how: String,
+    pub(crate) how: String,
     /// The path of the report; empty if there is none.
-    pub(super) report: String,
+    pub(crate) report: String,
 }
 
 impl LastCrash {
-    pub(super) fn of(worker: &PongWorker) -> Option<Self> {
+    pub(crate) fn of(worker: &PongWorker) -> Option<Self> {
         let crash = worker.processes.history.as_ref()?.last.as_ref()?;
         Some(Self {
             ago: Duration::from_millis(crash.ago_ms.saturating_add(worker.silent_ms.into())),
@@ -177,23 +177,23 @@ impl LastCrash {
 
 /// The combined slots and condition of a group of workers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PoolState {
-    pub(super) slots: u32,
-    pub(super) idle: u32,
-    pub(super) busy: u32,
+pub(crate) struct PoolState {
+    pub(crate) slots: u32,
+    pub(crate) idle: u32,
+    pub(crate) busy: u32,
     /// A one-word description of the problem, if any of the workers has one.
-    pub(super) trouble: Option<&'static str>,
+    pub(crate) trouble: Option<&'static str>,
     /// Whether any of the workers has a working server and accepts new Hits, now or after its current ones.
     serves: bool,
     /// Whether any of the workers is on a drained host.
     is_drained: bool,
-    pub(super) crash: Option<LastCrash>,
+    pub(crate) crash: Option<LastCrash>,
     /// For workers with `--min-processes`: how many servers are running, and the maximum.
-    pub(super) servers: Option<(u32, u32)>,
+    pub(crate) servers: Option<(u32, u32)>,
 }
 
 /// The pools whose last worker on this host has died.
-pub(super) fn dead_pools(pong: &Pong) -> impl Iterator<Item = (&str, PoolState)> {
+pub(crate) fn dead_pools(pong: &Pong) -> impl Iterator<Item = (&str, PoolState)> {
     let state = PoolState {
         trouble: Some("dead"),
         ..PoolState::default()
@@ -203,7 +203,7 @@ pub(super) fn dead_pools(pong: &Pong) -> impl Iterator<Item = (&str, PoolState)>
 }
 
 impl PoolState {
-    pub(super) fn of(worker: &PongWorker) -> Self {
+    pub(crate) fn of(worker: &PongWorker) -> Self {
         Self {
             slots: worker.slots,
             idle: idle_slots(worker),
@@ -216,7 +216,7 @@ impl PoolState {
         }
     }
 
-    pub(super) fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.slots = self.slots.saturating_add(other.slots);
         self.idle = self.idle.saturating_add(other.idle);
         self.busy = self.busy.saturating_add(other.busy);
@@ -231,12 +231,12 @@ impl PoolState {
     }
 
     /// The column [`SERVERS`] of a pool.
-    pub(super) fn servers_cell(&self) -> Cell {
+    pub(crate) fn servers_cell(&self) -> Cell {
         (self.servers).map_or_else(|| "-".into(), |(running, all)| format!("{running}/{all}").into())
     }
 
     /// The columns STATE and LAST CRASH of a pool.
-    pub(super) fn cells(&self) -> [Cell; 2] {
+    pub(crate) fn cells(&self) -> [Cell; 2] {
         let state = match self.trouble {
             Some("broken" | "dead") if self.serves => Cell::painted("trouble", Paint::Bad),
             Some(word) => Cell::painted(word, Paint::Bad),

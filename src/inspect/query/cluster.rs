@@ -7,22 +7,22 @@ use zhit_core::protocol::{SlotId, WorkerId};
 
 use super::inquiry::{Answer, Inquiry, Question, Recipient};
 use super::prober::Prober;
-use super::{PingOptions, Target};
+use crate::inspect::{PingOptions, Target};
 use crate::runtime::expects_broker;
 use crate::term::exit::Failure;
 use crate::term::{fold, note};
 
 /// The hosts of the cluster that a command cannot ask.
-pub(super) struct Unasked {
-    pub(super) count: usize,
+pub(crate) struct Unasked {
+    pub(crate) count: usize,
     /// A message that names the hosts, the cause and the fix.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl Prober<'_> {
     /// Sends these questions and a PING to the broker of the target's host, or of every host, and waits up to `wait` for the answers. `by`
     /// names the user who is ending a Hit.
-    pub(super) fn ask_cluster(
+    pub(crate) fn ask_cluster(
         &mut self,
         options: &PingOptions,
         questions: &[Question],
@@ -42,20 +42,20 @@ impl Prober<'_> {
     }
 
     /// Whether this machine is outside the cluster and has no broker, in which case the command asks only the cluster's hosts.
-    pub(super) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
+    pub(crate) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
         let is_outside = options.is_guest && options.target.is_none() && !options.others.is_empty();
         Ok(is_outside && !expects_broker(self.home())?)
     }
 
     /// Prints a note if the broker knows hosts that this command has not asked.
-    pub(super) fn note_unasked_hosts(&self, options: &PingOptions) {
+    pub(crate) fn note_unasked_hosts(&self, options: &PingOptions) {
         if let Some(unasked) = self.unasked_hosts(options) {
             note(&format_args!("ping: {}", unasked.text));
         }
     }
 
     /// The hosts that the broker knows, but this command has not asked; `None` if there are none.
-    pub(super) fn unasked_hosts(&self, options: &PingOptions) -> Option<Unasked> {
+    pub(crate) fn unasked_hosts(&self, options: &PingOptions) -> Option<Unasked> {
         if !self.shows_all_hosts {
             return None;
         }
@@ -77,7 +77,7 @@ impl Prober<'_> {
     }
 
     /// Returns the reason if a host refuses to tell this key who is using its slots, or `None` if no host that answered has refused.
-    pub(super) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
+    pub(crate) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
         let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
         // This also records the current connection's refusal for later calls.
         let refusals = self.brokers.refusals();
@@ -86,7 +86,7 @@ impl Prober<'_> {
 }
 
 /// A worker's pool, if its broker listed the worker.
-pub(super) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> Option<&'a str> {
+pub(crate) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> Option<&'a str> {
     let Some(Answer::Pong(pong, _)) = hosts.answer(host, Question::Broker) else {
         return None;
     };
@@ -97,7 +97,7 @@ pub(super) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
 /// The busy slots on these hosts that match the target and the pool, where given. A slot whose pool is unknown matches any pool. Older
 /// brokers do not report which slots are busy, so all slots of their busy workers are listed.
 /// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
-pub(super) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
+pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
     let worker = target.and_then(|target| target.worker);
     let number = target.and_then(|target| target.slot);
     let is_wanted = |host: &str, slot: &SlotId| {

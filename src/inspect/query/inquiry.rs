@@ -12,7 +12,7 @@ use super::hosts::problem;
 
 /// A question for a host's broker or for one of its slots. A host receives its questions in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Question {
+pub(crate) enum Question {
     /// Asks the broker to end the Hit with this id. The number is the [id of the command](EndHit::id).
     End(HitId, u64),
     /// Asks the broker to carry out this inquiry's order.
@@ -26,11 +26,11 @@ pub(super) enum Question {
 }
 
 /// A host, and the question addressed to it.
-pub(super) type Recipient = (String, Question);
+pub(crate) type Recipient = (String, Question);
 
 /// The result of a question.
 #[derive(Clone, Debug)]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     /// The broker's answer and the round-trip time.
     Pong(Box<Pong>, Duration),
     /// The slot's answer and the round-trip time.
@@ -54,7 +54,7 @@ pub(super) enum Answer {
 
 impl Answer {
     /// Why the recipient did not answer; `None` if it did.
-    pub(super) fn silence_reason(&self) -> Option<String> {
+    pub(crate) fn silence_reason(&self) -> Option<String> {
         match self {
             Self::End(EndResult::Unregistered) => Some(
                 "a slot there has not registered with the new broker yet; if its worker is stopped, continue it (kill -CONT)"
@@ -86,7 +86,7 @@ impl Answer {
 
 /// A set of questions, one per recipient, and the answers received so far.
 #[derive(Clone, Debug)]
-pub(super) struct Inquiry {
+pub(crate) struct Inquiry {
     all: BTreeMap<Recipient, Option<Answer>>,
     /// Who is ending a Hit. This is reported to the Hit's client.
     by: String,
@@ -95,7 +95,7 @@ pub(super) struct Inquiry {
 }
 
 impl Inquiry {
-    pub(super) fn new(all: impl IntoIterator<Item = Recipient>) -> Self {
+    pub(crate) fn new(all: impl IntoIterator<Item = Recipient>) -> Self {
         Self {
             all: all.into_iter().map(|recipient| (recipient, None)).collect(),
             by: String::new(),
@@ -104,7 +104,7 @@ impl Inquiry {
     }
 
     /// An order to the broker of its host.
-    pub(super) fn of_order(order: Manage) -> Self {
+    pub(crate) fn of_order(order: Manage) -> Self {
         let all = Self::new([(order.host.clone(), Question::Order)]);
         Self {
             order: Some(order),
@@ -113,7 +113,7 @@ impl Inquiry {
     }
 
     /// Creates an inquiry that sends these questions, followed by a PING, to each host's broker.
-    pub(super) fn of_hosts(hosts: &[String], questions: &[Question]) -> Self {
+    pub(crate) fn of_hosts(hosts: &[String], questions: &[Question]) -> Self {
         let questions = || questions.iter().chain([&Question::Broker]);
         Self::new(
             hosts
@@ -123,12 +123,12 @@ impl Inquiry {
     }
 
     /// Sets who is ending a Hit, which is reported to the Hit's client.
-    pub(super) fn by(self, by: String) -> Self {
+    pub(crate) fn by(self, by: String) -> Self {
         Self { by, ..self }
     }
 
     /// The unanswered questions, each with the host whose broker must receive it. All carry `nonce`.
-    pub(super) fn questions(&self, nonce: u64) -> Vec<(&str, Message)> {
+    pub(crate) fn questions(&self, nonce: u64) -> Vec<(&str, Message)> {
         if self.ending().is_some() {
             // One host has already found the Hit, so there is no need to ask the others.
             return Vec::new();
@@ -164,7 +164,7 @@ impl Inquiry {
 
     /// Records a message from this host, or why the host is unreachable. `rtt` maps a nonce to its round-trip time, or to `None` if this
     /// inquiry did not send it.
-    pub(super) fn record(
+    pub(crate) fn record(
         &mut self,
         host: String,
         message: Result<Message, String>,
@@ -218,14 +218,14 @@ impl Inquiry {
     }
 
     /// Ends the inquiry after `waited`: each recipient without an answer counts as silent.
-    pub(super) fn give_up(&mut self, waited: Duration) {
+    pub(crate) fn give_up(&mut self, waited: Duration) {
         for answer in self.all.values_mut() {
             answer.get_or_insert(Answer::Silent(waited));
         }
     }
 
     /// Marks each `drained` host that has not answered as switched off.
-    pub(super) fn excuse(&mut self, drained: &BTreeSet<&String>) {
+    pub(crate) fn excuse(&mut self, drained: &BTreeSet<&String>) {
         for ((host, question), answer) in &mut self.all {
             let is_missing = matches!(answer, Some(Answer::Unreachable(_) | Answer::Silent(_)));
             if is_missing && *question == Question::Broker && drained.contains(host) {
@@ -235,17 +235,17 @@ impl Inquiry {
     }
 
     /// The answer to the only question.
-    pub(super) fn into_answer(self) -> Option<Answer> {
+    pub(crate) fn into_answer(self) -> Option<Answer> {
         self.all.into_values().next().flatten()
     }
 
     /// The answer of a host to this question.
-    pub(super) fn answer(&self, host: &str, question: Question) -> Option<&Answer> {
+    pub(crate) fn answer(&self, host: &str, question: Question) -> Option<&Answer> {
         self.all.get(&(host.to_owned(), question))?.as_ref()
     }
 
     /// The host that has the Hit being closed, together with its response.
-    pub(super) fn ending(&self) -> Option<(&str, EndResult)> {
+    pub(crate) fn ending(&self) -> Option<(&str, EndResult)> {
         self.answers().find_map(|((host, _), answer)| match answer {
             Answer::End(result @ (EndResult::Ending | EndResult::Ambiguous)) => Some((host.as_str(), *result)),
             _ => None,
@@ -253,7 +253,7 @@ impl Inquiry {
     }
 
     /// The answers to PING.
-    pub(super) fn pongs(&self) -> impl Iterator<Item = &Pong> {
+    pub(crate) fn pongs(&self) -> impl Iterator<Item = &Pong> {
         self.answers().filter_map(|(_, answer)| match answer {
             Answer::Pong(pong, _) => Some(&**pong),
             _ => None,
@@ -261,21 +261,21 @@ impl Inquiry {
     }
 
     /// All answers, sorted by recipient.
-    pub(super) fn answers(&self) -> impl Iterator<Item = (&Recipient, &Answer)> {
+    pub(crate) fn answers(&self) -> impl Iterator<Item = (&Recipient, &Answer)> {
         self.all
             .iter()
             .filter_map(|(recipient, answer)| Some((recipient, answer.as_ref()?)))
     }
 
     /// Whether an answer is missing or reports a problem.
-    pub(super) fn is_incomplete(&self) -> bool {
+    pub(crate) fn is_incomplete(&self) -> bool {
         self.all
             .values()
             .any(|answer| answer.as_ref().is_none_or(Answer::has_problem))
     }
 
     /// Whether there is any answer, even if it only reports an unreachable host.
-    pub(super) fn has_answer(&self) -> bool {
+    pub(crate) fn has_answer(&self) -> bool {
         self.answers().any(|(_, answer)| !matches!(answer, Answer::Silent(_)))
     }
 }

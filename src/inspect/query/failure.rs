@@ -2,17 +2,19 @@
 
 use zhit_core::Exit;
 
-use super::PingOptions;
-use super::health::{no_broker, silent_broker};
+use super::failed_starts;
 use super::prober::Prober;
+use crate::inspect::PingOptions;
 use crate::net::dial;
-use crate::runtime::broker_of;
+use crate::runtime::state::BrokerState;
+use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
+use crate::term::shell;
 
 impl Prober<'_> {
     /// Returns an error that explains why the required broker did not answer, and what to do about it. `reason` is why the target's host is
     /// unreachable, if known.
-    pub(super) fn fail(
+    pub(crate) fn fail(
         &mut self,
         options: &PingOptions,
         reason: Option<&str>,
@@ -45,7 +47,7 @@ impl Prober<'_> {
     }
 
     /// The error if no broker of this host was reached, for this reason.
-    pub(super) fn no_broker(&self, reason: &str, has_answer_from_others: bool) -> Failure {
+    pub(crate) fn no_broker(&self, reason: &str, has_answer_from_others: bool) -> Failure {
         let exit = if has_answer_from_others {
             Exit::Incomplete
         } else {
@@ -53,4 +55,31 @@ impl Prober<'_> {
         };
         Ended::with(exit, no_broker(self.home(), reason))
     }
+}
+
+/// The error message for a host where no broker could be reached.
+pub(crate) fn no_broker(home: &RuntimePath, reason: &str) -> String {
+    let failed: Vec<String> = failed_starts::read(home).into_values().collect();
+    let advice = if failed.is_empty() {
+        advice_without_broker(home)
+    } else {
+        failed.join("; ")
+    };
+    let socket = home.broker_socket();
+    format!("no broker reached at {}: {reason}; {advice}", socket.display())
+}
+
+/// The error message for a local broker that does not answer.
+pub(crate) fn silent_broker(home: &RuntimePath) -> Result<String, Failure> {
+    let dir = RuntimeDir::open_readable(home)?;
+    let broker = match dir.map(|dir| BrokerState::read(&dir)).transpose()?.flatten() {
+        Some(broker) => format!("pid {}, term {}", broker.pid, broker.term),
+        None => "just started, or owned by another user".to_owned(),
+    };
+    Ok(format!(
+        "cannot get an answer from this host's broker ({broker}, in {}): it is stopped, hung or overloaded; \
+         continue it (kill -CONT), or replace it ({} broker --takeover --force)",
+        home.path().display(),
+        shell::zhit()
+    ))
 }

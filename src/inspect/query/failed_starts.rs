@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 4096;
 const AGE_SECONDS_MAX: u64 = 300;
 
 /// A description of each such pool, keyed by its name.
-pub(super) fn read(home: &RuntimePath) -> BTreeMap<String, String> {
+pub(crate) fn read(home: &RuntimePath) -> BTreeMap<String, String> {
     let dir = RuntimeDir::open_readable(home).ok().flatten();
     let entries = dir.and_then(|dir| fs::read_dir(dir.path().join("failed-starts")).ok());
     let entries = entries.into_iter().flatten().take(FILES_MAX);
@@ -45,7 +45,7 @@ fn read_one(entry: &DirEntry) -> Option<(String, String)> {
 }
 
 /// Adds these pools to the local broker's answer as dead pools.
-pub(super) fn add_to(pong: &mut Pong, home: &RuntimePath) {
+pub(crate) fn add_to(pong: &mut Pong, home: &RuntimePath) {
     for (pool, sentence) in read(home) {
         let separator = if pong.trouble.is_empty() { "" } else { "; " };
         pong.trouble.extend([separator, &sentence]);

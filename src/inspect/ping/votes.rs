@@ -4,7 +4,7 @@ use serde_json::json;
 use zhit_core::Exit;
 use zhit_core::leadership::detector::Voter;
 
-use super::PingOptions;
+use crate::inspect::PingOptions;
 use crate::leadership::this_host::voters;
 use crate::os::clock;
 use crate::runtime::{HostLock, RuntimeDir, RuntimePath};
@@ -12,7 +12,7 @@ use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, json, print};
 
 /// Prints the votes of all living workers that can vote, and returns the exit code.
-pub(super) fn run(options: &PingOptions, home: &RuntimePath) -> Result<Exit, Failure> {
+pub(in crate::inspect) fn run(options: &PingOptions, home: &RuntimePath) -> Result<Exit, Failure> {
     let dir = RuntimeDir::open_existing(home)?;
     let voters = match &dir {
         Some(dir) => HostLock::find(dir)?.map(|lock| voters(dir, lock)).transpose()?,

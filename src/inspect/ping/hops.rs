@@ -18,8 +18,8 @@ use zhit_core::session::{Config, Session, describe};
 use zhit_core::text::human::span;
 use zhit_core::text::one_line;
 
-use super::HopsOptions;
 use crate::driver::{Driver, WAIT_MIN};
+use crate::inspect::HopsOptions;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Dealer, Interest, Others, Poll};
 use crate::os::signals::Stop;

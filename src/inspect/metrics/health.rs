@@ -5,15 +5,16 @@ use std::time::Duration;
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
 
-use super::hosts::{drained_by, problem};
-use super::inquiry::Answer;
-use super::prober::Prober;
-use super::ready::{has_slot, workers_of};
-use super::{PingOptions, failed_starts, prometheus};
-use crate::runtime::state::BrokerState;
-use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
+use super::prometheus;
+use crate::inspect::PingOptions;
+use crate::inspect::query::failure::{no_broker, silent_broker};
+use crate::inspect::query::hosts::{drained_by, problem};
+use crate::inspect::query::inquiry::Answer;
+use crate::inspect::query::prober::Prober;
+use crate::inspect::query::ready::{has_slot, workers_of};
+use crate::runtime::{RuntimePath, broker_of};
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Output, print, shell};
+use crate::term::{Output, print};
 
 /// The causes that `/healthz` may quote from a worker's error text. The rest of that text contains paths, which HTTP clients must not see.
 const PUBLIC_CAUSES: [&str; 7] = [
@@ -103,7 +104,7 @@ fn public_cause(pong: &Pong, pool: Option<&str>) -> Option<&'static str> {
 }
 
 /// `--format prometheus`: prints the metrics once.
-pub(super) fn print_metrics(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(in crate::inspect) fn print_metrics(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let health = Health::ask(prober, options.wait);
     if let Some(signal) = prober.signal() {
         return Ok(Exit::of_signal(signal));
@@ -122,31 +123,4 @@ fn reason(home: &RuntimePath) -> Result<(Exit, String), Failure> {
     } else {
         (Exit::Incomplete, silent_broker(home)?)
     })
-}
-
-/// The error message for a host where no broker could be reached.
-pub(super) fn no_broker(home: &RuntimePath, reason: &str) -> String {
-    let failed: Vec<String> = failed_starts::read(home).into_values().collect();
-    let advice = if failed.is_empty() {
-        advice_without_broker(home)
-    } else {
-        failed.join("; ")
-    };
-    let socket = home.broker_socket();
-    format!("no broker reached at {}: {reason}; {advice}", socket.display())
-}
-
-/// The error message for a local broker that does not answer.
-pub(super) fn silent_broker(home: &RuntimePath) -> Result<String, Failure> {
-    let dir = RuntimeDir::open_readable(home)?;
-    let broker = match dir.map(|dir| BrokerState::read(&dir)).transpose()?.flatten() {
-        Some(broker) => format!("pid {}, term {}", broker.pid, broker.term),
-        None => "just started, or owned by another user".to_owned(),
-    };
-    Ok(format!(
-        "cannot get an answer from this host's broker ({broker}, in {}): it is stopped, hung or overloaded; \
-         continue it (kill -CONT), or replace it ({} broker --takeover --force)",
-        home.path().display(),
-        shell::zhit()
-    ))
 }

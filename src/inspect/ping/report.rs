@@ -14,9 +14,9 @@ use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
 use super::broadcasts::Broadcast;
-use super::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, peak_memory, problem};
-use super::inquiry::Answer;
-use super::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
+use crate::inspect::query::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, peak_memory, problem};
+use crate::inspect::query::inquiry::Answer;
+use crate::inspect::query::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
 use crate::leadership::incident::Incident;
 use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, paragraph};
 

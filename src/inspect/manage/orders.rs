@@ -6,10 +6,10 @@ use nix::unistd::{User, geteuid};
 use zhit_core::Exit;
 use zhit_core::protocol::message::{HostState, Manage, Managed, OperatorOrder, Pong};
 
-use super::PingOptions;
-use super::health::silent_broker;
-use super::inquiry::{Answer, Inquiry};
-use super::prober::{Obstacle, Prober};
+use crate::inspect::PingOptions;
+use crate::inspect::query::failure::silent_broker;
+use crate::inspect::query::inquiry::{Answer, Inquiry};
+use crate::inspect::query::prober::{Obstacle, Prober};
 use crate::net::dial;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};

@@ -7,9 +7,9 @@ use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
 use zhit_core::text::human::{count, span};
 
-use super::PingOptions;
 use super::inquiry::{Answer, Inquiry};
 use super::prober::Prober;
+use crate::inspect::PingOptions;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{note, shell};
@@ -36,7 +36,7 @@ struct Found {
 }
 
 /// Waits until enough workers are ready, but no longer than `patience`.
-pub(super) fn wait(options: &PingOptions, patience: Duration, prober: &mut Prober<'_>) -> Result<(), Failure> {
+pub(crate) fn wait(options: &PingOptions, patience: Duration, prober: &mut Prober<'_>) -> Result<(), Failure> {
     let ends_at = clock::now() + patience;
     let mut last = None;
     // Needed by: scripts that start a worker on a machine outside the cluster, and wait for it.
@@ -172,17 +172,17 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
 
 /// Whether a slot of this pool, or of any pool if `None`, can serve a Hit now or after its current one. Unlike with `--wait-ready`, the
 /// slots of a drained host do not count.
-pub(super) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
+pub(crate) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
 /// Like [`has_slot`], but ignores workers whose only remaining version is failing (rule Q6).
-pub(super) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
+pub(crate) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
     let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.failing_grace_ms.is_none());
     healthy.any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
-pub(super) fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {
+pub(crate) fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterator<Item = &'a PongWorker> {
     let all = pong.workers.iter();
     all.filter(move |worker| pool.is_none_or(|pool| worker.pool == pool))
 }

@@ -15,10 +15,10 @@ use super::troubles::{self, LastCrash};
 use crate::term::{Cell, Format, Paint, Screen, Table, json, paragraph, shell};
 
 /// The state of a drained host that does not answer.
-pub(super) const OFF: &str = "drained, and not reached";
+pub(crate) const OFF: &str = "drained, and not reached";
 
 /// The JSON object for ping number `seq` to this host. Programs read it: add keys, but never change one.
-pub(super) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
+pub(crate) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
     if let Answer::Pong(pong, rtt) = answer {
         return json!({
             "kind": "probe",
@@ -65,12 +65,12 @@ fn layout_object(state: &HostState) -> Value {
 }
 
 /// The operator who drained this host, if it is drained.
-pub(super) fn drained_by(pong: &Pong) -> Option<&str> {
+pub(crate) fn drained_by(pong: &Pong) -> Option<&str> {
     Some(&pong.state.as_ref()?.drain.as_ref()?.by)
 }
 
 /// The warning about a drain that exists only in the broker's memory.
-pub(super) fn unstored_drain(state: &HostState) -> Option<String> {
+pub(crate) fn unstored_drain(state: &HostState) -> Option<String> {
     let why = &state.drain.as_ref()?.unstored;
     if why.is_empty() {
         return None;
@@ -82,7 +82,7 @@ pub(super) fn unstored_drain(state: &HostState) -> Option<String> {
 }
 
 /// The line that describes this host's drain, if it is drained.
-pub(super) fn drain_of(pong: &Pong) -> Option<Cell> {
+pub(crate) fn drain_of(pong: &Pong) -> Option<Cell> {
     let by = drained_by(pong)?;
     let host = &pong.host;
     let mut text = format!(
@@ -96,7 +96,7 @@ pub(super) fn drain_of(pong: &Pong) -> Option<Cell> {
 }
 
 /// The state of a host without a problem.
-pub(super) fn state_without_problem(pong: &Pong) -> Cell {
+pub(crate) fn state_without_problem(pong: &Pong) -> Cell {
     drained_by(pong).map_or_else(|| "ok".into(), |_| Cell::painted("drained", Paint::Warn))
 }
 
@@ -140,7 +140,7 @@ fn worker_object(worker: &PongWorker) -> Value {
 }
 
 /// The highest peak memory among the worker's processes, in bytes. `None` without `--kill-memory`, or before the first measurement.
-pub(super) fn peak_memory(worker: &PongWorker) -> Option<u64> {
+pub(crate) fn peak_memory(worker: &PongWorker) -> Option<u64> {
     Some(worker.work.as_ref()?.peak_memory).filter(|bytes| *bytes > 0)
 }
 
@@ -157,7 +157,7 @@ fn process_object(process: &ServerProcess) -> Value {
 }
 
 /// Number of the worker's slots that can take a new Hit now.
-pub(super) fn idle_slots(worker: &PongWorker) -> u32 {
+pub(crate) fn idle_slots(worker: &PongWorker) -> u32 {
     if worker.draining || worker.is_drained || worker.silent || worker.server != ServerState::Working {
         0
     } else {
@@ -191,26 +191,26 @@ fn slots_with_server(worker: &PongWorker) -> u32 {
 
 /// The slots of all workers in a PONG, counted by their state. The fields are keys of the JSON object.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct SlotCounts {
-    pub(super) slots: u64,
-    pub(super) idle: u64,
-    pub(super) busy: u64,
+pub(crate) struct SlotCounts {
+    pub(crate) slots: u64,
+    pub(crate) idle: u64,
+    pub(crate) busy: u64,
     /// Slots that are not busy, but get no new Hits because their worker is about to leave.
-    pub(super) draining: u64,
+    pub(crate) draining: u64,
     /// Slots that are not busy, but get no new Hits because their host is drained.
-    pub(super) drained: u64,
+    pub(crate) drained: u64,
     /// Slots that are not busy, but get no new Hits because their worker sends no heartbeats.
-    pub(super) silent: u64,
+    pub(crate) silent: u64,
     /// Slots that are not busy, but get no new Hits because the server of their worker does not work, or its program cannot start.
-    pub(super) without_server: u64,
+    pub(crate) without_server: u64,
 }
 
 impl SlotCounts {
-    pub(super) fn of(pong: &Pong) -> Self {
+    pub(crate) fn of(pong: &Pong) -> Self {
         Self::of_workers(&pong.workers)
     }
 
-    pub(super) fn of_workers(workers: &[PongWorker]) -> Self {
+    pub(crate) fn of_workers(workers: &[PongWorker]) -> Self {
         let mut all = Self::default();
         for worker in workers {
             let idle = idle_slots(worker);
@@ -230,7 +230,7 @@ impl SlotCounts {
 }
 
 /// A host's most important problem, if any, with the command that shows more.
-pub(super) fn problem(pong: &Pong) -> Option<Cell> {
+pub(crate) fn problem(pong: &Pong) -> Option<Cell> {
     let short = short_problem(pong)?;
     let advice = if short.paint() == Paint::Bad {
         format!("; see {} ping {}", shell::zhit(), pong.host)
@@ -242,7 +242,7 @@ pub(super) fn problem(pong: &Pong) -> Option<Cell> {
 
 /// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers, and the broker's own
 /// problems.
-pub(super) fn short_problem(pong: &Pong) -> Option<Cell> {
+pub(crate) fn short_problem(pong: &Pong) -> Option<Cell> {
     let hung: u32 = pong.workers.iter().map(|worker| worker.hung).sum();
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;
     let in_trouble = pong.workers.iter().filter(|worker| !worker.trouble.is_empty());
@@ -259,7 +259,7 @@ pub(super) fn short_problem(pong: &Pong) -> Option<Cell> {
 }
 
 /// The text to print after ping number `seq` to these hosts.
-pub(super) fn report(hosts: &Inquiry, seq: u32, format: Format, screen: Screen) -> String {
+pub(crate) fn report(hosts: &Inquiry, seq: u32, format: Format, screen: Screen) -> String {
     let answers = hosts.answers().map(|((host, _), answer)| (host, answer));
     if format == Format::Json {
         return answers

@@ -110,16 +110,16 @@ fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
         .lines()
         .filter_map(|line| line.strip_prefix("# HELP ")?.split(' ').next())
         .collect();
-    let manual = include_str!("../../../man/source/notes/metrics.txt");
+    let manual = include_str!("../../../../man/source/notes/metrics.txt");
     let listed = manual
         .lines()
         .filter_map(|line| line.strip_prefix("zhit_")?.split(' ').next());
     let listed: BTreeSet<String> = listed.map(|name| format!("zhit_{name}")).collect();
     assert_eq!(listed, known.iter().map(ToString::to_string).collect());
     for example in [
-        include_str!("../../../examples/prometheus/alerts.yml"),
-        include_str!("../../../examples/prometheus/dashboard.json"),
-        include_str!("../../../docs/monitor.md")
+        include_str!("../../../../examples/prometheus/alerts.yml"),
+        include_str!("../../../../examples/prometheus/dashboard.json"),
+        include_str!("../../../../docs/monitor.md")
             .split_once("## Collect metrics")
             .unwrap()
             .1,
@@ -145,7 +145,7 @@ fn without_an_answer_no_metric_claims_to_know_the_workers() {
 #[test]
 fn the_table_of_hosts_has_one_row_for_each() {
     let dashboard: serde_json::Value =
-        serde_json::from_str(include_str!("../../../examples/prometheus/dashboard.json")).unwrap();
+        serde_json::from_str(include_str!("../../../../examples/prometheus/dashboard.json")).unwrap();
     let mut panels = dashboard["panels"].as_array().unwrap().iter();
     let queries = panels.find(|panel| panel["title"] == "Hosts").unwrap()["targets"]
         .as_array()

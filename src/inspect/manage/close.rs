@@ -6,10 +6,10 @@ use zhit_core::Exit;
 use zhit_core::protocol::HitId;
 use zhit_core::protocol::message::EndResult;
 
-use super::PingOptions;
-use super::inquiry::{Answer, Inquiry, Question};
 use super::orders::operator;
-use super::prober::Prober;
+use crate::inspect::PingOptions;
+use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
+use crate::inspect::query::prober::Prober;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::shell;
@@ -18,7 +18,7 @@ use crate::term::shell;
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Ends the Hit, waits until its slot is free, and returns the exit code.
-pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(crate) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let by = operator(options);
     let command = getrandom::u64().map_err(|error| format!("cannot get random bytes: {error}"))?;
     let hosts = prober.ask_cluster(options, &[Question::End(id, command.max(1))], by.clone(), options.wait)?;
