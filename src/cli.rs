@@ -48,7 +48,8 @@ pub use texts::{Entry, examples, pairs};
 use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
 use crate::client::ClientOptions;
-use crate::inspect::{HopsOptions, PingOptions};
+use crate::inspect::manage::Operation;
+use crate::inspect::{HopsOptions, PingOptions, Task};
 use crate::layout::{Kind as _, Name, Place, Settings};
 use crate::listener::ListenOptions;
 use crate::serve::ServeOptions;
@@ -71,8 +72,10 @@ pub enum Command {
     Listen(ListenOptions),
     /// `zhit broadcast`.
     Broadcast(BroadcastOptions),
-    /// `zhit ping`, `top`, `metrics`, `reload`, `drain` and `resume`.
-    Ping(PingOptions),
+    /// `zhit ping`, `top` and `metrics`.
+    Inspect(Task, PingOptions),
+    /// `zhit reload`, `drain`, `resume` and `client --close ID`.
+    Manage(Operation, PingOptions),
     /// `zhit ping --hops`.
     Hops(HopsOptions),
     /// `zhit keygen`.

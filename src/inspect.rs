@@ -27,22 +27,29 @@ pub(crate) mod query;
 mod top;
 
 pub use names::{NameKind, Names};
-pub use options::{DrainOptions, HopsOptions, PingFormat, PingOptions, ReloadOptions, Target, Task};
+pub use options::{HopsOptions, PingFormat, PingOptions, Target, Task};
 pub use ping::hops::hops;
 use query::prober::Prober;
 
 /// Runs the command, prints its results, and returns the exit code.
-pub fn run(options: &PingOptions, context: &Context, home: &RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
-    let prober = || Prober::new(options, context, home, stop);
-    match &options.task {
+pub fn run(
+    task: &Task,
+    options: &PingOptions,
+    context: &Context,
+    home: &RuntimePath,
+    stop: &Stop,
+) -> Result<Exit, Failure> {
+    let prober = || -> Result<Prober<'_>, Failure> {
+        let mut prober = Prober::new(options, context, home, stop)?;
+        prober.shows_all_hosts = options.target.is_none() && matches!(task, Task::Ping | Task::Hits | Task::Top);
+        prober.warns_of_cluster = !matches!(task, Task::Names(_));
+        Ok(prober)
+    };
+    match task {
         Task::Ping => ping::run(options, prober()?),
         Task::Hits => ping::hits::run(options, &mut prober()?),
         Task::Top => top::run(options, prober()?, stop),
         Task::Votes => ping::votes::run(options, home),
-        Task::Close(id) => manage::close::run(options, *id, &mut prober()?),
-        Task::Reload(reload) => manage::reload::run(options, reload, &mut prober()?),
-        Task::Drain(drain) => manage::drain::drain(options, drain, &mut prober()?),
-        Task::Resume => manage::drain::resume(options, &mut prober()?),
         Task::Metrics => metrics::health::print_metrics(options, &mut prober()?),
         Task::Names(names) => names::run(names, options, &mut prober()?),
         Task::Serve(address) => metrics::run(address, options, context, home, stop),

@@ -18,7 +18,8 @@ use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, resolve, texts};
 use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
-use crate::inspect::{PingOptions, Target, Task};
+use crate::inspect::manage::Operation;
+use crate::inspect::{PingOptions, Target};
 use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role};
 use crate::net::{Others, Remote};
 use crate::os::memory;
@@ -205,12 +206,14 @@ pub(super) fn options(
         let target = host
             .map(Target::host)
             .map(|target| known_target(target, &place, layout));
-        return Ok(Command::Ping(PingOptions {
-            target: target.transpose()?,
-            wait: args.hits.wait.unwrap_or(limits::PATIENCE),
-            task: Task::Close(id),
-            ..ping::defaults(place, timing, layout)
-        }));
+        return Ok(Command::Manage(
+            Operation::Close(id),
+            PingOptions {
+                target: target.transpose()?,
+                wait: args.hits.wait.unwrap_or(limits::PATIENCE),
+                ..ping::defaults(place, timing, layout)
+            },
+        ));
     }
     let record = args.replay.as_deref().map(read_record).transpose()?;
     // A client falls back to other hosts while its own broker is silent, and the broker for --local takes a moment to start.

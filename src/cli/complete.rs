@@ -98,12 +98,12 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
             slot: None,
         });
     }
-    options.task = Task::Names(Names {
+    let task = Task::Names(Names {
         kind,
         word: word.to_owned(),
         of_layout: of_layout(kind, &site.layout, cli.place.layout),
     });
-    Ok(Command::Ping(options))
+    Ok(Command::Inspect(task, options))
 }
 
 /// The kind of name that the last word needs, and the part that was typed so far.

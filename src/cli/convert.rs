@@ -108,11 +108,11 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
             broadcast::options(place, args, stdin_is_terminal, timing, &layout).map(Command::Broadcast)
         }
         CommandArgs::Ping(args) => ping::options(place, args, timing, &layout),
-        CommandArgs::Top(args) => top::options(place, args, timing, &layout).map(Command::Ping),
-        CommandArgs::Metrics(args) => Ok(Command::Ping(metrics::options(place, args, timing, &layout))),
-        CommandArgs::Reload(args) => orders::reload(place, args, timing, &layout).map(Command::Ping),
-        CommandArgs::Drain(args) => orders::drain(place, args, timing, &layout).map(Command::Ping),
-        CommandArgs::Resume(args) => orders::resume(place, args, timing, &layout).map(Command::Ping),
+        CommandArgs::Top(args) => top::options(place, args, timing, &layout),
+        CommandArgs::Metrics(args) => Ok(metrics::options(place, args, timing, &layout)),
+        CommandArgs::Reload(args) => orders::reload(place, args, timing, &layout),
+        CommandArgs::Drain(args) => orders::drain(place, args, timing, &layout),
+        CommandArgs::Resume(args) => orders::resume(place, args, timing, &layout),
         CommandArgs::Worker(args) => worker::options(place, *args, timing, &layout)
             .map(Box::new)
             .map(Command::Worker),

@@ -19,6 +19,7 @@ use super::roles::KeygenOptions;
 use super::settings::{configured_timing, default_pool};
 use crate::broadcast::BroadcastOptions;
 use crate::client::{ClientOptions, HitUse};
+use crate::inspect::manage::Operation;
 use crate::inspect::{PingOptions, Task};
 use crate::layout::{self, Handler, Layout, Place};
 use crate::runtime::{RuntimePath, expects_broker};
@@ -87,7 +88,8 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
             }
         }
         Command::Broadcast(options) => rules.broadcast(options),
-        Command::Ping(options) => rules.ping(options),
+        Command::Inspect(task, options) => rules.inspect(task, options),
+        Command::Manage(operation, options) => rules.manage(operation, options),
         Command::Hops(options) => {
             rules.place(&options.place);
             rules.rounds(options.count);
@@ -227,29 +229,33 @@ impl Rules<'_> {
         usual.host == place.host || (runs(&place.dir) && !runs(&usual.dir))
     }
 
-    fn ping(&mut self, options: &PingOptions) {
+    fn inspect(&mut self, task: &Task, options: &PingOptions) {
         self.place(&options.place);
         // Clap does not check that --hops is present if another flag conflicts with it.
         self.ignore(&["request"], "without --hops");
-        match options.task {
+        match task {
             Task::Ping if options.interval != INTERVAL => self.rounds(options.count),
             Task::Votes => self.ignore(&["wait"], "with --vote, which reads the votes from files"),
             Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
-            Task::Close(_) => {
-                let flags = [
-                    "pool",
-                    "timeout",
-                    "ttl",
-                    "label",
-                    "route",
-                    "format",
-                    "json",
-                    "progress",
-                    "wide-pipes",
-                ];
-                self.ignore(&flags, "with --close ID, which ends this Hit unconditionally");
-            }
             _ => {}
+        }
+    }
+
+    fn manage(&mut self, operation: &Operation, options: &PingOptions) {
+        self.place(&options.place);
+        if matches!(operation, Operation::Close(_)) {
+            let flags = [
+                "pool",
+                "timeout",
+                "ttl",
+                "label",
+                "route",
+                "format",
+                "json",
+                "progress",
+                "wide-pipes",
+            ];
+            self.ignore(&flags, "with --close ID, which ends this Hit unconditionally");
         }
     }
 

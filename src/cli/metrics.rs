@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use zhit_core::protocol::Timing;
 
-use super::{ping, texts, values};
+use super::{Command, ping, texts, values};
 use crate::inspect::{PingOptions, Task};
 use crate::layout::{Kind as _, Layout, Place, Span};
 use crate::net::Address;
@@ -21,10 +21,10 @@ pub(super) struct MetricsArgs {
     wait: Duration,
 }
 
-pub(super) fn options(place: Place, args: MetricsArgs, timing: Timing, layout: &Layout) -> PingOptions {
-    PingOptions {
+pub(super) fn options(place: Place, args: MetricsArgs, timing: Timing, layout: &Layout) -> Command {
+    let options = PingOptions {
         wait: args.wait,
-        task: Task::Serve(args.address),
         ..ping::defaults(place, timing, layout)
-    }
+    };
+    Command::Inspect(Task::Serve(args.address), options)
 }

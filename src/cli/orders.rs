@@ -8,8 +8,9 @@ use zhit_core::protocol::Timing;
 use super::flags::JsonArgs;
 use super::hosts::known_target;
 use super::values::choice;
-use super::{ping, texts};
-use crate::inspect::{DrainOptions, PingOptions, ReloadOptions, Target, Task};
+use super::{Command, ping, texts};
+use crate::inspect::manage::{DrainOptions, Operation, ReloadOptions};
+use crate::inspect::{PingOptions, Target};
 use crate::layout::{Kind as _, Layout, Name, Place, Span, SpanOrZero};
 use crate::term::Format;
 
@@ -77,7 +78,7 @@ pub(super) struct ResumeArgs {
     json: JsonArgs,
 }
 
-pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
+pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let mut hosts: Vec<String> = Vec::new();
     for host in args.hosts {
         let host = known_target(Target::host(host), &place, layout)?.host;
@@ -97,49 +98,33 @@ pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &La
         is_layout_only: args.layout_only,
         wait: args.wait,
     };
-    Ok(PingOptions {
+    let format = args.json.choose(Format::Json, args.format);
+    let options = PingOptions {
         pool: args.pool,
-        ..options(
-            place,
-            None,
-            Task::Reload(reload),
-            args.json.choose(Format::Json, args.format),
-            timing,
-            layout,
-        )?
-    })
+        ..options(place, None, format, timing, layout)?
+    };
+    Ok(Command::Manage(Operation::Reload(reload), options))
 }
 
-pub(super) fn drain(place: Place, args: DrainArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
+pub(super) fn drain(place: Place, args: DrainArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let drain = DrainOptions {
         is_forced: args.force,
         wait: args.wait,
     };
-    options(
-        place,
-        args.target,
-        Task::Drain(drain),
-        args.json.choose(Format::Json, args.format),
-        timing,
-        layout,
-    )
+    let format = args.json.choose(Format::Json, args.format);
+    let options = options(place, args.target, format, timing, layout)?;
+    Ok(Command::Manage(Operation::Drain(drain), options))
 }
 
-pub(super) fn resume(place: Place, args: ResumeArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
-    options(
-        place,
-        args.target,
-        Task::Resume,
-        args.json.choose(Format::Json, args.format),
-        timing,
-        layout,
-    )
+pub(super) fn resume(place: Place, args: ResumeArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+    let format = args.json.choose(Format::Json, args.format);
+    let options = options(place, args.target, format, timing, layout)?;
+    Ok(Command::Manage(Operation::Resume, options))
 }
 
 fn options(
     place: Place,
     host: Option<String>,
-    task: Task,
     format: Format,
     timing: Timing,
     layout: &Layout,
@@ -147,7 +132,6 @@ fn options(
     let target = host.map(|host| known_target(Target::host(host), &place, layout));
     Ok(PingOptions {
         target: target.transpose()?,
-        task,
         format,
         ..ping::defaults(place, timing, layout)
     })

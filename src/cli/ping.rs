@@ -106,23 +106,26 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
     }
     let defaults = defaults(place, timing, layout);
     let waits_outside = args.wait_ready.is_some() && defaults.is_outside;
-    Ok(Command::Ping(PingOptions {
-        is_guest: defaults.is_guest || waits_outside,
-        target,
-        count: args.count.unwrap_or(defaults.count),
-        interval: args.interval.unwrap_or(defaults.interval),
-        wait: args.wait,
-        task: match task {
-            _ if args.vote => Task::Votes,
-            _ if args.hits => Task::Hits,
-            task => task,
+    let task = match task {
+        _ if args.vote => Task::Votes,
+        _ if args.hits => Task::Hits,
+        task => task,
+    };
+    Ok(Command::Inspect(
+        task,
+        PingOptions {
+            is_guest: defaults.is_guest || waits_outside,
+            target,
+            count: args.count.unwrap_or(defaults.count),
+            interval: args.interval.unwrap_or(defaults.interval),
+            wait: args.wait,
+            wait_ready: args.wait_ready,
+            workers: args.workers,
+            pool: args.pool,
+            format,
+            ..defaults
         },
-        wait_ready: args.wait_ready,
-        workers: args.workers,
-        pool: args.pool,
-        format,
-        ..defaults
-    }))
+    ))
 }
 
 /// The defaults of `zhit ping`.
@@ -138,7 +141,6 @@ pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOpt
         interval: limits::INTERVAL,
         wait: limits::PATIENCE,
         worker_command: worker_command(layout),
-        task: Task::Ping,
         wait_ready: None,
         workers: None,
         pool: None,

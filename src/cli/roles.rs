@@ -13,6 +13,7 @@ use crate::broadcast::{self, BroadcastOptions};
 use crate::broker::{self, BrokerOptions, Origin};
 use crate::client::ClientOptions;
 use crate::inspect::HopsOptions;
+use crate::inspect::manage::{self, Operation};
 use crate::inspect::{self, PingOptions, Task};
 use crate::layout::{self, Layout, Place, Settings};
 use crate::leadership::takeover;
@@ -68,7 +69,8 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
         Command::Listen(_) => ("listen", Hangup::of_server()),
         Command::Broadcast(_) => ("broadcast", Hangup::End),
-        Command::Ping(options) => (options.task.command(), Hangup::End),
+        Command::Inspect(task, _) => (task.command(), Hangup::End),
+        Command::Manage(operation, _) => (operation.command(), Hangup::End),
         Command::Hops(_) => ("ping", Hangup::End),
         Command::Check(_) => ("check", Hangup::End),
         Command::Keygen(_) => ("keygen", Hangup::End),
@@ -87,7 +89,8 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Client(options, settings) => client(*options, *settings, &stop),
             Command::Listen(options) => listen(&options, &stop),
             Command::Broadcast(options) => broadcast(&options, &stop),
-            Command::Ping(options) => ping(&options, &stop),
+            Command::Inspect(task, options) => inspect(&task, &options, &stop),
+            Command::Manage(operation, options) => manage(&operation, &options, &stop),
             Command::Hops(options) => hops(&options, &stop),
             Command::Keygen(options) => keygen(&options),
             Command::Check(options) => check(&options),
@@ -183,16 +186,21 @@ fn broadcast(options: &BroadcastOptions, stop: &Stop) -> Result<Exit, Failure> {
     broadcast::run(options, &context, &runtime_path(&options.place)?, stop)
 }
 
-fn ping(options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
-    if matches!(options.task, Task::Serve(_)) {
+fn inspect(task: &Task, options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
+    if matches!(task, Task::Serve(_)) {
         log();
     }
     let context = Context::small()?.with_key(key_of(&options.place));
-    let result = inspect::run(options, &context, &runtime_path(&options.place)?, stop);
-    if options.format == Format::Text && options.target.is_none() && options.task == Task::Ping {
+    let result = inspect::run(task, options, &context, &runtime_path(&options.place)?, stop);
+    if options.format == Format::Text && options.target.is_none() && *task == Task::Ping {
         print(&layout_in_force(&options.place))?;
     }
     result
+}
+
+fn manage(operation: &Operation, options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
+    let context = Context::small()?.with_key(key_of(&options.place));
+    manage::run(operation, options, &context, &runtime_path(&options.place)?, stop)
 }
 
 fn hops(options: &HopsOptions, stop: &Stop) -> Result<Exit, Failure> {

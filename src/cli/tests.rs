@@ -178,7 +178,7 @@ fn defaults_match_the_protocol() {
     assert_eq!(worker("zhit worker").grace, limits::GRACE);
     let read = |line| read(line).expect(line);
     assert!(matches!(read("zhit broker"), Command::Broker(options) if options.grace == limits::GRACE));
-    assert!(matches!(read("zhit ping"), Command::Ping(options) if options.wait == limits::WAIT));
+    assert!(matches!(read("zhit ping"), Command::Inspect(_, options) if options.wait == limits::WAIT));
     assert_eq!(worker("zhit worker").handler, Handler::Builtin(Builtin::Hello));
 }
 
@@ -450,7 +450,7 @@ fn check_refuses_the_layouts_with_which_commands_do_not_start() {
 fn ping_has_the_heartbeats_of_the_layout() {
     for line in ["ping --vote", "ping --hops --interval 5ms"] {
         let timing = match read_with_layout("timing: {interval: 4s, liveness: 5}", line).expect(line) {
-            Command::Ping(options) => options.timing,
+            Command::Inspect(_, options) => options.timing,
             Command::Hops(options) => options.timing,
             other => panic!("{line}: {other:?}"),
         };
@@ -486,7 +486,7 @@ fn a_liveness_of_one_counts_as_two() {
 #[test]
 fn ping_hops_has_its_own_defaults() {
     let ping = |line: &str| match read(line).expect(line) {
-        Command::Ping(options) => options,
+        Command::Inspect(_, options) => options,
         other => panic!("{line}: {other:?}"),
     };
     let hops = |line: &str| match read(line).expect(line) {

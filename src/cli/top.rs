@@ -6,7 +6,7 @@ use clap::Args;
 use zhit_core::protocol::Timing;
 
 use super::hosts::known_target;
-use super::{ping, texts, values};
+use super::{Command, ping, texts, values};
 use crate::inspect::{PingOptions, Target, Task};
 use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
 
@@ -30,16 +30,16 @@ pub(super) struct TopArgs {
     wait: Duration,
 }
 
-pub(super) fn options(place: Place, args: TopArgs, timing: Timing, layout: &Layout) -> Result<PingOptions, String> {
+pub(super) fn options(place: Place, args: TopArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let target = args.target.map(|target| known_target(target, &place, layout));
     let defaults = ping::defaults(place, timing, layout);
-    Ok(PingOptions {
+    let options = PingOptions {
         target: target.transpose()?,
         count: args.count.unwrap_or(u32::MAX),
         interval: args.interval.unwrap_or(defaults.interval),
         wait: args.wait,
-        task: Task::Top,
         pool: args.pool,
         ..defaults
-    })
+    };
+    Ok(Command::Inspect(Task::Top, options))
 }

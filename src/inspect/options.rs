@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use zhit_core::protocol::ids::is_name;
-use zhit_core::protocol::{HitId, Timing, WorkerId};
+use zhit_core::protocol::{Timing, WorkerId};
 use zhit_core::text::Choice;
 
 use super::Names;
@@ -94,14 +94,6 @@ pub enum Task {
     Serve(Address),
     /// Prints names for shell completion.
     Names(Names),
-    /// Ends a Hit (`zhit client --close ID`).
-    Close(HitId),
-    /// Makes hosts read the layout again (`zhit reload`).
-    Reload(ReloadOptions),
-    /// Stops routing new Hits to the target's host, and waits for the running ones (`zhit drain`).
-    Drain(DrainOptions),
-    /// Ends the drain of the target's host (`zhit resume`).
-    Resume,
 }
 
 impl Task {
@@ -111,37 +103,11 @@ impl Task {
             Self::Ping | Self::Hits | Self::Votes | Self::Metrics | Self::Names(_) => "ping",
             Self::Top => "top",
             Self::Serve(_) => "metrics",
-            Self::Close(_) => "client",
-            Self::Reload(_) => "reload",
-            Self::Drain(_) => "drain",
-            Self::Resume => "resume",
         }
     }
 }
 
-/// The options of `zhit reload`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReloadOptions {
-    /// The hosts to reload, in order. `None` means all hosts, in which case each host's new servers must pass their trials.
-    pub hosts: Option<Vec<String>>,
-    /// The hosts that a reload of all hosts skips.
-    pub except: Vec<String>,
-    /// Replace only the servers whose settings have changed.
-    pub is_layout_only: bool,
-    /// How long to wait for each host.
-    pub wait: Duration,
-}
-
-/// The options of `zhit drain`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DrainOptions {
-    /// Drain the host even if it has the last slots of a pool.
-    pub is_forced: bool,
-    /// How long to wait for running Hits; `None` to wait indefinitely.
-    pub wait: Option<Duration>,
-}
-
-/// The options of `zhit ping`.
+/// The options of `zhit ping`, which the other commands that query brokers share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PingOptions {
     /// Host, cluster and layout of this command.
@@ -170,8 +136,6 @@ pub struct PingOptions {
     pub is_outside: bool,
     /// The command that starts a worker here.
     pub worker_command: String,
-    /// What the command does.
-    pub task: Task,
     /// Format of the output.
     pub format: Format,
 }

@@ -18,7 +18,7 @@ use crate::term::shell;
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Ends the Hit, waits until its slot is free, and returns the exit code.
-pub(crate) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let by = operator(options);
     let command = getrandom::u64().map_err(|error| format!("cannot get random bytes: {error}"))?;
     let hosts = prober.ask_cluster(options, &[Question::End(id, command.max(1))], by.clone(), options.wait)?;

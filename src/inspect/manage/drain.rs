@@ -9,13 +9,14 @@ use zhit_core::protocol::message::{OperatorOrder, ServerState, State};
 use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
 
+use super::DrainOptions;
 use super::orders::{Host, error_text};
+use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
 use crate::inspect::query::hosts::unstored_drain;
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::query::prober::Prober;
 use crate::inspect::query::ready::{has_healthy_slot, has_slot, workers_of};
-use crate::inspect::{DrainOptions, PingOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Format, Output, Progress, json, note, print, shell};
@@ -60,7 +61,7 @@ struct Known {
 }
 
 /// Drains the host, and waits for its last Hit.
-pub(crate) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let mut known = Known::default();
     let result = drain_and_wait(options, drain, prober, &mut known);
     let object = json!({
@@ -181,7 +182,7 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
 }
 
 /// Ends the drain of the host.
-pub(crate) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let result = end_drain(options, prober);
     let object = json!({"kind": "resume", "host": target(options), "was_drained": result.as_ref().ok()});
     finish(options, object, result.map(drop))

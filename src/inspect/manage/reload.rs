@@ -7,16 +7,17 @@ use zhit_core::protocol::message::{Manage, OperatorOrder, Outcome, Reloaded};
 use zhit_core::text::human::span;
 
 use self::report::{Report, Skip};
+use super::ReloadOptions;
 use super::orders::Host;
+use crate::inspect::PingOptions;
 use crate::inspect::query::inquiry::{Answer, Question};
 use crate::inspect::query::prober::Prober;
-use crate::inspect::{PingOptions, ReloadOptions};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Progress, fold, shell};
 
 /// Reloads the hosts, and returns the exit code.
-pub(crate) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
     let mut report = Report::new(options.format);
     let result = roll_out(options, reload, prober, &mut report);
     // `--pool` does not reload the brokers, so it is not expected to change any keys.

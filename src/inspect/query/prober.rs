@@ -11,7 +11,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::failed_starts;
 use super::inquiry::{Answer, Inquiry};
-use crate::inspect::{PingOptions, Task};
+use crate::inspect::PingOptions;
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
 use crate::os::signals::Stop;
@@ -49,7 +49,7 @@ pub(crate) struct Prober<'a> {
     /// Whether the command shows all hosts, and therefore needs to learn about hosts that are missing from its layout.
     pub(crate) shows_all_hosts: bool,
     /// False for shell completions, which must print nothing but names.
-    warns_of_cluster: bool,
+    pub(crate) warns_of_cluster: bool,
 }
 
 impl<'a> Prober<'a> {
@@ -78,8 +78,8 @@ impl<'a> Prober<'a> {
             target_host: target_host.clone(),
             own_host,
             is_outside: options.is_outside,
-            shows_all_hosts: options.target.is_none() && matches!(options.task, Task::Ping | Task::Hits | Task::Top),
-            warns_of_cluster: !matches!(options.task, Task::Names(_)),
+            shows_all_hosts: false,
+            warns_of_cluster: true,
         })
     }
 

@@ -1,0 +1,52 @@
+//! The options of the commands that change a cluster, without clap.
+
+use std::time::Duration;
+
+use zhit_core::protocol::HitId;
+
+/// What the command changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// Ends a Hit (`zhit client --close ID`).
+    Close(HitId),
+    /// Makes hosts read the layout again (`zhit reload`).
+    Reload(ReloadOptions),
+    /// Stops routing new Hits to the target's host, and waits for the running ones (`zhit drain`).
+    Drain(DrainOptions),
+    /// Ends the drain of the target's host (`zhit resume`).
+    Resume,
+}
+
+impl Operation {
+    /// The name of its command.
+    pub const fn command(&self) -> &'static str {
+        match self {
+            Self::Close(_) => "client",
+            Self::Reload(_) => "reload",
+            Self::Drain(_) => "drain",
+            Self::Resume => "resume",
+        }
+    }
+}
+
+/// The options of `zhit reload`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReloadOptions {
+    /// The hosts to reload, in order. `None` means all hosts, in which case each host's new servers must pass their trials.
+    pub hosts: Option<Vec<String>>,
+    /// The hosts that a reload of all hosts skips.
+    pub except: Vec<String>,
+    /// Replace only the servers whose settings have changed.
+    pub is_layout_only: bool,
+    /// How long to wait for each host.
+    pub wait: Duration,
+}
+
+/// The options of `zhit drain`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DrainOptions {
+    /// Drain the host even if it has the last slots of a pool.
+    pub is_forced: bool,
+    /// How long to wait for running Hits; `None` to wait indefinitely.
+    pub wait: Option<Duration>,
+}
