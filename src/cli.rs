@@ -48,10 +48,10 @@ pub use texts::{Entry, examples, pairs};
 use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
 use crate::client::ClientOptions;
-use crate::inspect::manage::Operation;
 use crate::inspect::{HopsOptions, PingOptions, Task};
 use crate::layout::{Kind as _, Name, Place, Settings};
 use crate::listener::ListenOptions;
+use crate::manage::Operation;
 use crate::serve::ServeOptions;
 use crate::worker::WorkerOptions;
 

@@ -18,7 +18,6 @@ use crate::os::signals::Stop;
 use crate::runtime::RuntimePath;
 use crate::term::exit::Failure;
 
-pub mod manage;
 mod metrics;
 mod names;
 mod options;

@@ -9,6 +9,7 @@ extern crate harness;
 
 pub mod cli;
 
+pub mod manage;
 pub mod serve;
 
 pub mod broadcast;

@@ -9,9 +9,9 @@ use super::flags::JsonArgs;
 use super::hosts::known_target;
 use super::values::choice;
 use super::{Command, ping, texts};
-use crate::inspect::manage::{DrainOptions, Operation, ReloadOptions};
 use crate::inspect::{PingOptions, Target};
 use crate::layout::{Kind as _, Layout, Name, Place, Span, SpanOrZero};
+use crate::manage::{DrainOptions, Operation, ReloadOptions};
 use crate::term::Format;
 
 #[derive(Debug, Args)]

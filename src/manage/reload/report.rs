@@ -3,7 +3,7 @@
 use serde_json::json;
 use zhit_core::protocol::message::{Outcome, Reloaded};
 
-use crate::inspect::manage::orders::error_text;
+use crate::manage::orders::error_text;
 use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, fold, json, note, paragraph, print};
 
