@@ -25,7 +25,7 @@ use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status, Term, mesh};
 use crate::support::cluster::{LONG_SILENCE, short_silence};
 use crate::support::host::{AMPLE, Ended, Host, NEVER, Process, eventually};
 use crate::support::relay::Relay;
-use crate::support::site::{Site, text};
+use crate::support::site::{SocketHost, text};
 
 /// Within this time a broker or slot answers, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(20);
@@ -465,7 +465,7 @@ fn close(hit: HitKey, attach: u32) -> Message {
 /// The Hit's connection is lent to the server, and another process closes the Hit.
 #[test]
 fn a_slot_goes_on_after_a_lent_hit_was_closed() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     let dir = site.host.open_dir();

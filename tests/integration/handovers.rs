@@ -5,11 +5,11 @@ use std::fs;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::support::host::{Host, eventually};
-use crate::support::site::{Site, text};
+use crate::support::site::{SocketHost, text};
 
 #[test]
 fn a_worker_without_a_free_descriptor_serves_its_next_client() {
-    let mut site = Site::of(Host::serving(1, &["--builtin", "whoami"]), &[]);
+    let mut site = SocketHost::of(Host::serving(1, &["--builtin", "whoami"]), &[]);
     let pid = site.host.worker().pid();
     let files = format!("/proc/{pid}/fd");
     let count = || fs::read_dir(&files).map_or(0, Iterator::count);

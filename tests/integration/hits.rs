@@ -4,7 +4,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::host::{Host, NEVER, eventually};
-use crate::support::site::Site;
+use crate::support::site::SocketHost;
 
 /// Runs until the file `go` exists.
 const WAITS: &str = "until [ -e $ROOM/go ]; do sleep 0.01; done; echo done";
@@ -93,7 +93,7 @@ fn close_hit_of_client(wait_of_next: &str) {
 /// The server has the connection of this client.
 #[test]
 fn a_caller_learns_who_has_ended_its_hit() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut caller = site.connect();
     caller.ask(b"t");
     let hit = id(&hits(&site.host, 1)[0]);

@@ -24,11 +24,11 @@ use crate::support::samples::{Sample, samples};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Two hosts with keys, alpha and beta.
-struct Site {
+struct KeyedCluster {
     cluster: Cluster,
 }
 
-impl Site {
+impl KeyedCluster {
     /// The hosts, without processes.
     fn new() -> Self {
         let cluster = Cluster::with_keys(&["alpha", "beta"]);
@@ -82,8 +82,8 @@ fn key_of(host: &Host) -> PathBuf {
 
 #[test]
 fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
-    let cluster = Site::new().cluster.with_default_timing();
-    let mut site = Site { cluster };
+    let cluster = KeyedCluster::new().cluster.with_default_timing();
+    let mut site = KeyedCluster { cluster };
     let [(web, web_key), (ann, ann_key), (eve, _)] = ["web", "ann", "eve"].map(|name| site.guest(name));
     site.change(|layout| {
         let web = format!("  web: {{key: {web_key}, pools: [render], hits: 1}}\n");
@@ -135,7 +135,7 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
 /// A web server with an entry under `access`. It has no worker, and so no broker.
 #[test(wide("real time"))]
 fn a_guest_needs_no_broker_and_uses_all_hosts() {
-    let mut site = Site::with_short_silence();
+    let mut site = KeyedCluster::with_short_silence();
     let (web, web_key) = site.guest("web");
     site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [default]}}\n"));
     for host in &mut site.cluster.hosts {
@@ -208,7 +208,7 @@ fn no_message_shows_a_secret_key() {
 
 #[test]
 fn only_those_who_may_broadcast_see_and_cancel_broadcasts() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let ((web, web_key), (ann, ann_key)) = (site.guest("web"), site.guest("ann"));
     site.change(|layout| {
         format!(
@@ -246,7 +246,7 @@ fn only_those_who_may_broadcast_see_and_cancel_broadcasts() {
 #[test]
 fn the_longest_answer_to_a_broadcast_passes_between_hosts() {
     let cluster = Cluster::with_keys(&["alpha", "beta"]);
-    let mut site = Site { cluster };
+    let mut site = KeyedCluster { cluster };
     let answer = "head -c 1048576 /dev/zero | tr '\\0' x";
     for host in &mut site.cluster.hosts {
         host.start_worker(&["--on-broadcast", answer]);
@@ -264,7 +264,7 @@ fn the_longest_answer_to_a_broadcast_passes_between_hosts() {
 /// Frequent mistakes. Each error names the cause.
 #[test(wide("real time"))]
 fn errors_explain_why_access_is_refused() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     let (own, cad) = (
         format!("access:\n  web: {{key: {web_key}, pools: [own]}}\n"),
@@ -328,7 +328,7 @@ struct Peer {
 }
 
 impl Peer {
-    fn connect(site: &Site, key: Option<KeyPair>) -> Self {
+    fn connect(site: &KeyedCluster, key: Option<KeyPair>) -> Self {
         let context = Context::new().expect("libzmq").with_key(key);
         let mut dealer = Dealer::new(&context).expect("a socket");
         dealer
@@ -375,7 +375,7 @@ fn is_pong(relayed: &Relay, nonce: u64) -> bool {
 /// Sends every message with the key of every role, and compares the broker's answers with the table in `core/src/permissions.rs`.
 #[test]
 fn brokers_refuse_every_message_that_a_role_may_not_send() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let [(web, web_key), (ann, ann_key), (gamma, gamma_key)] = ["web", "ann", "gamma"].map(|name| site.guest(name));
     site.change(|layout| {
         let gamma = format!("hosts:\n  gamma: {{key: {gamma_key}}}\n");
@@ -447,7 +447,7 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
 /// A guest can end only its own Hits. Operators and other hosts can end all.
 #[test]
 fn keys_decide_which_hits_a_command_may_end() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let [(web, web_key), (tim, tim_key), (ann, ann_key)] = ["web", "tim", "ann"].map(|name| site.guest(name));
     site.change(|layout| {
         let web = format!("  web: {{key: {web_key}, pools: [render]}}\n");
@@ -479,7 +479,7 @@ fn keys_decide_which_hits_a_command_may_end() {
     site.cluster.stop();
 }
 
-impl Site {
+impl KeyedCluster {
     /// Makes all brokers and workers read their layout again.
     fn reload(&mut self) {
         for host in &mut self.cluster.hosts {
@@ -494,7 +494,7 @@ impl Site {
 
 #[test]
 fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let [(web, web_key), (ann, ann_key)] = ["web", "ann"].map(|name| site.guest(name));
     let ann = (ann, format!("  ann: {{key: {ann_key}, pools: [render]}}\n"));
     site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [render]}}\n{}", ann.1));
@@ -521,7 +521,7 @@ fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
 
 #[test]
 fn a_guest_that_is_revoked_while_it_waits_is_refused() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     let access = format!("access:\n  web: {{key: {web_key}, pools: [own]}}\n");
     site.change(|layout| layout + &access);
@@ -547,7 +547,7 @@ fn a_guest_that_is_revoked_while_it_waits_is_refused() {
 
 #[test]
 fn a_worker_whose_sandbox_has_changed_takes_the_new_keys() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     site.change(|layout| layout + "pools:\n  default: {handler: [cat]}\n");
     site.cluster.hosts[0].start_worker(&[]);
@@ -565,7 +565,7 @@ fn a_worker_whose_sandbox_has_changed_takes_the_new_keys() {
 
 #[test]
 fn top_and_wait_ready_name_a_missing_key() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     site.serve();
     let alpha = &site.cluster.hosts[0];
     let top = || alpha.zhit(&["top", "--count", "1"]).run().code(0).text();
@@ -596,7 +596,7 @@ fn top_and_wait_ready_name_a_missing_key() {
 
 #[test]
 fn a_handshake_that_breaks_off_may_mean_an_empty_tunnel() {
-    let site = Site::new();
+    let site = KeyedCluster::new();
     let (web, _) = site.guest("web");
     let tunnel = TcpListener::bind(site.remote("alpha").address.to_string()).expect("the address of alpha");
     // Like ssh -L, it closes each connection after a failed attempt to reach the other end. The thread ends with the test's process.
@@ -614,7 +614,7 @@ fn a_handshake_that_breaks_off_may_mean_an_empty_tunnel() {
 /// The layout gets its hosts and keys while broker and worker run. At no time may a client without a key connect.
 #[test]
 fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     let address = site.remote("alpha").address.to_string();
     let closed = fs::read_to_string(&site.cluster.layout).expect("the layout");
@@ -647,7 +647,7 @@ fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
 /// The layout lists both keys, then the host uses the new one, then the layout drops the old one. Clients run all the time.
 #[test(wide("long storms"))]
 fn replacing_the_key_of_a_host_loses_no_hit() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     site.serve();
     let room = site.cluster.hosts[0].room();
     let load = "while [ ! -e $ROOM/stop ]; do $0 client --pool render --wait 20s a b >> $ROOM/$1 || exit 9; done";
@@ -706,7 +706,7 @@ fn replacing_the_key_of_a_host_loses_no_hit() {
 #[test(alone, wide("floods"))]
 fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
     const QUESTIONS: u64 = 50_000;
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [default]}}\n"));
     let alpha = &mut site.cluster.hosts[0];
@@ -729,7 +729,7 @@ fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
 /// The broker cannot keep all these small replies. It drops some, and the slot sends them again.
 #[test(alone, wide("floods"))]
 fn a_stopped_guest_gets_all_replies_when_it_continues() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     site.change(|layout| format!("{layout}access:\n  web: {{key: {web_key}, pools: [default]}}\n"));
     let alpha = &mut site.cluster.hosts[0];
@@ -780,7 +780,7 @@ fn invalid_beginnings() -> Vec<Vec<u8>> {
 /// The broker may open few files, and connections without a key take as many as they can get.
 #[test]
 fn unknown_connections_do_not_block_clients_of_the_same_host() {
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     let address = site.remote("alpha").address.addresses().expect("an IP address")[0];
     let alpha = &mut site.cluster.hosts[0];
     let few = "ulimit -n 256; exec $0 worker --builtin whoami";
@@ -803,7 +803,7 @@ fn unknown_connections_do_not_block_clients_of_the_same_host() {
 fn four_thousand_invalid_connections_do_not_disturb_clients() {
     const CONNECTIONS: usize = 4000;
     raise_descriptor_limit();
-    let mut site = Site::new();
+    let mut site = KeyedCluster::new();
     site.serve();
     let beta = &site.cluster.hosts[1];
     let broker = beta.elected_broker().expect("a broker");

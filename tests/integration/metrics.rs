@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::support::cluster::addresses;
 use crate::support::host::{Host, NEVER, Process, eventually, wait_until_asleep};
 use crate::support::reports;
-use crate::support::site::{Client, Reply, Site, listen, text};
+use crate::support::site::{Client, Reply, SocketHost, listen, text};
 
 /// More than the server has at a time.
 const SILENT_CLIENTS: usize = 200;
@@ -157,7 +157,7 @@ fn wait_for_metrics(host: &Host, lines: &[&str]) {
 
 #[test(wide("real time"))]
 fn each_client_without_a_slot_counts_once() {
-    let site = Site::new(1, &[], &["--limit", "1", "--wait", "200ms"]);
+    let site = SocketHost::new(1, &[], &["--limit", "1", "--wait", "200ms"]);
     let host = &site.host;
     let count = |count| wait_for_metrics(host, &[&format!("zhit_turned_away_total{{pool=\"default\"}} {count}")]);
     let mut holder = eventually("a page with the only slot", || {

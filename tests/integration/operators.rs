@@ -29,9 +29,9 @@ printf %s "$ZHIT_HOST$1"
 "#;
 
 /// Two hosts with keys, alpha and beta. Each has a worker that runs its own copy of [`PROGRAM`].
-struct Site(Cluster);
+struct Deployment(Cluster);
 
-impl Site {
+impl Deployment {
     fn new() -> Self {
         let site = Self(Cluster::with_keys(&["alpha", "beta"]).with_default_timing());
         site.change("hosts:", "pools: {default: {handler: [./program], slots: 2}}\nhosts:");
@@ -124,7 +124,7 @@ fn rollout(host: &Host) -> String {
 
 #[test]
 fn a_worker_without_its_program_gets_no_hits_until_the_program_is_back() {
-    let site = Site::started();
+    let site = Deployment::started();
     let [alpha, beta] = site.hosts();
     let listener = start_in_room(alpha, "listen app.sock --framing raw");
     assert_eq!(caller(alpha), "alpha");
@@ -158,7 +158,7 @@ fn a_worker_without_its_program_gets_no_hits_until_the_program_is_back() {
 
 #[test]
 fn a_reload_to_a_missing_program_keeps_the_old_one_until_the_new_one_is_there() {
-    let site = Site::started();
+    let site = Deployment::started();
     let [alpha, beta] = site.hosts();
     site.change("[./program]", "[./next, ' 2']");
     let text = beta.zhit(&["reload", "--all"]).run().code(3).text();
@@ -176,7 +176,7 @@ fn a_reload_to_a_missing_program_keeps_the_old_one_until_the_new_one_is_there() 
 
 #[test]
 fn ping_shows_a_rollout_until_each_process_has_the_layout() {
-    let site = Site::started();
+    let site = Deployment::started();
     let [alpha, beta] = site.hosts();
     let mut listener = start_in_room(alpha, "listen app.sock --framing raw");
     assert_eq!((caller(alpha), rollout(alpha)), ("alpha".to_owned(), "[]".to_owned()));
@@ -212,7 +212,7 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
 
 #[test]
 fn a_rollout_goes_on_only_after_the_trial_of_a_new_server() {
-    let mut site = Site::new();
+    let mut site = Deployment::new();
     site.change("[./program]", "{server: [sh, server]}");
     for host in &site.0.hosts {
         fs::write(host.room().join("server"), format!("exec '{}'", server())).unwrap();
@@ -247,7 +247,7 @@ fn a_rollout_goes_on_only_after_the_trial_of_a_new_server() {
 
 #[test]
 fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
-    let mut site = Site::started();
+    let mut site = Deployment::started();
     let [alpha, beta] = site.hosts();
     let listener = start_in_room(alpha, "listen app.sock --framing raw");
     let session = alpha.client(&["--open", "--label", "basket"]).run().code(0).text();
@@ -307,7 +307,7 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
 
 #[test]
 fn two_drains_at_the_same_time_leave_a_host() {
-    let site = Site::started();
+    let site = Deployment::started();
     for _ in 0..5 {
         let drains = site.hosts().map(|host| host.zhit(&["drain"]).start());
         let drained = drains.map(|drain| drain.wait().text().contains("is drained"));
@@ -321,7 +321,7 @@ fn two_drains_at_the_same_time_leave_a_host() {
 
 #[test]
 fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
-    let mut site = Site::new();
+    let mut site = Deployment::new();
     let ann = site.guest("ann", "operator: true");
     site.start();
     ann.zhit(&["drain", "beta", "--force"]).run().code(0);
@@ -349,7 +349,7 @@ fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
 
 #[test]
 fn only_hosts_and_operators_may_give_orders_and_the_log_names_them() {
-    let mut site = Site::new();
+    let mut site = Deployment::new();
     let (ann, web) = (
         site.guest("ann", "operator: true"),
         site.guest("web", "pools: [default]"),

@@ -13,7 +13,7 @@ use zhit_core::protocol::message::Work;
 
 use crate::support::host::{AMPLE, Host, Start, eventually};
 use crate::support::manual::json_objects;
-use crate::support::site::{Reply, Site, compile, server, text};
+use crate::support::site::{Reply, SocketHost, compile, server, text};
 
 /// A host whose worker logs its requests to a file, and that file.
 fn with_log(worker: &[&str]) -> (Host, PathBuf) {
@@ -87,7 +87,7 @@ fn the_access_log_does_not_take_the_next_client_of_a_hit_for_the_first_one() {
 /// sees the others.
 #[test]
 fn each_request_counts_once_whoever_answers_it() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     for _ in 0..100 {
         assert_eq!(text(client.ask(b"12345")), "5 bytes");
@@ -153,7 +153,7 @@ fn the_access_log_has_a_line_for_each_request() {
 #[test]
 fn the_access_log_has_requests_that_the_server_answers_alone() {
     let (host, log) = with_log(&["--server", "--", server()]);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let mut client = site.connect();
     assert!(matches!(client.ask(b"f"), Reply::Failed(..)));
     let first = &lines(&log, |lines| lines.len() == 1)[0];

@@ -40,11 +40,11 @@ use std::fs;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{Host, assert_sleeping};
-use crate::support::site::{Client, Reply, Site, listen, server, text};
+use crate::support::site::{Client, Reply, SocketHost, listen, server, text};
 
 #[test]
 fn each_connection_is_a_hit_on_one_thread() {
-    let site = Site::new(2, &[], &[]);
+    let site = SocketHost::new(2, &[], &[]);
     let (mut one, mut other) = (site.connect(), site.connect());
     let threads: Vec<(String, String)> = (1..=3)
         .map(|count| {
@@ -66,7 +66,7 @@ fn each_connection_is_a_hit_on_one_thread() {
 
 #[test(alone, wide("slow repetitions"))]
 fn two_hundred_callers_share_sixteen_slots() {
-    let site = Site::new(16, &[], &[]);
+    let site = SocketHost::new(16, &[], &[]);
     let path = site.path();
     let callers: Vec<_> = (0..200)
         .map(|_| {
@@ -93,7 +93,7 @@ fn two_hundred_callers_share_sixteen_slots() {
 #[test]
 fn large_bodies_need_little_memory() {
     const BYTES: usize = 20_000_000;
-    let mut site = Site::new(4, &[], &[]);
+    let mut site = SocketHost::new(4, &[], &[]);
     let path = site.path();
     let clients: Vec<_> = (0..4_u8)
         .map(|number| {
@@ -120,7 +120,7 @@ fn large_bodies_need_little_memory() {
 
 #[test]
 fn a_hit_goes_on_after_a_failed_a_cancelled_and_an_early_answered_request() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert_eq!(client.ask(b"f"), Reply::Failed(70_000, "as you asked".to_owned()));
     client.send(b"c");
@@ -140,7 +140,7 @@ fn a_hit_goes_on_after_a_failed_a_cancelled_and_an_early_answered_request() {
 /// Otherwise the client would take the first part of a reply for the whole reply.
 #[test]
 fn a_reply_that_is_cancelled_halfway_fails() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     client.send(b"b50000000");
     client.cancel(1);
@@ -154,7 +154,7 @@ fn a_reply_that_is_cancelled_halfway_fails() {
 #[test]
 fn listeners_and_servers_work_with_other_handlers_and_clients() {
     // `zhit client` with a server.
-    let site = Site::new(1, &["--pool", "web"], &["--pool", "web"]);
+    let site = SocketHost::new(1, &["--pool", "web"], &["--pool", "web"]);
     let asked = site.host.client(&["--pool", "web", "t", "t"]).run().code(0).text();
     assert!(
         asked.lines().last().is_some_and(|line| line.ends_with("request 2")),
@@ -162,7 +162,7 @@ fn listeners_and_servers_work_with_other_handlers_and_clients() {
     );
     site.stop();
     // The listener with a program for each request.
-    let site = Site::of(
+    let site = SocketHost::of(
         Host::serving(1, &["--", "sh", "-c", "read n; echo no >&2; exit $n"]),
         &[],
     );
@@ -172,7 +172,7 @@ fn listeners_and_servers_work_with_other_handlers_and_clients() {
         Reply::Failed(3, "sh: exit 3: no".to_owned())
     );
     site.stop();
-    let site = Site::of(Host::serving(1, &["--", "sort"]), &["--framing", "raw"]);
+    let site = SocketHost::of(Host::serving(1, &["--", "sort"]), &["--framing", "raw"]);
     let mut client = site.connect();
     client.write_raw(b"pear\napple\n");
     assert_eq!(client.finish_raw(), b"apple\npear\n");
@@ -182,7 +182,7 @@ fn listeners_and_servers_work_with_other_handlers_and_clients() {
 #[test]
 fn raw_framing_passes_any_protocol() {
     let worker = ["--server", "--framing", "raw", "--", server()];
-    let site = Site::of(Host::serving(1, &worker), &["--framing", "raw"]);
+    let site = SocketHost::of(Host::serving(1, &worker), &["--framing", "raw"]);
     let mut client = site.connect();
     // With `raw`, listener and worker do not read the frames that client and server use here.
     assert!(text(client.ask(b"t")).ends_with("request 1"));

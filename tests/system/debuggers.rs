@@ -6,7 +6,7 @@ use harness::Test;
 use serde_json::Value;
 
 use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::site::{Site, server, text};
+use crate::support::site::{SocketHost, server, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
@@ -34,7 +34,7 @@ fn a_server_that_gdb_has_started_shows_where_it_hangs() {
             &gdb,
             server(),
         ];
-        let mut site = Site::of(Host::serving(1, &worker), &[]);
+        let mut site = SocketHost::of(Host::serving(1, &worker), &[]);
         let mut caller = site.connect();
         caller.send(b"h");
         site.host.worker().wait_for_stderr(": hangs");
@@ -56,7 +56,7 @@ fn a_caller_at_a_breakpoint_keeps_its_server() {
 }
 
 fn stop_at_a_breakpoint(listener: &[&str]) {
-    let mut site = Site::with_short_grace(4, &[], listener);
+    let mut site = SocketHost::with_short_grace(4, &[], listener);
     let pid = text(site.connect().ask(b"i"));
     let wait = format!(
         "shell until [ -e {}/go ]; do sleep 0.05; done",
@@ -96,7 +96,7 @@ fn stop_at_a_breakpoint(listener: &[&str]) {
 
 fn a_broadcast_names_a_server_that_a_debugger_holds() {
     let worker = ["--broadcast-to-server", "--patience", "1s"];
-    let site = Site::new(1, &worker, &[]);
+    let site = SocketHost::new(1, &worker, &[]);
     let pid = text(site.connect().ask(b"i"));
     let wait = format!(
         "shell echo attached >&2; until [ -e {}/go ]; do sleep 0.05; done",

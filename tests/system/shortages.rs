@@ -72,7 +72,7 @@ pub(crate) fn trials() -> Vec<Test> {
     trials
 }
 
-struct Site {
+struct StarvedCluster {
     cluster: Cluster,
     kind: Kind,
     /// A process in alpha's mount namespace.
@@ -80,7 +80,7 @@ struct Site {
     worker: u32,
 }
 
-impl Site {
+impl StarvedCluster {
     fn start(kind: Kind) -> Self {
         let own = fs::read_link("/proc/self/ns/mnt").expect("a namespace");
         let holder = Start::new("unshare", &["-m", "sh", "-c", "echo ready >&2; exec sleep 600"]);
@@ -210,7 +210,7 @@ impl Site {
 }
 
 fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
-    let site = Site::start(kind);
+    let site = StarvedCluster::start(kind);
     assert_eq!(site.round(), [""; 0]);
     site.wait_until_idle();
     let server = site.worker()["processes"][0]["pid"].as_u64();
@@ -269,7 +269,7 @@ fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
 }
 
 fn a_host_with_a_full_disk_can_be_drained() {
-    let site = Site::start(Kind::Program);
+    let site = StarvedCluster::start(Kind::Program);
     let [fill, free] = site.scripts(Shortage::Disk);
     site.inside(&fill);
     assert_eq!(site.round().len(), 1);

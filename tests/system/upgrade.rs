@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use crate::support::cluster::{Cluster, addresses};
 use crate::support::host::{Host, Process, eventually};
 use crate::support::release;
-use crate::support::site::{Client, Site, compile, server, text};
+use crate::support::site::{Client, SocketHost, compile, server, text};
 use crate::{path_of, prepared};
 
 /// This release.
@@ -307,7 +307,7 @@ fn servers_of_the_previous_release_serve(sources: &Path) {
 /// Their `zhit.h` runs a request whose client has left within the head of a frame.
 fn servers_of_0_2_0_get_no_loans(sources: &Path) {
     let program = compile("cc", &format!("{}/tests/support/site/server.c", sources.display()), &[]);
-    let mut site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
+    let mut site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
     for length in 0..5 {
         let mut client = site.connect();
         assert_eq!(text(client.ask(b"L")), "", "there is no loan");
@@ -329,7 +329,7 @@ fn an_old_worker_serves_with_the_new_header(old: &str) {
     let mut host = Host::new();
     host.install(old);
     host.start_worker(&["--server", "--", server()]);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let mut client = site.connect();
     assert_ne!(text(client.ask(b"L")), "", "both releases have the same loans");
     assert!(text(client.ask(b"t")).ends_with("request 2"));

@@ -39,14 +39,14 @@ impl Caught {
 }
 
 /// A host with one slot, and a machine `web` that reaches it through a proxy.
-struct Site {
+struct ProxiedHost {
     cluster: Cluster,
     web: Host,
     caught: Receiver<Caught>,
     reopen: Sender<()>,
 }
 
-impl Site {
+impl ProxiedHost {
     /// The proxy catches the first connection on which `web` sends `marker`. Later ones wait for [`reopen`](Self::reopen).
     fn new(script: &str, marker: &'static str) -> Self {
         let mut cluster = Cluster::new(&["alpha"]);
@@ -142,7 +142,7 @@ fn forward(
 /// Rule N1.
 #[test]
 fn a_late_farewell_does_not_end_the_request_of_a_client_that_has_returned() {
-    let site = Site::new(WAITS_FOR_GO, "invoice");
+    let site = ProxiedHost::new(WAITS_FOR_GO, "invoice");
     let mut client = site
         .web
         .patient_client(&["--lines", "--label", "invoice"])
@@ -169,7 +169,7 @@ fn a_late_farewell_does_not_end_the_request_of_a_client_that_has_returned() {
 /// Rule N3.
 #[test]
 fn a_queued_client_that_misses_its_slot_gets_another_one() {
-    let site = Site::new("cat", "invoice");
+    let site = ProxiedHost::new("cat", "invoice");
     let id = site.occupy_slot();
     let client = site.web.patient_client(&["--on", "alpha", "invoice"]).start();
     let mut first = site.catch();
@@ -188,7 +188,7 @@ fn a_queued_client_that_misses_its_slot_gets_another_one() {
 #[test]
 fn close_ends_the_hit_even_if_its_first_order_is_lost() {
     // The start of CLOSE: the magic, the version and the command.
-    let site = Site::new("cat", "ZH\x02\x37");
+    let site = ProxiedHost::new("cat", "ZH\x02\x37");
     let name = site.alpha().client(&["--open", "--ttl", NEVER]).run().code(0).text();
     let command = site.web.client(&["--close", name.trim_end(), "--wait", NEVER]).start();
     site.catch().close();
@@ -201,7 +201,7 @@ fn close_ends_the_hit_even_if_its_first_order_is_lost() {
 /// Rule N5.
 #[test]
 fn close_succeeds_if_its_first_answer_is_lost() {
-    let site = Site::new("cat", " on web");
+    let site = ProxiedHost::new("cat", " on web");
     let id = format!("alpha/{}", site.occupy_slot());
     let close = || site.web.client(&["--close", &id, "--wait", NEVER]).start();
     let command = close();

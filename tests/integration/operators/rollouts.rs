@@ -5,12 +5,12 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{LONG, Site};
+use super::{Deployment, LONG};
 use crate::support::host::{Host, eventually};
 use crate::support::site::server;
 
 /// Starts both hosts with this handler, which runs the script `server`.
-fn start_servers(site: &mut Site, handler: &str) {
+fn start_servers(site: &mut Deployment, handler: &str) {
     site.change("[./program]", handler);
     for host in site.hosts() {
         fs::write(host.room().join("server"), format!("exec '{}'", server())).unwrap();
@@ -29,7 +29,7 @@ fn objects(host: &Host, command: &str, code: i32) -> Vec<Value> {
 
 #[test]
 fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
-    let mut site = Site::new();
+    let mut site = Deployment::new();
     let web = site.guest("web", "pools: [default]");
     start_servers(&mut site, "{server: [sh, server]}");
     let [alpha, beta] = site.hosts();
@@ -61,7 +61,7 @@ fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
 
 #[test]
 fn a_rollout_can_skip_a_host_that_is_down() {
-    let mut site = Site::started();
+    let mut site = Deployment::started();
     let alpha = &mut site.0.hosts[0];
     alpha.take_worker().end_by(Signal::TERM).code(0);
     alpha.zhit(&["broker", "--stop"]).run().code(0);
@@ -84,7 +84,7 @@ fn a_rollout_can_skip_a_host_that_is_down() {
 
 #[test]
 fn drain_and_resume_print_json_even_if_they_fail() {
-    let site = Site::started();
+    let site = Deployment::started();
     let alpha = site.hosts()[0];
     let drained =
         json!({"kind": "drain", "host": "beta", "drained": true, "stored": true, "finished": true, "error": null});
@@ -101,7 +101,7 @@ fn drain_and_resume_print_json_even_if_they_fail() {
 
 #[test]
 fn a_worker_with_only_a_failing_version_steps_back_until_a_request_succeeds() {
-    let mut site = Site::new();
+    let mut site = Deployment::new();
     start_servers(
         &mut site,
         "{server: [sh, server], processes: 2, stop_first: true}, grace: 10m",

@@ -10,7 +10,7 @@ const FEW_DESCRIPTORS: u64 = 16;
 
 #[test]
 fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
-    let mut site = Site::started();
+    let mut site = Deployment::started();
     let worker = Pid::from_raw(site.0.hosts[0].worker().pid().cast_signed());
     let [alpha, beta] = site.hosts();
     let (server, address) = metrics::serve(alpha);
@@ -48,7 +48,7 @@ fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
 
 #[test]
 fn any_failed_start_breaks_a_worker_but_no_exit_status_does() {
-    let site = Site::started();
+    let site = Deployment::started();
     let [alpha, _] = site.hosts();
     alpha.write_program(
         "program",
@@ -70,7 +70,7 @@ fn any_failed_start_breaks_a_worker_but_no_exit_status_does() {
 
 #[test]
 fn a_worker_whose_program_was_being_overwritten_recovers_without_requests() {
-    let mut site = Site::started();
+    let mut site = Deployment::started();
     let [alpha, _] = site.hosts();
     let deployment = fs::File::options().append(true).open(alpha.room().join("program"));
     let deployment = deployment.unwrap();
@@ -85,7 +85,7 @@ fn a_worker_whose_program_was_being_overwritten_recovers_without_requests() {
 
 #[test]
 fn a_reload_succeeds_as_soon_as_the_program_has_been_overwritten() {
-    let site = Site::started();
+    let site = Deployment::started();
     let [alpha, _] = site.hosts();
     // A regular probe may happen to run just before one of the reloads.
     for _ in 0..5 {
@@ -102,7 +102,7 @@ fn a_reload_succeeds_as_soon_as_the_program_has_been_overwritten() {
 
 #[test]
 fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
-    let site = Site::started();
+    let site = Deployment::started();
     let [alpha, beta] = site.hosts();
     let file = alpha.runtime_dir().join("drained");
     fs::create_dir(&file).unwrap();

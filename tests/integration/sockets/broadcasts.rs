@@ -4,7 +4,7 @@ use rustix::process::Signal;
 
 use crate::support::cluster::short_patience;
 use crate::support::host::{Ended, Host, eventually};
-use crate::support::site::{Client, Site, server, text};
+use crate::support::site::{Client, SocketHost, server, text};
 
 /// Flags of a worker that soon notices that its server hangs.
 fn impatient() -> Vec<&'static str> {
@@ -28,7 +28,7 @@ fn answers(host: &Host, request: &str) -> Vec<String> {
 
 #[test]
 fn all_server_processes_answer_while_all_slots_are_busy() {
-    let mut site = Site::new(2, &["--broadcast-to-server"], &[]);
+    let mut site = SocketHost::new(2, &["--broadcast-to-server"], &[]);
     let [mut one, mut other] = [(); 2].map(|()| site.connect());
     let old = text(one.ask(b"i"));
     let threads = [&mut one, &mut other].map(|client| text(client.ask(b"t")));
@@ -54,7 +54,7 @@ fn all_server_processes_answer_while_all_slots_are_busy() {
 
 #[test(wide("real time"))]
 fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
-    let mut site = Site::with_short_grace(1, &impatient(), &[]);
+    let mut site = SocketHost::with_short_grace(1, &impatient(), &[]);
     let mut client = site.connect();
     let pid = text(client.ask(b"i"));
     let fails = |request, code, why: &str| {
@@ -96,7 +96,7 @@ fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
 
 #[test]
 fn a_broadcast_reports_how_a_server_has_ended() {
-    let site = Site::new(1, &["--broadcast-to-server"], &[]);
+    let site = SocketHost::new(1, &["--broadcast-to-server"], &[]);
     let pid = text(site.connect().ask(b"i"));
     let died = format!("alpha/w1 failed: exit 3: the server (pid {pid}) has ended (exit 3)");
     broadcast(&site.host, "x").code(1).says(&died);
@@ -144,7 +144,7 @@ fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
     let worker = host.zhit(&worker).env("ALONE", "1").start();
     host.add_worker(worker);
     host.wait_for_slots(1);
-    let mut site = Site::of(host, &[]);
+    let mut site = SocketHost::of(host, &[]);
     let mut client = site.connect();
     let pid = text(client.ask(b"i"));
     for _ in 0..3 {
@@ -166,7 +166,7 @@ fn a_caller_can_ask_all_servers_and_a_broadcast_cannot() {
         host.start_worker(&["--broadcast-to-server", "--server", "--", server()]);
         host.wait_for_slots(slots);
     }
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let report = text(Client::connect(&site.path()).ask(b"Am"));
     for part in ["alpha/w1: ", "alpha/w2: ", "expected 2 = 2 ok in "] {
         assert!(report.contains(part), "{report}");

@@ -11,7 +11,7 @@ use zhit_core::frame;
 use zhit_core::frame::{Decoder, Frame};
 
 use crate::support::host::{Host, eventually};
-use crate::support::site::{Client, Site, compile, server, text};
+use crate::support::site::{Client, SocketHost, compile, server, text};
 
 /// Calls `check` with the socket of a server without zhit, of a server that gets loans, and of a server whose requests pass the worker.
 fn on_each_route(check: impl Fn(&Host, &Path, bool)) {
@@ -22,7 +22,7 @@ fn on_each_route(check: impl Fn(&Host, &Path, bool)) {
     check(&host, &path, false);
     let records = host.room().join("records");
     for worker in [&[][..], &["--record", records.to_str().expect("a path")]] {
-        let site = Site::new(1, worker, &[]);
+        let site = SocketHost::new(1, worker, &[]);
         check(&site.host, &site.path(), worker.is_empty());
         site.stop();
     }
@@ -117,7 +117,7 @@ fn cut_replies(step: usize) {
 /// The server reads the rest of a request that it has answered early.
 #[test]
 fn a_frame_of_a_client_is_never_taken_for_an_offer() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     client.write_raw(b"D\0\0\0\x01q");
     assert_eq!(text(client.reply()), "early");

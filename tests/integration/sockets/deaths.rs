@@ -8,10 +8,10 @@ use zhit::runtime::Workers;
 use zhit::runtime::state::WorkerFile;
 
 use crate::support::host::{Host, NEVER, eventually, signal, stop_process};
-use crate::support::site::{Client, Reply, Site, compile, listen, server, text};
+use crate::support::site::{Client, Reply, SocketHost, compile, listen, server, text};
 
 /// Opens this many Hits, and gets the first reply on each.
-fn open(site: &Site, count: usize) -> Vec<Client> {
+fn open(site: &SocketHost, count: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..count).map(|_| site.connect()).collect();
     for client in &mut clients {
         assert!(text(client.ask(b"t")).ends_with("request 1"));
@@ -21,7 +21,7 @@ fn open(site: &Site, count: usize) -> Vec<Client> {
 
 #[test]
 fn the_clients_of_a_dead_server_learn_what_ran() {
-    let site = Site::new(8, &[], &[]);
+    let site = SocketHost::new(8, &[], &[]);
     let mut clients = open(&site, 8);
     let mut last = clients.pop().expect("eight clients");
     for client in clients.iter_mut().skip(4) {
@@ -43,7 +43,7 @@ fn the_clients_of_a_dead_server_learn_what_ran() {
 }
 
 /// A caller whose server does not come to its request, because the library does not finish its start. Also returns the server.
-fn with_library_that_starts(site: &Site) -> (Client, Pid) {
+fn with_library_that_starts(site: &SocketHost) -> (Client, Pid) {
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     site.host.wait_for_slots(1);
     site.host.make_file("closed");
@@ -56,13 +56,13 @@ fn with_library_that_starts(site: &Site) -> (Client, Pid) {
     (client, Pid::from_raw(pid).expect("a pid"))
 }
 
-fn finish_start(site: &Site) {
+fn finish_start(site: &SocketHost) {
     fs::remove_file(site.host.room().join("closed")).expect("the file");
 }
 
 #[test]
 fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let (mut client, server) = with_library_that_starts(&site);
     kill_process(server, Signal::KILL).expect("a running server");
     finish_start(&site);
@@ -94,7 +94,7 @@ fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
 #[test(wide("slow repetitions"))]
 fn a_caller_outlives_a_worker_whose_library_has_not_started() {
     // The first worker may need seconds to exit, because it reads the stacks of its server.
-    let mut site = Site::new(1, &[], &["--wait", NEVER]);
+    let mut site = SocketHost::new(1, &[], &["--wait", NEVER]);
     for signal in [Signal::KILL, Signal::TERM] {
         let (mut client, _) = with_library_that_starts(&site);
         site.host.take_worker().end_by(signal);
@@ -109,7 +109,7 @@ fn a_caller_outlives_a_worker_whose_library_has_not_started() {
 
 #[test]
 fn a_caller_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let (mut client, server_pid) = with_library_that_starts(&site);
     kill_process(server_pid, Signal::KILL).expect("a running server");
     let old = format!("\"pid\":{},", server_pid.as_raw_pid());
@@ -128,7 +128,7 @@ fn a_caller_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started
 /// Clients must not do this (docs/sockets.md), but they must not wait for ever.
 #[test]
 fn requests_that_were_sent_together_run_on_the_next_server() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let (mut client, server) = with_library_that_starts(&site);
     client.send(b"t");
     eventually("the requests at the worker", || {
@@ -143,7 +143,7 @@ fn requests_that_were_sent_together_run_on_the_next_server() {
     site.stop();
 }
 
-fn describe_slot(site: &Site) -> String {
+fn describe_slot(site: &SocketHost) -> String {
     let ping = site.host.zhit(&["ping", "--format", "json", "alpha/w1/1"]);
     ping.run().text()
 }
@@ -154,7 +154,10 @@ fn a_long_request_that_a_dead_server_has_not_taken_runs_on_the_next_one() {
     let records = tempfile::tempdir().expect("a directory");
     let records = records.path().to_str().expect("a path");
     let raw = ["--framing", "raw"];
-    for site in [Site::new(1, &["--record", records], &[]), Site::new(1, &raw, &raw)] {
+    for site in [
+        SocketHost::new(1, &["--record", records], &[]),
+        SocketHost::new(1, &raw, &raw),
+    ] {
         for length in [100_000, 1_000_000] {
             lose_server_before(&site, &vec![b'_'; length]);
         }
@@ -162,7 +165,7 @@ fn a_long_request_that_a_dead_server_has_not_taken_runs_on_the_next_one() {
     }
 }
 
-fn lose_server_before(site: &Site, request: &[u8]) {
+fn lose_server_before(site: &SocketHost, request: &[u8]) {
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     let pid = Pid::from_raw(pid).expect("a pid");
     site.host.wait_for_slots(1);
@@ -187,7 +190,7 @@ fn lose_server_before(site: &Site, request: &[u8]) {
 /// The worker counts the server as hung, and tells the client.
 #[test]
 fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
-    let site = Site::with_short_grace(1, &[], &[]);
+    let site = SocketHost::with_short_grace(1, &[], &[]);
     let (mut client, _) = with_library_that_starts(&site);
     client.cancel(1);
     let over = client.over();
@@ -200,7 +203,7 @@ fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
 /// The server has got the connection, and is stopped before it reads. Then all processes of the host die, except the listener.
 #[test]
 fn a_caller_that_no_process_has_read_outlives_its_host() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     site.host.wait_for_slots(1);
     stop_process(Pid::from_raw(pid).expect("a pid"));
@@ -237,15 +240,15 @@ fn a_caller_that_has_not_asked_outlives_the_grace_of_its_worker() {
 }
 
 /// The slot of this caller has got its connection, and the caller has asked nothing.
-fn with_silent_caller(worker: &[&str]) -> (Site, Client) {
-    let site = Site::of(Host::serving(1, worker), &[]);
+fn with_silent_caller(worker: &[&str]) -> (SocketHost, Client) {
+    let site = SocketHost::of(Host::serving(1, worker), &[]);
     let mut client = site.connect();
     client.choose("label=silent");
     wait_until_passed(&site);
     (site, client)
 }
 
-fn answer_on_next_worker(mut site: Site, mut client: Client, worker: &[&str]) {
+fn answer_on_next_worker(mut site: SocketHost, mut client: Client, worker: &[&str]) {
     site.host.start_worker(worker);
     let reply = client.ask(b"t");
     assert!(matches!(reply, Reply::Answer(_)), "{reply:?}");
@@ -254,7 +257,7 @@ fn answer_on_next_worker(mut site: Site, mut client: Client, worker: &[&str]) {
 }
 
 /// Waits until the slot has a client's connection, and has offered it to its server if that takes loans.
-fn wait_until_passed(site: &Site) {
+fn wait_until_passed(site: &SocketHost) {
     let dir = site.host.open_dir();
     let member = Workers::with_file(&dir).expect("the workers")[0];
     let file = WorkerFile::open(&dir, member).expect("a state file").expect("a worker");
@@ -273,7 +276,7 @@ fn wait_until_passed(site: &Site) {
 fn the_first_request_reaches_the_server_together_with_the_connection() {
     let flags = ["-U_FORTIFY_SOURCE", "-Drecv=die_at_recv"];
     let program = compile("cc", "tests/support/site/server.c", &flags);
-    let site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
+    let site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     client.send(b"t");
@@ -288,7 +291,7 @@ fn the_first_request_reaches_the_server_together_with_the_connection() {
 fn a_server_does_not_run_a_request_that_another_process_has_read() {
     let flags = ["-U_FORTIFY_SOURCE", "-Drecv=die_at_recv", "-DIS_EMPTY"];
     let program = compile("cc", "tests/support/site/server.c", &flags);
-    let site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
+    let site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
     let mut client = site.connect();
     client.send(b"t");
     let over = client.over();
@@ -299,7 +302,7 @@ fn a_server_does_not_run_a_request_that_another_process_has_read() {
 
 #[test]
 fn a_closed_connection_frees_its_slot_before_the_ttl() {
-    let site = Site::new(1, &[], &["--ttl", NEVER]);
+    let site = SocketHost::new(1, &[], &["--ttl", NEVER]);
     for _ in 0..5 {
         let mut client = site.connect();
         assert!(text(client.ask(b"t")).ends_with("request 1"));
@@ -310,7 +313,7 @@ fn a_closed_connection_frees_its_slot_before_the_ttl() {
 
 #[test]
 fn hits_outlive_the_listener_and_the_broker() {
-    let mut site = Site::new(4, &[], &[]);
+    let mut site = SocketHost::new(4, &[], &[]);
     let mut clients = open(&site, 4);
     site.listener.end_by(Signal::KILL);
     site.host.take_broker().end_by(Signal::KILL);
@@ -327,7 +330,7 @@ fn hits_outlive_the_listener_and_the_broker() {
 
 #[test]
 fn connections_end_when_their_worker_dies() {
-    let mut site = Site::new(2, &[], &[]);
+    let mut site = SocketHost::new(2, &[], &[]);
     let mut clients = open(&site, 2);
     site.host.take_worker().end_by(Signal::KILL);
     for client in &mut clients {
@@ -340,7 +343,7 @@ fn connections_end_when_their_worker_dies() {
 /// The second broker does not know which listener has opened the Hit, so it cannot tell the listener that the Hit has ended.
 #[test]
 fn a_hit_that_is_lost_after_its_broker_no_longer_counts_towards_the_limit() {
-    let mut site = Site::new(1, &[], &["--limit", "1"]);
+    let mut site = SocketHost::new(1, &[], &["--limit", "1"]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     site.host.take_broker().end_by(Signal::KILL);
@@ -358,7 +361,7 @@ fn a_hit_that_is_lost_after_its_broker_no_longer_counts_towards_the_limit() {
 
 #[test(wide("real time"))]
 fn an_exiting_worker_lets_its_hits_finish() {
-    let mut site = Site::with_short_grace(2, &[], &[]);
+    let mut site = SocketHost::with_short_grace(2, &[], &[]);
     let mut clients = open(&site, 2);
     let mut worker = site.host.take_worker();
     worker.signal(Signal::TERM);
@@ -374,7 +377,7 @@ fn an_exiting_worker_lets_its_hits_finish() {
 
 #[test]
 fn a_worker_exits_after_its_last_hit() {
-    let mut site = Site::new(1, &["--grace", NEVER], &[]);
+    let mut site = SocketHost::new(1, &["--grace", NEVER], &[]);
     let mut clients = open(&site, 1);
     let mut worker = site.host.take_worker();
     worker.signal(Signal::TERM);

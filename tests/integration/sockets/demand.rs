@@ -7,7 +7,7 @@ use zhit_core::protocol::message::{Demand, Pong};
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{Host, NEVER, eventually};
-use crate::support::site::{Client, Site, listen, server, text};
+use crate::support::site::{Client, SocketHost, listen, server, text};
 
 /// The flags of a worker whose servers end soon. They exit at their start while the file `full` exists, and wait while `slow` does.
 fn flags(processes: &'static str, minimum: &'static str) -> Vec<&'static str> {
@@ -74,7 +74,7 @@ fn a_server_wakes_for_a_caller_and_exits_after_it() {
     let mut host = Host::new();
     host.start_worker(&flags("1", "0"));
     wait_for_sleep(&host, 1);
-    let site = Site::of(host, &["--wait", NEVER]);
+    let site = SocketHost::of(host, &["--wait", NEVER]);
     let (open, pid) = caller(site.connect());
     wait_for_sleep(&site.host, 0);
     drop(open);
@@ -88,7 +88,7 @@ fn one_caller_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
     let mut host = Host::new();
     (0..3).for_each(|_| _ = host.start_worker(&flags("2", "0")));
     wait_for_sleep(&host, 6);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let ping = site.host.zhit(&["ping"]).run().code(0).text();
     assert!(ping.contains("SERVERS") && ping.contains(" 0/6  ok "), "{ping}");
     let broadcast = site.host.zhit(&["broadcast", "N"]).run().code(0);
@@ -115,7 +115,7 @@ fn a_caller_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
     let mut host = Host::new();
     host.start_worker(&flags("3", "1"));
     host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let (mut open, pid) = caller(site.connect());
     for obstacle in ["slow", "full"] {
         site.host.make_file(obstacle);

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::AMPLE;
-use crate::support::site::{Client, Reply, Site, listen, server, text};
+use crate::support::site::{Client, Reply, SocketHost, listen, server, text};
 
 /// Connects a client with these options.
 fn connect(path: &Path, options: &str) -> Client {
@@ -19,7 +19,7 @@ fn connect(path: &Path, options: &str) -> Client {
 
 #[test]
 fn the_log_names_clients_without_a_slot_and_lost_ones() {
-    let mut site = Site::new(1, &["--pool", "web"], &["--pool", "web"]);
+    let mut site = SocketHost::new(1, &["--pool", "web"], &["--pool", "web"]);
     let mut first = connect(&site.path(), "label=/first");
     assert!(text(first.ask(b"t")).ends_with("request 1"));
     let mut second = connect(&site.path(), "label=/sec\nond");
@@ -60,7 +60,7 @@ fn the_log_names_lost_clients_that_the_listener_relays() {
 
 #[test]
 fn the_log_names_each_client_of_a_server_that_dies() {
-    let mut site = Site::new(3, &[], &["--timeout", "1m"]);
+    let mut site = SocketHost::new(3, &[], &["--timeout", "1m"]);
     let mut clients = ["/one", "/two", "/three"].map(|label| connect(&site.path(), &format!("label={label}")));
     for client in &mut clients {
         assert!(text(client.ask(b"t")).ends_with("request 1"));
@@ -83,7 +83,7 @@ fn the_log_names_each_client_of_a_server_that_dies() {
 
 #[test]
 fn the_log_has_the_text_of_a_failure_that_did_not_pass_the_worker() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let mut caller = site.connect();
     assert!(text(caller.ask(b"n")).contains("0 failed"), "the connection is lent");
     assert!(matches!(caller.ask(b"f"), Reply::Failed(70000, _)));

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::support::host::Host;
-use crate::support::site::{Site, compile, listen};
+use crate::support::site::{SocketHost, compile, listen};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/sockets.md");
 
@@ -143,7 +143,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
         "--",
         &server,
     ];
-    let site = Site::of(Host::serving(1, &worker), &["--pool", "digits"]);
+    let site = SocketHost::of(Host::serving(1, &worker), &["--pool", "digits"]);
     let mut types = play(&mut connect(&site.path()), shown);
     types.extend(play(&mut connect(&site.path()), STOP));
 

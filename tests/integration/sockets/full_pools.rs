@@ -5,23 +5,23 @@ use zhit_core::protocol::message::Pong;
 
 use super::offers::leases;
 use crate::support::host::{AMPLE, eventually, wait_until_asleep};
-use crate::support::site::{Client, Site, listen, server, text};
+use crate::support::site::{Client, SocketHost, listen, server, text};
 
 const PATIENT: [&str; 2] = ["--wait", "1h"];
 
-fn caller(site: &Site) -> Client {
+fn caller(site: &SocketHost) -> Client {
     let mut caller = site.connect();
     caller.send(b"t");
     caller
 }
 
-fn wait_for_waiting(site: &Site, count: usize) {
+fn wait_for_waiting(site: &SocketHost, count: usize) {
     site.host
         .wait_for("the waiting pages", |pong| pong.queued as usize == count);
 }
 
 /// A caller that has the only slot, and so many that wait. Only the first of them asks the broker.
-fn fill(site: &Site, count: usize) -> Vec<Client> {
+fn fill(site: &SocketHost, count: usize) -> Vec<Client> {
     let mut first = site.connect();
     text(first.ask(b"t"));
     first.send(b"t");
@@ -59,7 +59,7 @@ fn finish_all(mut callers: Vec<Client>) -> Vec<usize> {
 /// If the machine stalls, the listener's permit runs out. Then the broker decides the order, and gives each caller a lease.
 #[test]
 fn a_caller_without_a_lease_overtakes_no_other() {
-    let site = Site::new(1, &[], &PATIENT);
+    let site = SocketHost::new(1, &[], &PATIENT);
     let mut callers = fill(&site, 8);
     let mut before = leases(&site);
     while !callers.is_empty() {
@@ -78,7 +78,7 @@ fn a_caller_without_a_lease_overtakes_no_other() {
 /// All callers must be served within the second for which the listener has its permit.
 #[test(alone, wide("real time"))]
 fn callers_are_served_in_their_order_and_most_need_no_lease() {
-    let site = Site::new(1, &[], &PATIENT);
+    let site = SocketHost::new(1, &[], &PATIENT);
     let (callers, before) = (fill(&site, 20), leases(&site));
     assert_eq!(finish_all(callers), [0; 21], "how many pages each one has overtaken");
     wait_for_waiting(&site, 0);
@@ -91,7 +91,7 @@ fn callers_are_served_in_their_order_and_most_need_no_lease() {
 
 #[test]
 fn another_client_waits_for_at_most_two_later_callers() {
-    let site = Site::new(1, &[], &PATIENT);
+    let site = SocketHost::new(1, &[], &PATIENT);
     let other = listen(&site.host, "other.sock", &PATIENT);
     for is_shell in [true, false] {
         let earlier = fill(&site, 3);
@@ -118,7 +118,7 @@ fn another_client_waits_for_at_most_two_later_callers() {
 
 #[test]
 fn waiting_callers_use_the_slots_of_a_new_worker() {
-    let mut site = Site::new(1, &[], &PATIENT);
+    let mut site = SocketHost::new(1, &[], &PATIENT);
     let mut callers = fill(&site, 12);
     site.host.start_worker(&["--slots", "12", "--server", "--", server()]);
     for caller in &mut callers {
@@ -130,7 +130,7 @@ fn waiting_callers_use_the_slots_of_a_new_worker() {
 
 #[test]
 fn a_caller_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away() {
-    let site = Site::new(1, &[], &PATIENT);
+    let site = SocketHost::new(1, &[], &PATIENT);
     let mut callers = fill(&site, 3);
     drop(callers.pop());
     let mut impatient = site.connect();
@@ -148,7 +148,7 @@ fn a_caller_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away
 
 #[test]
 fn callers_behind_the_limit_count_as_waiting() {
-    let site = Site::new(4, &[], &["--wait", "1h", "--limit", "1"]);
+    let site = SocketHost::new(4, &[], &["--wait", "1h", "--limit", "1"]);
     finish_in_order(fill(&site, 3));
     wait_for_waiting(&site, 0);
     site.stop();

@@ -8,7 +8,7 @@ use zhit_core::protocol::message::ServerState;
 
 use crate::support::cluster::short_patience;
 use crate::support::host::{AMPLE, Host, NEVER, eventually};
-use crate::support::site::{Reply, Site, compile, server, text};
+use crate::support::site::{Reply, SocketHost, compile, server, text};
 
 /// The kernel still takes connections for a stopped server.
 #[test(wide("real time"))]
@@ -25,7 +25,7 @@ fn callers_avoid_a_stopped_server_until_it_answers_again() {
         pong.workers.iter().all(|worker| worker.server == ServerState::Working) && pong.workers.len() == 2
     });
     other.signal(Signal::STOP);
-    let mut site = Site::of(host, &["--timeout", AMPLE]);
+    let mut site = SocketHost::of(host, &["--timeout", AMPLE]);
     // A single one could be a slow call.
     for _ in 0..2 {
         // The callers stay connected. Otherwise each one could take the offer of the working slot.
@@ -77,7 +77,7 @@ fn a_new_version_that_never_reads_does_not_replace_the_old_one() {
     install(server());
     let timing = short_patience("300ms");
     host.start_worker(&[&timing, &["--server", "--", command.to_str().expect("a path")][..]].concat());
-    let mut site = Site::of(host, &[]);
+    let mut site = SocketHost::of(host, &[]);
     let before = text(site.connect().ask(b"i"));
     install(&compile("cc", "tests/support/site/closes.c", &["-DKEEPS"]));
     site.host.worker().signal(Signal::HUP);

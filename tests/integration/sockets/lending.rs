@@ -5,12 +5,12 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::host::{Host, eventually};
-use crate::support::site::{Reply, Site, compile, server, text};
+use crate::support::site::{Reply, SocketHost, compile, server, text};
 
 /// The worker is stopped, and could not pass anything on.
 #[test]
 fn a_server_answers_without_its_worker() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     site.host.worker().signal(Signal::STOP);
@@ -29,7 +29,7 @@ fn a_server_answers_without_its_worker() {
 /// The second request arrives together with the first, and the third one is cancelled. Only the worker can handle this.
 #[test]
 fn a_hit_goes_on_when_its_server_returns_the_connection() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     client.write_raw(b"E\0\0\0\x01tE\0\0\0\x01t");
     for request in ["request 1", "request 2"] {
@@ -44,7 +44,7 @@ fn a_hit_goes_on_when_its_server_returns_the_connection() {
 
 #[test]
 fn a_server_that_damages_the_shared_memory_loses_only_that_hit() {
-    let site = Site::new(2, &[], &[]);
+    let site = SocketHost::new(2, &[], &[]);
     let mut other = site.connect();
     assert!(text(other.ask(b"t")).ends_with("request 1"));
     let mut client = site.connect();
@@ -65,7 +65,7 @@ fn a_server_that_damages_the_shared_memory_loses_only_that_hit() {
 /// The server returns the connection in the middle of a request, because only the worker knows all frames.
 #[test]
 fn a_returned_request_keeps_all_its_bytes() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     client.write_raw(b"D\0\0\0\x04eabcZ\0\0\0\0E\0\0\0\x03def");
@@ -79,7 +79,7 @@ fn a_returned_request_keeps_all_its_bytes() {
 /// These texts look like the beginning of a frame, or are shorter than one.
 #[test]
 fn a_server_with_frames_serves_raw_clients() {
-    let site = Site::new(1, &[], &["--framing", "raw"]);
+    let site = SocketHost::new(1, &[], &["--framing", "raw"]);
     for (request, reply) in [("Europe/Berlin", "13 bytes"), ("DELETE", "6 bytes"), ("2", "1 bytes")] {
         let mut client = site.connect();
         client.write_raw(request.as_bytes());
@@ -92,7 +92,7 @@ fn a_server_with_frames_serves_raw_clients() {
 #[test]
 fn a_client_that_stops_in_the_middle_of_a_request_loses_its_hit() {
     for is_closed in [false, true] {
-        let site = Site::new(1, &[], &["--idle", "300ms"]);
+        let site = SocketHost::new(1, &[], &["--idle", "300ms"]);
         if is_closed {
             site.host.make_file("closed");
         }
@@ -109,7 +109,7 @@ fn a_client_that_stops_in_the_middle_of_a_request_loses_its_hit() {
 #[test]
 fn a_slot_serves_no_other_hit_while_a_lost_one_still_runs() {
     let host = Host::serving(1, &["--server", "--", server()]);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let mut client = site.connect();
     client.send(format!("w{}", site.host.room().join("go").display()).as_bytes());
     assert_eq!(client.over().maybe, u64::MAX);
@@ -124,7 +124,7 @@ fn a_slot_serves_no_other_hit_while_a_lost_one_still_runs() {
 
 #[test]
 fn a_stopped_server_has_the_request_that_it_does_not_read() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     let pid = text(client.ask(b"i"))
         .parse()
@@ -151,7 +151,7 @@ fn a_stopped_server_has_the_request_that_it_does_not_read() {
 fn the_worker_lends_nothing_to_machines_without_64_bit_atomics() {
     let flags = ["-U__GCC_ATOMIC_LLONG_LOCK_FREE", "-D__GCC_ATOMIC_LLONG_LOCK_FREE=1"];
     let program = compile("cc", "tests/support/site/server.c", &flags);
-    let site = Site::of(Host::serving(1, &["--server", "--", &program]), &[]);
+    let site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     assert_eq!(text(client.ask(b"n")), "", "there is no shared memory");
@@ -161,7 +161,7 @@ fn the_worker_lends_nothing_to_machines_without_64_bit_atomics() {
 
 #[test]
 fn a_hit_without_a_request_outlives_its_server() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let old = text(site.connect().ask(b"i"));
     let mut client = site.connect();
     client.write_raw(b"H\0\0\0\x07label=x");

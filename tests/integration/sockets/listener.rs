@@ -7,11 +7,11 @@ use std::os::unix::net::UnixStream;
 use rustix::process::{Gid, getegid, geteuid, getgroups};
 
 use crate::support::host::{AMPLE, Host};
-use crate::support::site::{Client, Reply, Site, compile, text};
+use crate::support::site::{Client, Reply, SocketHost, compile, text};
 
 #[test]
 fn an_invalid_frame_ends_its_hit_with_a_reason_and_no_other() {
-    let site = Site::new(2, &[], &[]);
+    let site = SocketHost::new(2, &[], &[]);
     let mut good = site.connect();
     assert!(text(good.ask(b"t")).ends_with("request 1"));
     for (bytes, error) in [
@@ -43,7 +43,7 @@ fn an_invalid_frame_ends_its_hit_with_a_reason_and_no_other() {
 
 #[test]
 fn clients_that_do_not_read_or_write_slowly_do_not_disturb_others() {
-    let site = Site::new(3, &[], &[]);
+    let site = SocketHost::new(3, &[], &[]);
     let mut not_reading = site.connect();
     not_reading.send(b"b1000000000");
     let mut writing_slowly = site.connect();
@@ -61,7 +61,7 @@ fn clients_that_do_not_read_or_write_slowly_do_not_disturb_others() {
 #[test]
 fn errors_name_servers_that_do_not_answer() {
     let assert_error = |worker: &[&str], timeout: &str, expected: &str| {
-        let site = Site::of(Host::serving(1, worker), &["--timeout", timeout]);
+        let site = SocketHost::of(Host::serving(1, worker), &["--timeout", timeout]);
         let mut client = site.connect();
         let error = match client.ask(b"t") {
             Reply::Failed(_, why) => why,
@@ -122,7 +122,7 @@ fn other_group() -> u32 {
 #[test]
 fn the_flags_set_the_group_and_mode_of_the_socket() {
     let group = other_group();
-    let mut site = Site::new(1, &[], &["--mode", "640", "--group", &group.to_string()]);
+    let mut site = SocketHost::new(1, &[], &["--mode", "640", "--group", &group.to_string()]);
     site.listener
         .wait_for_stderr("cannot connect to the socket; add --mode 660");
     let found = fs::symlink_metadata(site.path()).expect("the socket");
@@ -149,7 +149,7 @@ fn a_listener_does_not_replace_a_file() {
 
 #[test]
 fn the_log_names_each_caller_of_a_burst_that_got_no_slot() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let mut first = site.connect();
     first.ask(b"t");
     let labels: Vec<_> = (0..40).map(|number| format!("/order/{number}")).collect();
@@ -170,7 +170,7 @@ fn the_log_names_each_caller_of_a_burst_that_got_no_slot() {
 
 #[test]
 fn a_listener_without_a_broker_names_the_one_that_runs_with_other_settings() {
-    let mut site = Site::of(Host::serving(1, &[]), &["--cluster", "mistyped", "--wait", "100ms"]);
+    let mut site = SocketHost::of(Host::serving(1, &[]), &["--cluster", "mistyped", "--wait", "100ms"]);
     let mut caller = site.connect();
     caller.send(b"t");
     assert_eq!(caller.over().code, 4);
@@ -182,7 +182,7 @@ fn a_listener_without_a_broker_names_the_one_that_runs_with_other_settings() {
 
 #[test]
 fn clients_can_choose_pool_and_wait() {
-    let site = Site::new(1, &["--pool", "web"], &[]);
+    let site = SocketHost::new(1, &["--pool", "web"], &[]);
     let connect = |options: &str| {
         let mut client = Client::connect(&site.path());
         client.write_raw(b"H");
@@ -206,7 +206,7 @@ fn clients_can_choose_pool_and_wait() {
 fn a_slow_reader_frees_its_slot_after_the_last_reply() {
     for framing in ["zhit", "raw"] {
         let options = ["--framing", framing];
-        let site = Site::new(1, &options, &options);
+        let site = SocketHost::new(1, &options, &options);
         let mut slow_reader = site.connect();
         slow_reader.send(b"b250000");
         slow_reader.shut_down_writing();

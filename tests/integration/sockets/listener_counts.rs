@@ -9,7 +9,7 @@ use zhit_core::protocol::limits::PASSED_WITHIN;
 
 use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, signal, wait_until_asleep};
-use crate::support::site::{Client, Reply, Site, text};
+use crate::support::site::{Client, Reply, SocketHost, text};
 
 const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
 
@@ -18,7 +18,7 @@ const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
 fn a_listener_sleeps_after_it_has_ended_the_hit_of_a_stopped_worker() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
-    let mut site = Site::new(1, &quick, &listener);
+    let mut site = SocketHost::new(1, &quick, &listener);
     eventually("a page at the stopped worker", || {
         site.host.worker().signal(Signal::CONT);
         site.connect().ask(b"t");
@@ -35,7 +35,7 @@ fn a_listener_sleeps_after_it_has_ended_the_hit_of_a_stopped_worker() {
 /// The slot gives up on a slow listener, but its Hit lasts until the server has closed the unused connection.
 #[test(wide("real time"))]
 fn a_caller_that_arrives_while_its_expired_hit_ends_gets_another_one() {
-    let mut site = Site::new(1, &["--grace", NEVER], &[]);
+    let mut site = SocketHost::new(1, &["--grace", NEVER], &[]);
     let server = eventually("the server's pid", || {
         let pid = site.host.pong_now()?.workers.first()?.processes.list.first()?.pid;
         (pid != 0).then_some(pid)
@@ -67,7 +67,7 @@ fn keys_that_end_in_zeros_are_only_unknown_hits() {
     let mut host = Host::new();
     host.start_broker(&["--interval", "1h", "--patience", "1h"]);
     host.wait_for("a broker", |_| true);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     let ask = |digit: &str| {
         let mut caller = site.connect();
         caller.choose(&format!("wait=1h\nhit=alpha/{}{}", digit.repeat(16), "0".repeat(16)));
@@ -87,7 +87,7 @@ fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
     let (quick, mut host) = (short_patience("5s"), Host::new());
     host.start_broker(&quick);
     host.start_worker(&[&quick[..], &WHOAMI].concat());
-    let mut site = Site::of(host, &["--interval", "100ms", "--limit", "1"]);
+    let mut site = SocketHost::of(host, &["--interval", "100ms", "--limit", "1"]);
     let mut caller = site.connect();
     text(caller.ask(b"x"));
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 2000);
@@ -108,7 +108,7 @@ fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
 
 #[test]
 fn a_listener_creates_its_sockets_in_the_runtime_directory_again() {
-    let mut site = Site::of(Host::serving(1, &WHOAMI), &["--limit", "1"]);
+    let mut site = SocketHost::of(Host::serving(1, &WHOAMI), &["--limit", "1"]);
     text(site.connect().ask(b"x"));
     let members = site.host.runtime_dir().join("members");
     let sockets = ["", ".back"].map(|end| members.join(format!("c.{}{end}", site.listener.pid())));
@@ -125,7 +125,7 @@ fn a_listener_creates_its_sockets_in_the_runtime_directory_again() {
 
 #[test]
 fn a_session_ends_if_its_client_has_not_got_the_key() {
-    let site = Site::of(Host::serving(1, &WHOAMI), &[]);
+    let site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
     let busy = || site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
     // The listener cannot write the key. This client gets the slot after the first one.
     let mut first = site.connect();
@@ -160,7 +160,7 @@ fn a_session_ends_if_its_client_has_not_got_the_key() {
 
 #[test]
 fn the_log_warns_of_a_ttl_that_is_cut_to_a_day() {
-    let mut site = Site::of(Host::serving(1, &WHOAMI), &[]);
+    let mut site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
     let mut caller = site.connect();
     caller.choose("ttl=7d\nlabel=/cart");
     let key = caller.key();

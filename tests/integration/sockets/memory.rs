@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::support::host::{Host, NEVER, eventually};
 use crate::support::reports::{report_in, wait_for_text};
-use crate::support::site::{Site, compile, text};
+use crate::support::site::{SocketHost, compile, text};
 
 const LIMIT: [&str; 2] = ["--kill-memory", "64MiB"];
 const EXCEEDED: &str = " MiB) exceeded --kill-memory (64 MiB)";
@@ -16,10 +16,10 @@ fn program() -> String {
     compile("cc", "tests/integration/sockets/memory.c", &[])
 }
 
-fn site_on(mut host: Host, flags: &[&str]) -> Site {
+fn site_on(mut host: Host, flags: &[&str]) -> SocketHost {
     host.start_worker(&[&LIMIT, flags, &["--server", "--", &program()]].concat());
     host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
-    Site::of(host, &[])
+    SocketHost::of(host, &[])
 }
 
 fn wait_for_kills(host: &Host, kills: u64) {

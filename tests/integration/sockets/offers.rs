@@ -9,19 +9,19 @@ use zhit::runtime::{Workers, remove_state_file};
 
 use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_asleep};
-use crate::support::site::{Client, Reply, Site, server, text};
+use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// Several of these intervals pass while a test keeps a worker stopped. The silence limit and the wait stay long.
 const SHORT_INTERVAL: [&str; 6] = ["--interval", "50ms", "--liveness", "80", "--wait", "30s"];
 
 /// Number of leases that the broker has recorded.
-pub(super) fn leases(site: &Site) -> usize {
+pub(super) fn leases(site: &SocketHost) -> usize {
     let file = BrokerFile::find(&site.host.open_dir()).expect("a runtime directory");
     file.expect("a broker").leases().0.len()
 }
 
 /// Connects callers until one gets its slot without a lease. Returns its client, whose Hit is still open.
-fn caller_without_lease(site: &Site) -> Client {
+fn caller_without_lease(site: &SocketHost) -> Client {
     eventually("a page without a lease", || {
         let before = leases(site);
         let mut client = site.connect();
@@ -32,7 +32,7 @@ fn caller_without_lease(site: &Site) -> Client {
 
 #[test]
 fn a_slot_that_waits_for_a_caller_counts_as_idle_and_serves_others() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     for _ in 0..3 {
         let mut client = caller_without_lease(&site);
         site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
@@ -48,7 +48,7 @@ fn a_slot_that_waits_for_a_caller_counts_as_idle_and_serves_others() {
 /// The worker notices this by connections that the server does not accept.
 #[test]
 fn a_caller_at_an_offered_slot_outlives_a_stopped_server() {
-    let site = Site::new(1, &short_patience(AMPLE), &[]);
+    let site = SocketHost::new(1, &short_patience(AMPLE), &[]);
     let server: u32 = text(site.connect().ask(b"i")).parse().expect("a number");
     site.host.wait_for_slots(1);
     try_signal(server, Signal::STOP);
@@ -61,7 +61,7 @@ fn a_caller_at_an_offered_slot_outlives_a_stopped_server() {
 /// Slots of the busy worker have offered themselves last.
 #[test(wide("real time"))]
 fn a_caller_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
-    let mut site = Site::new(4, &[], &[]);
+    let mut site = SocketHost::new(4, &[], &[]);
     let first = site.host.worker().pid();
     let flags = ["--slots", "4", "--server", "--", server()];
     // The broker shows a slot as idle before the slot has told the listener.
@@ -94,7 +94,7 @@ fn a_caller_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
 
 #[test]
 fn the_listener_learns_that_a_caller_without_a_lease_is_lost() {
-    let mut site = Site::new(1, &[], &["--limit", "1"]);
+    let mut site = SocketHost::new(1, &[], &["--limit", "1"]);
     let mut client = caller_without_lease(&site);
     site.host.take_worker().end_by(Signal::KILL);
     assert_eq!(client.reply(), Reply::End);
@@ -107,7 +107,7 @@ fn the_listener_learns_that_a_caller_without_a_lease_is_lost() {
 /// The listener still knows the offer of a slot that has ended. The next worker has the same number.
 #[test]
 fn a_caller_for_the_slot_of_a_replaced_worker_gets_another_one() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let client = caller_without_lease(&site);
     // The listener reads the slot's next offer when the worker was replaced.
     site.listener.signal(Signal::STOP);
@@ -125,7 +125,7 @@ fn a_caller_for_the_slot_of_a_replaced_worker_gets_another_one() {
 
 /// Kills the worker while it has a caller that it has not begun, and waits until the next worker has served the caller. Before, the worker is
 /// stopped for some intervals of the listener. `before`: what happens to the listener before that.
-fn replace_worker_of_caller(site: &mut Site, before: impl FnOnce(&mut Process)) {
+fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Process)) {
     drop(caller_without_lease(site));
     site.host.wait_for_slots(1);
     let mut worker = site.host.take_worker();
@@ -147,7 +147,7 @@ fn replace_worker_of_caller(site: &mut Site, before: impl FnOnce(&mut Process)) 
 /// Each dead worker leaves a state file, and the next one has the same number.
 #[test(wide("slow repetitions"))]
 fn a_caller_that_a_dead_worker_has_not_begun_gets_another_slot() {
-    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
+    let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     for _ in 0..5 {
         replace_worker_of_caller(&mut site, |_| {});
     }
@@ -156,7 +156,7 @@ fn a_caller_that_a_dead_worker_has_not_begun_gets_another_slot() {
 
 #[test]
 fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
-    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
+    let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     replace_worker_of_caller(&mut site, |_| {});
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::KILL);
@@ -181,7 +181,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
 /// The process and its number stay the same, but the worker has a new state file.
 #[test]
 fn a_caller_outlives_a_worker_that_has_registered_anew() {
-    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
+    let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     drop(caller_without_lease(&site));
     let dir = site.host.open_dir();
     let member = Workers::with_file(&dir).expect("the workers")[0];
@@ -195,7 +195,7 @@ fn a_caller_outlives_a_worker_that_has_registered_anew() {
 
 #[test]
 fn a_listener_that_exits_waits_for_callers_that_have_not_begun() {
-    let mut site = Site::new(1, &[], &SHORT_INTERVAL);
+    let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     replace_worker_of_caller(&mut site, |listener| {
         listener.signal(Signal::TERM);
         listener.wait_for_stderr("may finish within");
@@ -208,7 +208,7 @@ fn a_listener_that_exits_waits_for_callers_that_have_not_begun() {
 #[test]
 fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
     let worker = ["--", "sh", "-c", "cat >>$ROOM/got"];
-    let mut site = Site::of(Host::serving(1, &worker), &["--framing", "raw"]);
+    let mut site = SocketHost::of(Host::serving(1, &worker), &["--framing", "raw"]);
     eventually("a client without a lease", || {
         let before = leases(&site);
         let mut client = site.connect();
@@ -231,7 +231,7 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
 fn a_caller_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
-    let mut site = Site::new(1, &quick, &listener);
+    let mut site = SocketHost::new(1, &quick, &listener);
     // A younger broker does not say that it does not know a Hit.
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 4000);
     drop(caller_without_lease(&site));
@@ -248,7 +248,7 @@ fn a_caller_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
 fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
-    let mut site = Site::new(1, &quick, &listener);
+    let mut site = SocketHost::new(1, &quick, &listener);
     let mut caller = eventually("a page at the stopped worker", || {
         site.host.worker().signal(Signal::CONT);
         drop(caller_without_lease(&site));

@@ -1,7 +1,7 @@
 //! A Hit that is over keeps its place in the server's process for as long as it may run there.
 
 use crate::support::host::{AMPLE, Host, NEVER};
-use crate::support::site::{Site, server, text};
+use crate::support::site::{SocketHost, server, text};
 
 #[test(wide("real time"))]
 fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
@@ -15,7 +15,7 @@ fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
     let room = host.room();
     let options = ["--grace", AMPLE, "--record", room.to_str().expect("a path")];
     host.start_worker(&[&options[..], &["--server", "--", "sh", "-c", &script]].concat());
-    let mut site = Site::of(host, &[]);
+    let mut site = SocketHost::of(host, &[]);
     let mut stuck = site.connect();
     let before = text(stuck.ask(b"i"));
     stuck.send(b"s");
@@ -34,7 +34,7 @@ fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
 /// The client learns at once that its Hit is over, because the request is incomplete.
 #[test(wide("real time"))]
 fn no_hit_enters_a_process_that_still_reads_a_request_after_its_deadline() {
-    let site = Site::of(Host::serving(1, &["--grace", NEVER, "--server", "--", server()]), &[]);
+    let site = SocketHost::of(Host::serving(1, &["--grace", NEVER, "--server", "--", server()]), &[]);
     let mut late = site.connect();
     late.choose(&format!("timeout={AMPLE}"));
     late.write_raw(b"D\0\0\0\x01gZ\0\0\0\0");

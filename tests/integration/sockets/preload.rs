@@ -7,11 +7,11 @@ use rustix::process::Signal;
 use zhit_core::text::human::size;
 
 use crate::support::host::{Host, NEVER, eventually};
-use crate::support::site::{Site, server, text};
+use crate::support::site::{SocketHost, server, text};
 
 #[test]
 fn each_caller_gets_a_new_copy_of_one_template() {
-    let site = Site::new(
+    let site = SocketHost::new(
         1,
         &["--preload", "--processes", "1", "--max-hits", "1"],
         &["--wait", NEVER],
@@ -31,7 +31,7 @@ fn the_old_template_serves_until_a_new_release_works() {
     let script = r#"[ ! -e "$ROOM/broken" ] && exec "$0""#;
     let flags = ["--preload", "--processes", "1", "--max-hits", "1"];
     let command = ["--server", "--", "sh", "-c", script, server()];
-    let site = Site::of(Host::serving(1, &[&flags[..], &command].concat()), &["--wait", NEVER]);
+    let site = SocketHost::of(Host::serving(1, &[&flags[..], &command].concat()), &["--wait", NEVER]);
     let template = || text(site.connect().ask(b"P"));
     let (old, broken) = (template(), site.host.room().join("broken"));
     fs::write(&broken, "").unwrap();
@@ -53,8 +53,8 @@ fn ping_lists_the_template_of_a_refused_release() {
     let script = r#"[ -e "$ROOM/broken" ] && export BROKEN=1; exec "$0""#;
     let flags = ["--preload", "--processes", "1", "--grace", "200ms"];
     let command = ["--server", "--", "sh", "-c", script, server()];
-    let mut site = Site::of(Host::serving(1, &[&flags[..], &command].concat()), &["--wait", NEVER]);
-    let refused_template = |site: &Site| site.host.pong_now()?.workers.pop()?.processes.refused_template;
+    let mut site = SocketHost::of(Host::serving(1, &[&flags[..], &command].concat()), &["--wait", NEVER]);
+    let refused_template = |site: &SocketHost| site.host.pong_now()?.workers.pop()?.processes.refused_template;
     let old = text(site.connect().ask(b"P"));
     assert_eq!(refused_template(&site), None);
     site.host.make_file("broken");

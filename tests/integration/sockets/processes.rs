@@ -9,18 +9,18 @@ use serde_json::Value;
 use zhit_core::protocol::message::{Pong, ProcessState};
 
 use crate::support::host::{AMPLE, Host, NEVER, eventually};
-use crate::support::site::{Client, Reply, Site, server, text};
+use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// A site whose processes all work. Its grace never ends.
-fn site_with(slots: u32, flags: &[&str]) -> Site {
+fn site_with(slots: u32, flags: &[&str]) -> SocketHost {
     let flags = [&["--grace", NEVER, "--server"], flags, &["--", server()]].concat();
     let host = Host::serving(slots, &flags);
     host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
-    Site::of(host, &[])
+    SocketHost::of(host, &[])
 }
 
 /// A connected caller, and its process.
-fn caller(site: &Site) -> (Client, String) {
+fn caller(site: &SocketHost) -> (Client, String) {
     let mut caller = site.connect();
     let pid = text(caller.ask(b"i"));
     (caller, pid)
@@ -142,7 +142,7 @@ fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
 #[test]
 fn a_call_whose_caller_has_left_may_run_until_its_deadline() {
     let host = Host::serving(1, &["--grace", "10ms", "--processes", "1", "--server", "--", server()]);
-    let site = Site::of(host, &["--timeout", NEVER]);
+    let site = SocketHost::of(host, &["--timeout", NEVER]);
     let (mut leaving, pid) = caller(&site);
     leaving.send(b"g");
     eventually("a running call", || {
@@ -238,7 +238,7 @@ fn a_new_version_that_only_fails_is_a_trouble_also_without_an_old_server() {
 fn a_new_version_that_has_lost_three_hits_is_refused_until_the_next_reload() {
     let script = r#"[ ! -e "$ROOM/broken" ] || export BROKEN=1; exec "$0""#;
     let flags = ["--grace", "300ms", "--server", "--", "sh", "-c", script, server()];
-    let mut site = Site::of(Host::serving(2, &flags), &[]);
+    let mut site = SocketHost::of(Host::serving(2, &flags), &[]);
     let old = caller(&site).1;
     site.host.make_file("broken");
     site.host.worker().signal(Signal::HUP);
@@ -263,7 +263,7 @@ fn a_new_version_that_has_lost_three_hits_is_refused_until_the_next_reload() {
 fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
     let script = r#"model=$(head -c 5M /dev/zero | tr '\0' x); "$0"; exit"#;
     let flags = ["--max-memory", "4MiB", "--server", "--", "sh", "-c", script, server()];
-    let mut site = Site::of(Host::serving(1, &flags), &[]);
+    let mut site = SocketHost::of(Host::serving(1, &flags), &[]);
     let why = "a new server already has more than --max-memory";
     site.host.worker().wait_for_stderr(why);
     site.host.wait_for(why, |pong| pong.workers[0].trouble.contains(why));
@@ -277,7 +277,7 @@ fn the_memory_of_a_helper_counts_after_it_has_left_the_tree() {
     let script =
         r#"((until [ -e "$ROOM/go" ]; do sleep 0.01; done; head -c 50M /dev/zero; sleep 1000) | tail &); exec "$0""#;
     let flags = ["--max-memory", "40MiB", "--server", "--", "sh", "-c", script, server()];
-    let mut site = Site::of(Host::serving(1, &flags), &[]);
+    let mut site = SocketHost::of(Host::serving(1, &flags), &[]);
     caller(&site);
     site.host.make_file("go");
     site.host.worker().wait_for_stderr("has grown to");
@@ -313,7 +313,7 @@ fn a_stop_waits_for_the_group_of_a_wrapper() {
 
 #[test(wide("real time"))]
 fn one_slow_call_on_a_quiet_site_blocks_no_other_caller() {
-    let site = Site::with_short_grace(4, &[], &[]);
+    let site = SocketHost::with_short_grace(4, &[], &[]);
     let mut slow = site.connect();
     slow.choose(&format!("timeout={AMPLE}"));
     assert!(matches!(slow.ask(b"h"), Reply::Failed(124, _)));
@@ -365,9 +365,9 @@ fn wrong_flags_for_processes_say_what_to_write() {
 fn ping_says_when_a_release_has_reached_only_some_processes() {
     let script = r#"[ ! -e "$ROOM/broken$ZHIT_PROCESS" ] && exec "$0""#;
     let flags = ["--processes", "2", "--server", "--", "sh", "-c", script, server()];
-    let mut site = Site::of(Host::serving(2, &flags), &["--wait", NEVER]);
+    let mut site = SocketHost::of(Host::serving(2, &flags), &["--wait", NEVER]);
     site.host.zhit(&["ping", "--wait-ready", AMPLE]).run().code(0);
-    let screen = |site: &Site| site.host.zhit(&["ping"]).run().text();
+    let screen = |site: &SocketHost| site.host.zhit(&["ping"]).run().text();
     assert!(!screen(&site).contains("releases"));
     site.host.make_file("broken2");
     site.host.worker().signal(Signal::HUP);

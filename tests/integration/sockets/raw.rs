@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::site::{Site, listen};
+use crate::support::site::{SocketHost, listen};
 
 /// Starts a server that greets each client, reads `wanted` bytes or up to the end, and says goodbye. The receiver gets
 /// the bytes of each client that sends any. A starting worker also connects, to see whether the server runs.
@@ -57,7 +57,7 @@ fn a_server_that_speaks_first_ends_its_connection_in_order() {
     host.start_broker(&[]);
     host.start_worker(&["--framing", "raw", "--connect", &server]);
     host.wait_for_slots(1);
-    let site = Site::of(host, &["--framing", "raw", "--server-speaks-first"]);
+    let site = SocketHost::of(host, &["--framing", "raw", "--server-speaks-first"]);
     let mut client = connect(&site.host);
     assert_eq!(read(&mut client, 6), "hello\n");
     client.write_all(b"quit\n").expect("the listener");
@@ -74,7 +74,7 @@ fn a_server_that_speaks_first_ends_its_connection_in_order() {
     connect(&site.host).write_all(b"log").expect("the listener");
     assert_eq!(received.recv().expect("a client"), "log");
     site.host.wait_for_slots(1);
-    let Site { mut host, listener } = site;
+    let SocketHost { mut host, listener } = site;
     let worker = host.take_worker().end_by(rustix::process::Signal::TERM).code(0);
     let listener = listener.end_by(rustix::process::Signal::TERM).code(0);
     for log in [worker.stderr, listener.stderr] {
@@ -91,7 +91,7 @@ fn a_client_need_not_wait_for_a_server_that_speaks_first() {
     host.start_broker(&[]);
     host.start_worker(&["--framing", "raw", "--connect", &server]);
     host.wait_for_slots(1);
-    let mut site = Site::of(host, &["--framing", "raw", "--server-speaks-first"]);
+    let mut site = SocketHost::of(host, &["--framing", "raw", "--server-speaks-first"]);
     site.listener.signal(rustix::process::Signal::STOP);
     let mut client = connect(&site.host);
     client.write_all(b"qu").expect("the listener");
@@ -166,7 +166,7 @@ fn alternate_messages_and_bodies(rounds: u32, lines: u32) {
     host.start_worker(&["--framing", "raw", "--connect", path.to_str().expect("a path")]);
     host.wait_for_slots(1);
     let pid = host.worker().pid();
-    let site = Site::of(host, &["--framing", "raw"]);
+    let site = SocketHost::of(host, &["--framing", "raw"]);
     let mut client = connect(&site.host);
     let mut sent = 0;
     eventually("a relay", || {
@@ -221,7 +221,7 @@ fn each_reply_arrives_whole_and_is_logged_once() {
     host.start_broker(&[]);
     host.start_worker(&["--access-log", &log, "--framing", "raw", "--connect", &path]);
     host.wait_for_slots(1);
-    let site = Site::of(host, &["--framing", "raw"]);
+    let site = SocketHost::of(host, &["--framing", "raw"]);
     for size in SIZES {
         let mut client = connect(&site.host);
         client.write_all(&size.to_be_bytes()).expect("the listener");
@@ -260,7 +260,7 @@ fn a_client_waits_for_a_server_that_does_not_read() {
         path.to_str().expect("a path"),
     ]);
     host.wait_for_slots(1);
-    let site = Site::of(host, &["--framing", "raw"]);
+    let site = SocketHost::of(host, &["--framing", "raw"]);
     let mut client = connect(&site.host);
     client
         .set_write_timeout(Some(Duration::from_millis(500)))
@@ -284,7 +284,7 @@ fn the_log_explains_why_a_server_that_speaks_first_is_silent() {
     host.start_broker(&[]);
     host.start_worker(&["--framing", "raw", "--connect", &server]);
     host.wait_for_slots(1);
-    let mut site = Site::of(host, &["--framing", "raw"]);
+    let mut site = SocketHost::of(host, &["--framing", "raw"]);
     let mut client = connect(&site.host);
     site.listener
         .wait_for_stderr("start this listener with --server-speaks-first");
@@ -306,7 +306,7 @@ fn idle_ends_a_hit_in_which_both_sides_are_silent() {
     host.start_broker(&[]);
     host.start_worker(&["--access-log", log_text, "--framing", "raw", "--connect", &server]);
     host.wait_for_slots(1);
-    let site = Site::of(host, &["--framing", "raw", "--idle", AMPLE]);
+    let site = SocketHost::of(host, &["--framing", "raw", "--idle", AMPLE]);
     let mut client = connect(&site.host);
     client.write_all(b"x").expect("the listener");
     read_all(&mut client);
@@ -325,7 +325,7 @@ fn idle_ends_a_hit_in_which_both_sides_are_silent() {
 fn slow_readers_get_their_whole_replies() {
     const BYTES: usize = 300_000;
     let script = format!("cat >/dev/null; head -c {BYTES} /dev/zero");
-    let site = Site::of(Host::with_script(1, &[], &script), &["--framing", "raw"]);
+    let site = SocketHost::of(Host::with_script(1, &[], &script), &["--framing", "raw"]);
     let begin = |_| {
         let mut client = site.connect();
         client.write_raw(b"x");

@@ -1,7 +1,7 @@
 //! Servers that say that they work, rightly or not.
 
 use crate::support::host::{Host, eventually};
-use crate::support::site::{Site, compile, text};
+use crate::support::site::{SocketHost, compile, text};
 
 fn host(then: &str) -> Host {
     let program = compile("cc", "tests/integration/sockets/ready.c", &[]);
@@ -12,7 +12,7 @@ fn host(then: &str) -> Host {
 
 #[test]
 fn a_server_may_say_twice_that_it_works() {
-    let site = Site::of(host("repeats"), &["--wait", "20s"]);
+    let site = SocketHost::of(host("repeats"), &["--wait", "20s"]);
     for _ in 0..3 {
         assert_eq!(text(site.connect().ask(b"")), "ok");
     }

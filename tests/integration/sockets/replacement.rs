@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::host::{Host, Process, eventually};
-use crate::support::site::{Client, Site, listen, server, text};
+use crate::support::site::{Client, SocketHost, listen, server, text};
 
 /// Connects a client that asks later. An exiting listener waits only a second for one that has not even sent its options.
 fn connect_early(path: &Path, is_silent: bool) -> Client {
@@ -210,7 +210,7 @@ fn a_silent_client_may_still_ask_after_sigterm() {
 }
 
 fn serve_after_sigterm(is_silent: bool) {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let mut first = site.connect();
     assert!(text(first.ask(b"t")).ends_with("request 1"));
     let mut waiting = site.connect();

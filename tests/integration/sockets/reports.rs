@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::support::host::{AMPLE, Host, eventually};
 use crate::support::reports::{report_in, site, stop, wait_for_text};
-use crate::support::site::{Reply, Site, server, text};
+use crate::support::site::{Reply, SocketHost, server, text};
 
 #[test]
 fn a_server_can_forbid_its_core_file() {
@@ -40,7 +40,7 @@ fn a_crash_after_the_last_request_is_traced_to_its_caller() {
 #[test(wide("real time"))]
 fn a_hung_request_is_named_although_the_caller_has_gone_on() {
     let host = Host::serving(1, &["--grace", "5s", "--server", "--", server()]);
-    let site = Site::of(host, &["--timeout", AMPLE]);
+    let site = SocketHost::of(host, &["--timeout", AMPLE]);
     let mut caller = site.connect();
     assert!(text(caller.ask(b"t")).ends_with("request 1"));
     assert!(matches!(caller.ask(b"h"), Reply::Failed(124, _)));

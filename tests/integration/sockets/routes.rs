@@ -8,10 +8,10 @@ use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
 
 use crate::support::cluster::addresses;
 use crate::support::host::{Host, NEVER, eventually, wait_until_asleep};
-use crate::support::site::{Client, Reply, Site, server, text};
+use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// Calls `check` with a site and a way to connect to it, for each route. The listener relays sessions, which have this `ttl`.
-fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut Site, &dyn Fn(&Site) -> Client)) {
+fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut SocketHost, &dyn Fn(&SocketHost) -> Client)) {
     for (route, is_recorded, is_session) in [("lent", false, false), ("slot", true, false), ("listener", false, true)] {
         eprintln!("route: {route}");
         let mut host = Host::new();
@@ -20,9 +20,9 @@ fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut Site, &dyn Fn
         let record = if is_recorded { &record[..] } else { &[] };
         host.start_worker(&[record, &["--slots", "1", "--grace", "30s", "--server", "--", server()]].concat());
         host.wait_for_slots(1);
-        let mut site = Site::of(host, listener);
+        let mut site = SocketHost::of(host, listener);
         let session = Cell::new(None);
-        let connect = |site: &Site| {
+        let connect = |site: &SocketHost| {
             let mut caller = site.connect();
             if is_session {
                 caller.choose(&format!("ttl={ttl}"));
@@ -79,7 +79,7 @@ fn a_caller_that_does_not_read_its_reply_loses_its_slot_after_the_idle_time() {
 
 #[test(wide("real time"))]
 fn an_idle_session_is_told_that_it_is_kept() {
-    let site = Site::of(Host::serving(1, &["--builtin", "whoami"]), &["--idle", "1s"]);
+    let site = SocketHost::of(Host::serving(1, &["--builtin", "whoami"]), &["--idle", "1s"]);
     let mut first = site.connect();
     first.choose("ttl=1m");
     let key = first.key();
@@ -98,7 +98,7 @@ fn an_idle_session_is_told_that_it_is_kept() {
 
 #[test]
 fn a_caller_that_leaves_in_a_request_is_not_blamed_on_the_server() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     let mut caller = site.connect();
     caller.choose("ttl=1m");
     caller.key();
@@ -114,7 +114,7 @@ fn a_caller_that_leaves_in_a_request_is_not_blamed_on_the_server() {
 
 #[test]
 fn a_caller_without_a_request_has_its_deadline_at_a_stopped_worker() {
-    let mut site = Site::of(Host::serving(1, &["--builtin", "echo"]), &["--patience", "1s"]);
+    let mut site = SocketHost::of(Host::serving(1, &["--builtin", "echo"]), &["--patience", "1s"]);
     let mut caller = site.connect();
     caller.choose("timeout=1s");
     site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
@@ -186,7 +186,7 @@ fn a_caller_that_leaves_in_a_request_has_one_line_in_the_access_log() {
     ];
     host.start_worker(&worker);
     host.wait_for_slots(1);
-    let site = Site::of(host, &["--wait", "1m"]);
+    let site = SocketHost::of(host, &["--wait", "1m"]);
     let mut caller = site.connect();
     assert!(caller.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
     assert!(caller.next().is_some(), "the server has begun the request");
@@ -203,7 +203,7 @@ fn a_caller_that_leaves_in_a_request_has_one_line_in_the_access_log() {
 
 #[test]
 fn an_idle_caller_learns_that_its_worker_was_asked_to_end() {
-    let mut site = Site::with_short_grace(1, &[], &[]);
+    let mut site = SocketHost::with_short_grace(1, &[], &[]);
     let mut caller = site.connect();
     text(caller.ask(b"t"));
     site.host.take_worker().end_by(Signal::TERM).code(0);
@@ -227,7 +227,7 @@ fn each_request_reports_its_progress_although_it_is_the_same() {
 
 #[test]
 fn the_last_caller_ends_its_session_although_it_leaves_at_once() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let address = addresses(&["listener"]).remove(0);
     let mut listener = site.host.client(&["--listen", &address]).start();
     listener.wait_for_stderr("is a Hit");

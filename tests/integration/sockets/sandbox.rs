@@ -3,17 +3,17 @@
 use rustix::io::Errno;
 
 use crate::support::host::NEVER;
-use crate::support::site::{Site, server, text};
+use crate::support::site::{SocketHost, server, text};
 
 #[test]
 fn a_server_in_a_sandbox_gets_only_allowed_files_and_no_loan() {
-    let plain = Site::new(1, &[], &["--wait", NEVER]);
+    let plain = SocketHost::new(1, &[], &["--wait", NEVER]);
     let [allowed, secret] = ["allowed", "secret"].map(|name| {
         plain.host.make_file(name);
         plain.host.room().join(name).display().to_string()
     });
     // Returns the error number for each file, and whether the server has the caller's own connection.
-    let probe = |site: &Site| {
+    let probe = |site: &SocketHost| {
         let mut caller = site.connect();
         let open = |path| {
             text(caller.ask(format!("o{path}").as_bytes()))
@@ -27,7 +27,7 @@ fn a_server_in_a_sandbox_gets_only_allowed_files_and_no_loan() {
     let has_landlock = text(plain.connect().ask(b"V")) != "-1";
     if has_landlock {
         let flags = ["--sandbox", "--allow-read", &allowed, "--allow-env", "ROOM"];
-        let confined = Site::new(1, &flags, &["--wait", NEVER]);
+        let confined = SocketHost::new(1, &flags, &["--wait", NEVER]);
         assert_eq!(probe(&confined), ([0, Errno::ACCESS.raw_os_error()], false));
         confined.stop();
     } else {

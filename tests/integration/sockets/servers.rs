@@ -9,11 +9,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use zhit_core::protocol::message::ServerState;
 
 use crate::support::host::{AMPLE, Host, NEVER, eventually};
-use crate::support::site::{Client, Reply, Site, server, text};
+use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 #[test]
 fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
-    let mut site = Site::with_short_grace(3, &[], &[]);
+    let mut site = SocketHost::with_short_grace(3, &[], &[]);
     let mut other = site.connect();
     let before = text(other.ask(b"i"));
     // A single one could be a slow call.
@@ -40,7 +40,7 @@ fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
 /// Profilers and interval timers send such signals.
 #[test]
 fn a_signal_for_the_server_starts_no_thread() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     let pid: i32 = text(client.ask(b"i")).parse().expect("a pid");
     let threads = || fs::read_dir(format!("/proc/{pid}/task")).expect("a process").count();
@@ -57,7 +57,7 @@ fn a_signal_for_the_server_starts_no_thread() {
 
 #[test(wide("real time"))]
 fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
-    let site = Site::with_short_grace(1, &[], &["--timeout", AMPLE]);
+    let site = SocketHost::with_short_grace(1, &[], &["--timeout", AMPLE]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     // After the deadline, zhit cancels the request, and the server stops.
@@ -75,7 +75,7 @@ fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
 #[test]
 fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
     let worker = ["--grace", NEVER, "--server", "--", server()];
-    let mut site = Site::of(Host::serving(1, &worker), &["--timeout", AMPLE]);
+    let mut site = SocketHost::of(Host::serving(1, &worker), &["--timeout", AMPLE]);
     let late = Reply::Failed(124, format!("the deadline of {AMPLE} passed"));
     assert_eq!(site.connect().ask(b"h"), late);
     // After SIGTERM, the worker would give the server its long grace.
@@ -87,7 +87,7 @@ fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
 #[test(wide("slow repetitions"))]
 fn replacing_servers_under_load_loses_no_hit() {
     const SERVERS: usize = 5;
-    let mut site = Site::new(4, &["--max-hits", "20"], &[]);
+    let mut site = SocketHost::new(4, &["--max-hits", "20"], &[]);
     let path = site.path();
     let ask_all_servers = || {
         let mut pids = BTreeSet::new();
@@ -113,7 +113,7 @@ fn replacing_servers_under_load_loses_no_hit() {
 
 #[test]
 fn a_workers_log_has_the_output_of_its_server() {
-    let mut site = Site::new(1, &[], &[]);
+    let mut site = SocketHost::new(1, &[], &[]);
     assert_eq!(site.connect().ask(b"lhello"), Reply::Answer(Vec::new()));
     site.host.worker().wait_for_stderr(": line hello\n");
     site.stop();
@@ -140,7 +140,7 @@ fn a_crash_is_in_the_log_even_if_that_has_only_problems() {
 /// So a debugger shows which thread serves a caller.
 #[test]
 fn the_thread_of_a_hit_has_the_name_of_its_slot() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     let reply = text(client.ask(b"t"));
     let thread = reply.split(' ').nth(1).expect("the number of the thread");
@@ -152,11 +152,11 @@ fn the_thread_of_a_hit_has_the_name_of_its_slot() {
 
 #[test]
 fn a_worker_can_connect_to_a_running_server() {
-    let started = Site::new(2, &["--framing", "raw"], &["--framing", "raw"]);
+    let started = SocketHost::new(2, &["--framing", "raw"], &["--framing", "raw"]);
     // The second host uses the listener of the first one as its server.
     let path = started.path();
     let worker = ["--connect", path.to_str().expect("a path")];
-    let site = Site::of(Host::serving(1, &worker), &[]);
+    let site = SocketHost::of(Host::serving(1, &worker), &[]);
     assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     started.stop();
     let over = site.connect().ask(b"t");
@@ -169,7 +169,7 @@ fn a_worker_can_connect_to_a_running_server() {
 
 #[test]
 fn an_idle_hit_ends_and_a_silent_connection_has_no_slot() {
-    let site = Site::new(1, &[], &["--idle", AMPLE]);
+    let site = SocketHost::new(1, &[], &["--idle", AMPLE]);
     let _silent = site.connect();
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
@@ -181,7 +181,7 @@ fn an_idle_hit_ends_and_a_silent_connection_has_no_slot() {
 
 #[test]
 fn progress_reaches_the_client() {
-    let site = Site::new(1, &["--interval", "50ms", "--liveness", "80"], &[]);
+    let site = SocketHost::new(1, &["--interval", "50ms", "--liveness", "80"], &[]);
     let mut client = site.connect();
     client.send(b"p");
     assert_eq!(client.progress(), (3, 10, "half".to_owned()));
@@ -194,7 +194,7 @@ fn progress_reaches_the_client() {
 /// One client exceeds its deadline in the middle of a request, one closes its connection, and one closes its writing side.
 #[test]
 fn an_incomplete_request_never_runs() {
-    let mut site = Site::new(2, &[], &["--timeout", AMPLE]);
+    let mut site = SocketHost::new(2, &[], &["--timeout", AMPLE]);
     let part = b"D\0\0\0\x06lwrong";
     let mut late = site.connect();
     late.write_raw(part);
@@ -217,7 +217,7 @@ fn an_incomplete_request_never_runs() {
 
 #[test]
 fn silent_connections_do_not_count_towards_the_limit() {
-    let site = Site::new(2, &[], &["--limit", "1", "--idle", AMPLE]);
+    let site = SocketHost::new(2, &[], &["--limit", "1", "--idle", AMPLE]);
     let _silent: Vec<Client> = (0..5).map(|_| site.connect()).collect();
     let mut first = site.connect();
     assert!(text(first.ask(b"t")).ends_with("request 1"));
@@ -234,7 +234,7 @@ fn silent_connections_do_not_count_towards_the_limit() {
 fn a_worker_can_connect_to_a_port_and_reports_a_missing_server() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("a port").to_string();
-    let site = Site::of(Host::serving(1, &["--connect", &address]), &[]);
+    let site = SocketHost::of(Host::serving(1, &["--connect", &address]), &[]);
     let server = std::thread::spawn(move || {
         let (mut connection, _) = listener.accept().expect("a connection");
         // The worker connects for the next Hit as soon as this one ends. Closing is not enough, because another test may just start a
@@ -257,7 +257,7 @@ fn a_worker_can_connect_to_a_port_and_reports_a_missing_server() {
 /// The server uses this socket without zhit, and the socket of a worker.
 #[test]
 fn a_client_that_has_sent_its_last_request_gets_the_reply() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let direct = site.host.room().join("direct");
     let program = site
         .host
@@ -277,7 +277,7 @@ fn a_client_that_has_sent_its_last_request_gets_the_reply() {
 /// The client sends one request after another, each with a short deadline.
 #[test(wide("real time"))]
 fn a_hung_server_is_detected_under_constant_requests() {
-    let mut site = Site::with_short_grace(1, &[], &["--timeout", "100ms"]);
+    let mut site = SocketHost::with_short_grace(1, &[], &["--timeout", "100ms"]);
     let mut client = site.connect();
     assert!(matches!(client.ask(b"h"), Reply::Failed(124, _)));
     let ended = (0..100).find_map(|_| match client.ask(b"t") {

@@ -1,9 +1,9 @@
 //! A caller that continues a session counts its own requests.
 
-use crate::support::site::{Client, Reply, Site, text};
+use crate::support::site::{Client, Reply, SocketHost, text};
 
 /// Returns the second caller of a session whose first caller has sent three requests.
-fn second_caller(site: &Site) -> Client {
+fn second_caller(site: &SocketHost) -> Client {
     let mut first = site.connect();
     first.choose("ttl=1h");
     let key = first.key();
@@ -18,7 +18,7 @@ fn second_caller(site: &Site) -> Client {
 
 #[test]
 fn the_end_of_a_hit_has_the_numbers_of_the_caller() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut caller = second_caller(&site);
     assert!(text(caller.ask(b"t")).ends_with("request 4"));
     caller.send(b"x");
@@ -34,7 +34,7 @@ fn the_end_of_a_hit_has_the_numbers_of_the_caller() {
 
 #[test]
 fn a_caller_cancels_by_its_own_numbers() {
-    let site = Site::new(1, &[], &[]);
+    let site = SocketHost::new(1, &[], &[]);
     let mut caller = second_caller(&site);
     caller.send(b"c");
     caller.cancel(1);

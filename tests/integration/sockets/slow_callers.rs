@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::support::host::{AMPLE, Host, eventually};
 use crate::support::reports::{stop, wait_for_text};
-use crate::support::site::{Client, Reply, Site, server, text};
+use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// The start of a request that the server reads to its end, of one that it echoes, and of one that it stops reading.
 const UPLOAD: &[u8] = b"D\0\0\0\x01_";
@@ -24,7 +24,7 @@ enum Route {
 }
 
 /// A site whose deadline is longer than its grace period.
-fn site(route: Route, options: &[&str]) -> Site {
+fn site(route: Route, options: &[&str]) -> SocketHost {
     let mut host = Host::new();
     let records = host.room().join("records");
     let (worker, listener): (&[&str], &[&str]) = match route {
@@ -34,22 +34,22 @@ fn site(route: Route, options: &[&str]) -> Site {
     };
     host.start_worker(&[worker, options, &["--grace", "1s", "--server", "--", server()]].concat())
         .wait_for_stderr(" works");
-    Site::of(host, &[listener, &["--timeout", AMPLE]].concat())
+    SocketHost::of(host, &[listener, &["--timeout", AMPLE]].concat())
 }
 
-fn stall(site: &Site, bytes: &[u8]) -> Client {
+fn stall(site: &SocketHost, bytes: &[u8]) -> Client {
     let mut caller = site.connect();
     assert!(caller.write_raw(bytes));
     caller
 }
 
-fn wait_for_deadlines(site: &Site, count: u64) {
+fn wait_for_deadlines(site: &SocketHost, count: u64) {
     eventually("the missed deadlines", || {
         (site.host.pong_now()?.workers.pop()?.work?.deadlines == count).then_some(())
     });
 }
 
-fn stop_unblamed(mut site: Site) {
+fn stop_unblamed(mut site: SocketHost) {
     let log = site.host.take_worker().end_by(Signal::TERM).stderr;
     for blame in ["hung", "has not", "report", "served none"] {
         assert!(!log.contains(blame), "{log}");

@@ -15,7 +15,7 @@ use zhit_core::protocol::message::ServerState;
 
 use crate::support::cluster::{short_patience, short_silence};
 use crate::support::host::{AMPLE, Host, eventually, stop_process};
-use crate::support::site::{Client, Reply, Site, server, text};
+use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 #[track_caller]
 fn wait_for_servers(host: &Host, count: usize, state: ServerState) {
@@ -37,7 +37,7 @@ fn callers_avoid_workers_whose_server_does_not_work() {
     host.start_worker(&["--slots", "2", "--server", "--", "false"]);
     host.start_worker(&["--slots", "2", "--connect", "/nowhere/socket"]);
     wait_for_servers(&host, 2, ServerState::Failed);
-    let site = Site::of(host, &[]);
+    let site = SocketHost::of(host, &[]);
     for _ in 0..20 {
         assert!(text(site.connect().ask(b"t")).ends_with("request 1"));
     }
@@ -91,7 +91,7 @@ fn a_caller_that_a_dead_server_has_not_taken_moves_to_another_worker() {
         let server_flags = ["--grace", "1s", "--server", "--", "sh", "-c", script, server()];
         host.start_worker(&[record, &server_flags].concat());
         wait_for_servers(&host, 1, ServerState::Working);
-        let site = Site::of(host, &["--wait", "20s"]);
+        let site = SocketHost::of(host, &["--wait", "20s"]);
         let before = pid(&site);
         site.host.wait_for_slots(1);
         let process = stop_server(&before);
@@ -100,14 +100,14 @@ fn a_caller_that_a_dead_server_has_not_taken_moves_to_another_worker() {
         waiting.send(b"i");
         site.host
             .wait_for("the page to have a slot", |pong| pong.workers[0].busy == 1);
-        let Site { mut host, listener } = site;
+        let SocketHost { mut host, listener } = site;
         host.start_worker(&["--server", "--", server()]);
         wait_for_servers(&host, 2, ServerState::Working);
         kill_process(process, Signal::KILL).expect("a stopped server");
         assert_ne!(text(waiting.reply()), before);
         assert_ne!(text(waiting.ask(b"i")), before);
         drop(waiting);
-        Site { host, listener }.stop();
+        SocketHost { host, listener }.stop();
     }
 }
 
@@ -121,7 +121,7 @@ fn a_caller_of_a_stopped_worker_ends_at_its_deadline() {
     host.start_broker(&quick);
     host.start_worker(&[&quick[..], &record, &["--server", "--", server()]].concat());
     wait_for_servers(&host, 1, ServerState::Working);
-    let mut site = Site::of(host, &[&quick[..], &["--timeout", AMPLE]].concat());
+    let mut site = SocketHost::of(host, &[&quick[..], &["--timeout", AMPLE]].concat());
     let mut caller = site.connect();
     assert!(text(caller.ask(b"t")).ends_with("request 1"));
     site.host.worker().signal(Signal::STOP);
@@ -137,7 +137,7 @@ fn a_caller_of_a_stopped_worker_ends_at_its_deadline() {
 /// Hits that it has taken go on when it does. The new server gets the others.
 #[test(wide("real time"))]
 fn a_server_that_takes_no_more_connections_is_replaced() {
-    let mut site = Site::new(4, &short_patience("300ms"), &[]);
+    let mut site = SocketHost::new(4, &short_patience("300ms"), &[]);
     let mut taken = site.connect();
     let before = text(taken.ask(b"i"));
     let process = stop_server(&before);
@@ -209,12 +209,12 @@ fn a_worker_finds_its_server_when_the_socket_appears_or_is_replaced() {
 }
 
 /// Pid of the server that gets new Hits.
-fn pid(site: &Site) -> String {
+fn pid(site: &SocketHost) -> String {
     text(site.connect().ask(b"i"))
 }
 
 #[track_caller]
-fn wait_for_new_server(site: &Site, before: &str) -> String {
+fn wait_for_new_server(site: &SocketHost, before: &str) -> String {
     eventually("a new server", || Some(pid(site)).filter(|now| now != before))
 }
 
@@ -231,7 +231,7 @@ fn the_old_server_stays_in_use_until_a_new_version_works() {
     let command = host.room().join("server");
     let mut host = host;
     host.start_worker(&["--server", "--", command.to_str().expect("a path")]);
-    let mut site = Site::of(host, &[]);
+    let mut site = SocketHost::of(host, &[]);
     let before = pid(&site);
     program(&site.host, "/bin/false");
     site.host.worker().signal(Signal::HUP);
@@ -267,7 +267,7 @@ fn a_server_that_cannot_run_twice_is_stopped_first() {
         let arguments = [&["worker", "--server"], flags, &["--", server()]].concat();
         let worker = host.zhit(&arguments).env("LOCK", host.room().join("lock")).start();
         host.add_worker(worker);
-        let mut site = Site::of(host, &[]);
+        let mut site = SocketHost::of(host, &[]);
         let before = pid(&site);
         site.host.worker().signal(Signal::HUP);
         if flags.is_empty() {
@@ -298,7 +298,7 @@ fn a_new_server_starts_in_the_latest_release() {
         .run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit")])
         .start();
     host.add_worker(worker);
-    let mut site = Site::of(host, &[]);
+    let mut site = SocketHost::of(host, &[]);
     let dir = |pid: &str| fs::read_link(Path::new("/proc").join(pid).join("cwd")).expect("a running process");
     let before = pid(&site);
     assert_eq!(dir(&before), room.join("1"));
@@ -312,7 +312,7 @@ fn a_new_server_starts_in_the_latest_release() {
 #[test(wide("slow repetitions"))]
 fn killing_servers_under_load_loses_only_running_hits() {
     const SERVERS: usize = 5;
-    let site = Site::new(4, &[], &[]);
+    let site = SocketHost::new(4, &[], &[]);
     let path = site.path();
     let is_over = AtomicBool::new(false);
     let ask = || {
@@ -357,7 +357,7 @@ fn ping_names_no_thread_of_a_server_that_the_worker_has_not_started() {
     };
     let server = std::thread::Builder::new().name("w1/1".to_owned());
     server.spawn(serve).expect("a thread");
-    let site = Site::of(Host::serving(1, &["--connect", &address]), &[]);
+    let site = SocketHost::of(Host::serving(1, &["--connect", &address]), &[]);
     let mut client = site.connect();
     assert_eq!(text(client.ask(b"x")), "ok");
     let ping = site.host.zhit(&["ping", "alpha/w1/1"]).run().code(0).text();

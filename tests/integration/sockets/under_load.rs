@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use zhit::os::Stat;
 
 use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::site::{Client, Reply, Site, listen, server, text};
+use crate::support::site::{Client, Reply, SocketHost, listen, server, text};
 
 const CLIENTS: u32 = 8;
 
@@ -41,7 +41,7 @@ fn under_load(path: &Path, act: impl FnOnce(&dyn Fn() -> usize)) {
 
 #[test(wide("slow repetitions"))]
 fn each_sighup_replaces_the_server_and_disturbs_no_caller() {
-    let mut site = Site::new(CLIENTS, &[], &[]);
+    let mut site = SocketHost::new(CLIENTS, &[], &[]);
     under_load(&site.path(), |servers| {
         eventually("the first server", || (servers() == 1).then_some(()));
         for expected in 2..=4 {
@@ -65,7 +65,7 @@ fn write_layout(host: &Host, version: u32) -> String {
 }
 
 /// Returns the `VERSION` of the server that gets the next caller.
-fn version(site: &Site) -> u32 {
+fn version(site: &SocketHost) -> u32 {
     // The server runs as long as it has this caller.
     let mut caller = site.connect();
     let variables = fs::read(format!("/proc/{}/environ", text(caller.ask(b"i")))).expect("a server");
@@ -81,7 +81,7 @@ fn trouble_with_one_caller_disturbs_no_other() {
     let (layout, slots) = (write_layout(&host, 1), (CLIENTS + 2).to_string());
     host.start_worker(&["--layout", &layout, "--slots", &slots, "--grace", "1s"]);
     host.wait_for_slots(CLIENTS + 2);
-    let mut site = Site::of(host, &[]);
+    let mut site = SocketHost::of(host, &[]);
     write_layout(&site.host, 2);
     let strict = listen(&site.host, "strict", &["--idle", AMPLE]);
     under_load(&site.path(), |servers| {

@@ -6,27 +6,27 @@ use rustix::process::Signal;
 
 use crate::support::cluster::Cluster;
 use crate::support::host::{Host, eventually, signal, wait_until_asleep};
-use crate::support::site::{Client, Site, text};
+use crate::support::site::{Client, SocketHost, text};
 
 const HOSTS: [&str; 3] = ["alpha", "beta", "web"];
 
 /// Two hosts with one slot each, and the listener.
-fn start(listener: &[&str]) -> (Cluster, Site) {
+fn start(listener: &[&str]) -> (Cluster, SocketHost) {
     start_in(Cluster::new(&HOSTS), listener)
 }
 
-fn start_in(mut cluster: Cluster, listener: &[&str]) -> (Cluster, Site) {
+fn start_in(mut cluster: Cluster, listener: &[&str]) -> (Cluster, SocketHost) {
     let web = cluster.hosts.pop().expect("a host");
     for host in &mut cluster.hosts {
         host.start_worker(&["--slots", "1", "--builtin", "whoami"]);
         host.wait_for_slots(1);
     }
     cluster.wait_until_connected();
-    let site = Site::of(web, &[&["--wait", "1h"], listener].concat());
+    let site = SocketHost::of(web, &[&["--wait", "1h"], listener].concat());
     (cluster, site)
 }
 
-fn served_caller(site: &Site) -> Client {
+fn served_caller(site: &SocketHost) -> Client {
     let mut caller = site.connect();
     text(caller.ask(b"x"));
     caller
@@ -101,7 +101,7 @@ fn an_idle_listener_says_that_a_host_refuses_its_key() {
     fs::write(&cluster.layout, layout.replace("  web: {", "# web: {")).unwrap();
     cluster.hosts[0].start_broker(&[]);
     fs::write(&cluster.layout, layout).unwrap();
-    let mut site = Site::of(web, &[]);
+    let mut site = SocketHost::of(web, &[]);
     site.listener.wait_for_stderr("alpha does not know your key");
     site.stop();
     cluster.stop();

@@ -4,21 +4,21 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::host::{Host, eventually};
-use super::site::{Site, server};
+use super::site::{SocketHost, server};
 
 /// A site whose servers run in `room`, where the kernel puts their core files. `start` begins the shell command of the server.
-pub(crate) fn site(slots: &str, start: &str) -> Site {
+pub(crate) fn site(slots: &str, start: &str) -> SocketHost {
     site_on(Host::new(), slots, start)
 }
 
-pub(crate) fn site_on(mut host: Host, slots: &str, start: &str) -> Site {
+pub(crate) fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
     let script = r#"cd "$ROOM" && export PWD && exec "$0" worker --grace 1s --slots "$1" --server -- sh -c "$2" "$3""#;
     let start = format!("{start} exec \"$0\"");
     let arguments = ["-c", script, env!("CARGO_BIN_EXE_zhit"), slots, &start, server()];
     let worker = host.run_program("sh", &arguments).start();
     host.add_worker(worker);
     host.wait_for_slots(slots.parse().expect("a number"));
-    Site::of(host, &[])
+    SocketHost::of(host, &[])
 }
 
 /// The path that a message names.
@@ -37,7 +37,7 @@ pub(crate) fn wait_for_text(report: &PathBuf, expected: &str) -> String {
 }
 
 /// Stops a site when gdb has read everything for its reports.
-pub(crate) fn stop(site: Site) {
+pub(crate) fn stop(site: SocketHost) {
     let has_gdb = || site.host.commands().iter().any(|command| command.starts_with("gdb "));
     eventually("the end of gdb", || (!has_gdb()).then_some(()));
     site.stop();

@@ -46,12 +46,12 @@ pub(crate) fn server() -> &'static str {
 }
 
 /// A host with the test server and a listener.
-pub(crate) struct Site {
+pub(crate) struct SocketHost {
     pub(crate) host: Host,
     pub(crate) listener: Process,
 }
 
-impl Site {
+impl SocketHost {
     pub(crate) fn new(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
         let all = [&["--server"], worker, &["--", server()]].concat();
         Self::of(Host::serving(slots, &all), listener)
