@@ -4,11 +4,9 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
+use support::samples;
 use zhit_core::protocol::Message;
 use zhit_fuzz::{join, seed, split};
-
-#[path = "../../tests/support/src/samples.rs"]
-mod samples;
 
 fn seeds() -> impl Iterator<Item = Vec<u8>> {
     samples::samples().into_iter().filter_map(|sample| {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
+use support::state_files;
 use zhit::os::Words;
 use zhit::runtime::state::{BrokerFile, WorkerFile};
 use zhit_core::broker::{Config, EarlierState, Machine};
@@ -13,9 +14,6 @@ use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, WorkerId};
 use zhit_core::state::Step;
 use zhit_fuzz::{join, seed, split};
-
-#[path = "../../tests/support/src/state_files.rs"]
-mod state_files;
 
 const MEMBER: Member = Member::new(WorkerId(1), Incarnation(7));
 const NOW: Moment = Moment::from_micros(1_000_000_000);

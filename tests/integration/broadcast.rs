@@ -5,9 +5,8 @@ mod long_commands;
 use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::cluster::{LONG_SILENCE, short_silence};
-use crate::support::host::{AMPLE, Host, NEVER, Process, Start, eventually, signal};
+use support::cluster::{LONG_SILENCE, short_silence};
+use support::host::{AMPLE, Host, NEVER, Process, Start, eventually, signal};
 
 /// For the tests that wait until a worker counts as hung.
 const SHORT_SILENCE: [&str; 4] = short_silence("1s");

@@ -1,8 +1,7 @@
 //! `zhit broadcast` reports what its exit code does not show.
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, wait_until_asleep};
+use support::host::{Host, wait_until_asleep};
 
 #[test]
 fn the_stderr_of_a_command_that_succeeds_is_shown() {

@@ -5,8 +5,7 @@ use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 
 use serde_json::Value;
-
-use crate::support::host::Host;
+use support::host::Host;
 
 #[test]
 fn stdin_is_one_request_and_its_reply_is_exact() {

@@ -1,9 +1,8 @@
 //! Selecting the workers of a broadcast: ranges, `--except`, `--dry-run` and folded lists.
 
 use rustix::process::Signal;
-
-use crate::support::cluster::{Cluster, short_silence};
-use crate::support::host::{Ended, Host, stop_process};
+use support::cluster::{Cluster, short_silence};
+use support::host::{Ended, Host, stop_process};
 
 /// A cluster with one worker on each host. The workers run each broadcast as a script.
 fn cluster(names: &[&str]) -> Cluster {

@@ -4,9 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::{Ended, Host, Process, eventually, wait_until_asleep};
+use support::cluster::Cluster;
+use support::host::{Ended, Host, Process, eventually, wait_until_asleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 

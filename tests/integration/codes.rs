@@ -3,8 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, Start};
+use support::host::{Host, Start};
 
 #[test]
 fn a_failed_handler_gives_exit_code_1() {

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::support::host::{AMPLE, Host};
+use support::host::{AMPLE, Host};
 
 /// Answers each line with the line itself, its number, and the pid of this process.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";
@@ -251,7 +251,7 @@ fn each_spare_process_serves_one_hit() {
     let script = "echo $$ >> $ROOM/started; while read -r line; do echo $line $$; done";
     let host = host_with_framing(1, &["--warm", "2"], "lines", script);
     let started = || std::fs::read_to_string(host.room().join("started")).unwrap_or_default();
-    crate::support::host::eventually("two spare processes", || (started().lines().count() == 2).then_some(()));
+    support::host::eventually("two spare processes", || (started().lines().count() == 2).then_some(()));
     let first = host.client(&["a"]).run().code(0).text();
     let (_, pid, _) = words(first.trim());
     assert!(
@@ -261,7 +261,7 @@ fn each_spare_process_serves_one_hit() {
     );
     let second = host.client(&["a"]).run().code(0).text();
     assert_ne!(first, second, "another Hit, another process");
-    crate::support::host::eventually("new spare processes", || (started().lines().count() >= 4).then_some(()));
+    support::host::eventually("new spare processes", || (started().lines().count() >= 4).then_some(()));
     host.stop();
 }
 
@@ -270,7 +270,7 @@ fn each_spare_process_serves_one_hit() {
 fn the_first_spare_process_knows_its_host() {
     let script = "echo $ZHIT_HOST > $ROOM/host; exec cat";
     let host = host_with_framing(1, &["--warm", "1"], "lines", script);
-    assert_eq!(host.wait_for_file("host"), crate::support::host::HOST);
+    assert_eq!(host.wait_for_file("host"), support::host::HOST);
     host.stop();
 }
 
@@ -284,7 +284,7 @@ fn all_processes_of_a_killed_worker_end() {
     );
     let client = host.client(&["a", "b"]).start();
     host.wait_for("a busy slot", |pong| pong.workers.iter().any(|worker| worker.busy == 1));
-    crate::support::host::eventually("a handler and its child", || {
+    support::host::eventually("a handler and its child", || {
         let sleeps = host
             .commands()
             .iter()

@@ -9,6 +9,10 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use support::cluster::{LONG_SILENCE, short_silence};
+use support::host::{AMPLE, Ended, Host, NEVER, Process, eventually};
+use support::relay::Relay;
+use support::site::{SocketHost, text};
 use xxhash_rust::xxh3::xxh3_64;
 use zhit::net::{Context, Dealer, Interest, Poll, Received, Sent, endpoint_path};
 use zhit::os::{Stat, clock};
@@ -21,11 +25,6 @@ use zhit_core::protocol::message::{
     Released, Segment,
 };
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status, Term, mesh};
-
-use crate::support::cluster::{LONG_SILENCE, short_silence};
-use crate::support::host::{AMPLE, Ended, Host, NEVER, Process, eventually};
-use crate::support::relay::Relay;
-use crate::support::site::{SocketHost, text};
 
 /// Within this time a broker or slot answers, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(20);

@@ -6,8 +6,7 @@ use std::path::Path;
 
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
-
-use crate::support::host::Host;
+use support::host::Host;
 
 /// Fails unless broker, worker and client refuse this directory with code 2 and these texts. If the client waited for a broker first,
 /// the test would time out.

@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::support::cluster::{Cluster, addresses};
-use crate::support::host::{Host, NEVER};
-use crate::support::relay::delay_tcp;
+use support::cluster::{Cluster, addresses};
+use support::host::{Host, NEVER};
+use support::relay::delay_tcp;
 
 /// Starts the hosts, and returns them with an operator's machine at this round trip. The operator's layout also lists an
 /// outdated key for alpha, as it does while keys are being changed.

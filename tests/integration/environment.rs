@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::support::host::{AMPLE, Host, eventually};
+use support::host::{AMPLE, Host, eventually};
 
 #[test]
 fn handlers_get_the_original_limit_of_open_files() {

@@ -3,8 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, eventually, while_changing};
+use support::host::{Host, eventually, while_changing};
 
 /// Whether the process whose number is in this file has ended.
 #[track_caller]

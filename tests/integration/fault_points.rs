@@ -6,12 +6,11 @@
 use std::fs;
 
 use rustix::process::Signal;
+use support::cluster::{LONG_SILENCE, short_silence};
+use support::host::{Host, Process, Start, eventually, try_signal};
+use support::site::{Client, listen, text};
 
 use zhit::os::Stat;
-
-use crate::support::cluster::{LONG_SILENCE, short_silence};
-use crate::support::host::{Host, Process, Start, eventually, try_signal};
-use crate::support::site::{Client, listen, text};
 
 /// A handler that writes the number of its request into a file, and then returns the request.
 const LOGS_REQUEST: &str = "echo $ZHIT_SEQ >> $ROOM/notes; cat";

@@ -13,8 +13,7 @@ mod storm;
 use std::time::Duration;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::short_silence;
+use support::cluster::short_silence;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,8 +1,7 @@
 //! The mistakes of a first script: `read` without a newline, a worker without its program, and misplaced quotes.
 
+use support::host::Host;
 use zhit_core::text::NEWLINE_HINT;
-
-use crate::support::host::Host;
 
 const LOOP: &str = r#"while read -r name; do echo "hello $name"; done"#;
 

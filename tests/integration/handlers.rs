@@ -4,9 +4,8 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
+use support::host::{AMPLE, Host, Process, eventually};
 use xxhash_rust::xxh3::Xxh3;
-
-use crate::support::host::{AMPLE, Host, Process, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 

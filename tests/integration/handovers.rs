@@ -3,9 +3,8 @@
 use std::fs;
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
-
-use crate::support::host::{Host, eventually};
-use crate::support::site::{SocketHost, text};
+use support::host::{Host, eventually};
+use support::site::{SocketHost, text};
 
 #[test]
 fn a_worker_without_a_free_descriptor_serves_its_next_client() {

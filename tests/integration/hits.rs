@@ -2,9 +2,8 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-
-use crate::support::host::{Host, NEVER, eventually};
-use crate::support::site::SocketHost;
+use support::host::{Host, NEVER, eventually};
+use support::site::SocketHost;
 
 /// Runs until the file `go` exists.
 const WAITS: &str = "until [ -e $ROOM/go ]; do sleep 0.01; done; echo done";

@@ -2,8 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-
-use crate::support::host::{AMPLE, Ended, Host, Process, Start, eventually};
+use support::host::{AMPLE, Ended, Host, Process, Start, eventually};
 
 /// More rounds than fit into a test, so the command ends for another reason.
 const MANY: [&str; 4] = ["--count", "1000000", "--format", "json"];

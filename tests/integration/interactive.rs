@@ -1,8 +1,7 @@
 //! `--request-end` and `--reply-end`, with a shell as the interactive program.
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, Start};
+use support::host::{Host, Start};
 
 const WITH_STATUS: [&str; 4] = ["--request-end", "echo {mark} $?", "--reply-end", "{mark} {status}"];
 

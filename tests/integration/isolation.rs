@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{env, fs};
 
-use crate::support::host::{Host, Start, eventually};
+use support::host::{Host, Start, eventually};
 
 /// This variable tells a test that it is the examined one.
 const EXAMINED: &str = "EXAMINED";

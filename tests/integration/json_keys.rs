@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::host::{Ended, Host, eventually, signal};
+use support::manual::json_objects;
 use zhit::cli;
-
-use crate::support::host::{Ended, Host, eventually, signal};
-use crate::support::manual::json_objects;
 
 /// Replies with a text, with bytes that are not UTF-8, or with an error.
 const SCRIPT: &str = r"
@@ -121,7 +120,7 @@ impl Keys {
 /// Adds the keys that `zhit ping` prints after the workers have replaced a hung broker.
 fn add_keys_of_incident(keys: &mut Keys) {
     let mut host = Host::new();
-    host.start_worker(&["--server", "--", crate::support::site::server()]);
+    host.start_worker(&["--server", "--", support::site::server()]);
     host.wait_for_slots(1);
     signal(host.elected_broker().expect("a broker"), Signal::STOP);
     eventually("a new broker", || {

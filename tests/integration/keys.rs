@@ -9,6 +9,9 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::cluster::Cluster;
+use support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, peak_kib};
+use support::samples::{Sample, samples};
 use zhit::net::keys::{self, KeyPair};
 use zhit::net::{Context, Dealer, Received, Remote, Sent};
 use zhit::os::raise_descriptor_limit;
@@ -16,10 +19,6 @@ use zhit_core::permissions::AccessRole;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::mesh::{Greeting, Relay};
 use zhit_core::protocol::message::{Disconnect, Ping};
-
-use crate::support::cluster::Cluster;
-use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, peak_kib};
-use crate::support::samples::{Sample, samples};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -294,7 +293,7 @@ fn errors_explain_why_access_is_refused() {
     let address = site.remote("alpha").address.to_string();
     let open = write(
         "open",
-        crate::support::cluster::layout(&["alpha"], std::slice::from_ref(&address)),
+        support::cluster::layout(&["alpha"], std::slice::from_ref(&address)),
     );
     let refused = web.client(&cad).env("ZHIT_LAYOUT", open).run().code(7);
     refused.says("alpha wants a key, and your layout has none for it");
@@ -635,7 +634,7 @@ fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
     beta.wait_for("the missing key", |pong| pong.trouble.contains("without the key"));
     // A client without a key is refused, even if its own layout says `insecure: true`.
     let open = site.cluster.layout.with_extension("open");
-    fs::write(&open, crate::support::cluster::layout(&["alpha"], &[address])).expect("a layout");
+    fs::write(&open, support::cluster::layout(&["alpha"], &[address])).expect("a layout");
     let eve = Host::of_cluster("eve", &open, None);
     eve.client(&["--wait", AMPLE, "x"])
         .run()

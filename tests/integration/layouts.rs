@@ -4,8 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, NEVER, Process, Start, eventually};
+use support::host::{Host, NEVER, Process, Start, eventually};
 
 /// The example layouts at the top of the repository.
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples.yaml");

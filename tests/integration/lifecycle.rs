@@ -6,9 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use rustix::process::Signal;
+use support::host::{Host, eventually};
 use zhit_core::frame;
-
-use crate::support::host::{Host, eventually};
 
 const WITH_STATUS: [&str; 4] = ["--request-end", "echo {mark} $?", "--reply-end", "{mark} {status}"];
 

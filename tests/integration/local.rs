@@ -7,9 +7,8 @@ use std::{fs, thread};
 
 use rustix::pipe::fcntl_getpipe_size;
 use rustix::process::Signal;
+use support::host::{Host, eventually};
 use zhit::os::Stat;
-
-use crate::support::host::{Host, eventually};
 
 /// The directories of such clients that are there.
 fn left(host: &Host) -> Vec<PathBuf> {

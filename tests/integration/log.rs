@@ -4,8 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::host::{Host, eventually};
+use support::host::{Host, eventually};
 
 /// When its log is longer than this, the broker renames it to `broker.log.1` and begins a new one.
 const LOG_BYTES_MAX: usize = 1024 * 1024;

@@ -8,19 +8,6 @@
 #[macro_use]
 extern crate harness;
 
-#[path = "../support/src"]
-mod support {
-    pub(crate) mod cluster;
-    pub(crate) mod host;
-    pub(crate) mod manual;
-    pub(crate) mod relay;
-    pub(crate) mod reports;
-    pub(crate) mod rng;
-    pub(crate) mod samples;
-    pub(crate) mod site;
-    pub(crate) mod state_files;
-}
-
 mod binary;
 mod broadcast;
 mod broadcast_warnings;

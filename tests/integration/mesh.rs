@@ -6,9 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::{Cluster, addresses, broker_log, layout};
-use crate::support::host::{Host, NEVER, Process, Start, assert_sleeping, eventually, signal};
+use support::cluster::{Cluster, addresses, broker_log, layout};
+use support::host::{Host, NEVER, Process, Start, assert_sleeping, eventually, signal};
 
 /// Starts hosts with this many workers each, which run `script` for a broadcast. Waits until the brokers know each other.
 fn serving(names: &[&str], workers: u32, script: &str) -> Cluster {

@@ -4,11 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::cluster::addresses;
-use crate::support::host::{Host, NEVER, Process, eventually, wait_until_asleep};
-use crate::support::reports;
-use crate::support::site::{Client, Reply, SocketHost, listen, text};
+use support::cluster::addresses;
+use support::host::{Host, NEVER, Process, eventually, wait_until_asleep};
+use support::reports;
+use support::site::{Client, Reply, SocketHost, listen, text};
 
 /// More than the server has at a time.
 const SILENT_CLIENTS: usize = 200;

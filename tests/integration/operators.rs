@@ -9,11 +9,10 @@ use std::os::unix::net::UnixStream;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use support::cluster::{Cluster, broker_log};
+use support::host::{Host, Process, eventually, signal};
+use support::site::server;
 use zhit_core::protocol::message::ServerState;
-
-use crate::support::cluster::{Cluster, broker_log};
-use crate::support::host::{Host, Process, eventually, signal};
-use crate::support::site::server;
 
 /// A limit for waits that must succeed.
 const LONG: &str = "2m";

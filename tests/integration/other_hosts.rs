@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::Write as _;
 
-use crate::support::cluster::Cluster;
-use crate::support::host::{AMPLE, Host, Process, eventually};
 use rustix::process::{Pid, Signal, kill_process};
+use support::cluster::Cluster;
+use support::host::{AMPLE, Host, Process, eventually};
 
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 

@@ -1,8 +1,7 @@
 //! `zhit ping` while brokers and workers are missing, start or end.
 
 use rustix::process::Signal;
-
-use crate::support::host::{AMPLE, Host, NEVER, wait_until_asleep};
+use support::host::{AMPLE, Host, NEVER, wait_until_asleep};
 
 /// A broker that dies loses questions. The next one starts only when its worker continues.
 #[test]

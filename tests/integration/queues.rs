@@ -3,9 +3,8 @@
 use std::sync::Mutex;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::site::{Client, listen, text};
+use support::cluster::Cluster;
+use support::site::{Client, listen, text};
 
 /// The socket of each user; `None`: the user runs `zhit client`.
 const USERS: [Option<&str>; 16] = {

@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use support::host::{AMPLE, Host, Start, eventually};
+use support::manual::json_objects;
+use support::site::{Reply, SocketHost, compile, server, text};
 use zhit::cli;
 use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::Work;
-
-use crate::support::host::{AMPLE, Host, Start, eventually};
-use crate::support::manual::json_objects;
-use crate::support::site::{Reply, SocketHost, compile, server, text};
 
 /// A host whose worker logs its requests to a file, and that file.
 fn with_log(worker: &[&str]) -> (Host, PathBuf) {

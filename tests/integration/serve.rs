@@ -7,10 +7,9 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::{AMPLE, Host, NEVER, Process, Start, eventually};
-use crate::support::site::{Client, Reply, server, text};
+use support::cluster::Cluster;
+use support::host::{AMPLE, Host, NEVER, Process, Start, eventually};
+use support::site::{Client, Reply, server, text};
 
 /// The command for the socket `NAME/app.sock`. Its server is the shell script `NAME/server`.
 fn command(host: &Host, name: &str, flags: &[&str]) -> Start {

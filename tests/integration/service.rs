@@ -4,8 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, eventually};
+use support::host::{Host, eventually};
 
 /// Waits for the next message to the service manager.
 fn next_message(manager: &UnixDatagram) -> String {

@@ -3,8 +3,7 @@
 use std::io::Write as _;
 
 use rustix::process::Signal;
-
-use crate::support::host::{AMPLE, Host, Start, eventually};
+use support::host::{AMPLE, Host, Start, eventually};
 
 /// Answers each line with the line itself, its number, and the pid of this process.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";

@@ -3,8 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::host::Host;
+use support::host::Host;
 
 #[test]
 fn json_is_short_for_format_json() {

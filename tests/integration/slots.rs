@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use rustix::process::Signal;
-
-use crate::support::host::{Ended, Host, eventually};
-use crate::support::site::{Client, Reply, listen};
+use support::host::{Ended, Host, eventually};
+use support::site::{Client, Reply, listen};
 
 /// The thread ids and request numbers in the replies of `whoami`.
 fn threads(ended: &Ended) -> Vec<(u64, u64)> {

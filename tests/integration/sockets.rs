@@ -38,9 +38,9 @@ mod without_broker;
 
 use std::fs;
 
-use crate::support::cluster::Cluster;
-use crate::support::host::{Host, assert_sleeping};
-use crate::support::site::{Client, Reply, SocketHost, listen, server, text};
+use support::cluster::Cluster;
+use support::host::{Host, assert_sleeping};
+use support::site::{Client, Reply, SocketHost, listen, server, text};
 
 #[test]
 fn each_connection_is_a_hit_on_one_thread() {

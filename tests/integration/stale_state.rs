@@ -3,8 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
+use support::cluster::Cluster;
 
 #[test]
 fn check_calls_only_a_running_broker_outdated() {
@@ -27,7 +26,7 @@ fn check_calls_only_a_running_broker_outdated() {
 #[cfg(debug_assertions)]
 #[test]
 fn ping_does_not_blame_the_predecessor_of_a_silent_broker() {
-    use crate::support::host::{Host, eventually};
+    use support::host::{Host, eventually};
 
     let mut host = Host::new();
     host.start_broker(&[]);

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::addresses;
-use crate::support::host::{Host, Start};
+use support::cluster::addresses;
+use support::host::{Host, Start};
 
 const README: &str = include_str!("../../README.md");
 

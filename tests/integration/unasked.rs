@@ -3,9 +3,8 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::{Ended, Host};
+use support::cluster::Cluster;
+use support::host::{Ended, Host};
 
 /// Runs a command of the shell on this host.
 fn sh(host: &Host, script: &str) -> Ended {

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
+use support::host::{AMPLE, Host, eventually, wait_until_asleep};
 use zhit::os::clock;
 use zhit_core::protocol::limits::WAIT;
-
-use crate::support::host::{AMPLE, Host, eventually, wait_until_asleep};
 
 #[test]
 fn a_client_without_a_broker_exits_with_code_4() {

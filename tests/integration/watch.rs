@@ -3,8 +3,7 @@
 use std::io::Write as _;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::host::{Host, Process};
+use support::host::{Host, Process};
 
 /// Starts `zhit top` on a terminal of 80 × 24, and waits for its first screen. Afterwards, a shell prints the exit code and the
 /// settings of the terminal.

@@ -4,8 +4,6 @@ mod description;
 mod generated;
 mod links;
 mod man_page;
-#[path = "../support/src/manual.rs"]
-mod manual;
 mod markup;
 mod modules;
 mod reference;

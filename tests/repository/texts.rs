@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use clap::{Arg, Command};
 use clap_complete::Shell;
 use roff::{Inline, Roff, bold, italic, roman};
+use support::manual::{json_objects, parts};
 use zhit::cli;
 use zhit_core::Exit;
-
-use crate::manual::{json_objects, parts};
 
 /// A generated file: its path in the repository, and its content.
 pub(crate) type Generated = (String, Vec<u8>);

@@ -168,7 +168,7 @@ impl Worker {
             ..Register::default()
         };
         Self {
-            file: SharedFile::new(crate::support::state_files::file(me.incarnation, 1)),
+            file: SharedFile::new(support::state_files::file(me.incarnation, 1)),
             slot: Slot::new(me, INTERVAL, LIVENESS),
             alive: true,
             connected_to: Term(0),

@@ -18,7 +18,7 @@ mod world;
 
 use world::World;
 
-use crate::support::seeds::{Simulator, Summary};
+use crate::seeds::{Simulator, Summary};
 
 const SIMULATOR: Simulator = Simulator {
     run: |seed, is_traced| {

@@ -2,14 +2,13 @@
 
 use bytes::Bytes;
 use minicbor::{Decoder, Encoder};
+use support::samples::{HIT, Sample, data, large_samples, samples, whole};
 use zhit_core::protocol::head::{Command, Encoded, HEAD_BYTES, Head, MessageError};
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, INLINE_BYTES_MAX, NOTE_BYTES_MAX};
 use zhit_core::protocol::message::{
     Channel, Closed, ClosedReason, Direction, Hint, Message, Opened, Packet, Segment, Withdraw,
 };
 use zhit_core::protocol::{Attach, Attempt, HitKey};
-
-use crate::support::samples::{HIT, Sample, data, large_samples, samples, whole};
 
 fn all_samples() -> Vec<Sample> {
     samples().into_iter().chain(large_samples()).collect()

@@ -9,7 +9,7 @@ mod failing;
 mod hosts;
 mod world;
 
-use crate::support::seeds::Simulator;
+use crate::seeds::Simulator;
 
 const SIMULATOR: Simulator = Simulator { run: world::run };
 

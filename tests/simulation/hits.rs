@@ -20,7 +20,7 @@ mod world;
 use plan::Plan;
 use world::World;
 
-use crate::support::seeds::{BrokenPromise, Simulator, Summary};
+use crate::seeds::{BrokenPromise, Simulator, Summary};
 
 const SIMULATOR: Simulator = Simulator { run };
 

@@ -6,7 +6,7 @@
 mod scenarios;
 mod world;
 
-use crate::support::seeds::Simulator;
+use crate::seeds::Simulator;
 
 const SIMULATOR: Simulator = Simulator { run: world::run };
 

@@ -9,14 +9,6 @@
 #[macro_use]
 extern crate harness;
 
-#[path = "../support/src"]
-mod support {
-    pub(crate) mod rng;
-    pub(crate) mod samples;
-    pub(crate) mod seeds;
-    pub(crate) mod state_files;
-}
-
 mod all_orders;
 mod broadcasts;
 mod codec;
@@ -25,6 +17,7 @@ mod hits;
 mod leadership;
 mod queues;
 mod scale;
+mod seeds;
 mod streams;
 
 fn main() -> std::process::ExitCode {

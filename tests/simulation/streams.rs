@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use support::rng::Rng;
 use zhit_core::protocol::limits::WINDOW_BYTES;
 use zhit_core::protocol::message::{AckPoint, Channel, Packet, Segment};
 use zhit_core::protocol::stream::{Receiver, Sender};
 use zhit_core::protocol::{Moment, Status};
-
-use crate::support::rng::Rng;
 
 const SEEDS: u64 = 3000;
 const STEPS: u32 = 60;

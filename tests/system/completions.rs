@@ -1,9 +1,9 @@
 //! The completions know the names of the running cluster, in each shell.
 
 use harness::Test;
+use support::host::Host;
 
 use crate::documents::bash;
-use crate::support::host::Host;
 use crate::test;
 
 /// A shell waits only 0.3 s for names, and zhit 0.1 s for answers. That is too short on a busy machine, so this `timeout` polls for names.

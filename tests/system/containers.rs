@@ -2,9 +2,9 @@
 
 use harness::Test;
 use rustix::process::Signal;
+use support::host::{Ended, Host, Start};
+use support::site::{Client, Reply, listen, text};
 
-use crate::support::host::{Ended, Host, Start};
-use crate::support::site::{Client, Reply, listen, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

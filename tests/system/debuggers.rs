@@ -4,9 +4,9 @@ use std::fs;
 
 use harness::Test;
 use serde_json::Value;
+use support::host::{AMPLE, Host, eventually};
+use support::site::{SocketHost, server, text};
 
-use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::site::{SocketHost, server, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -5,9 +5,9 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 
 use harness::Test;
 use rustix::process::Signal;
+use support::host::Host;
 use zhit::runtime::{RuntimeDir, RuntimeError, RuntimePath};
 
-use crate::support::host::Host;
 use crate::test;
 
 /// A user without files.

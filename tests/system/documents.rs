@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use harness::Test;
+use support::host::{Ended, Host};
 
 use crate::needs::{OLDEST_PYTHON, PLAIN_PYTHON};
-use crate::support::host::{Ended, Host};
 use crate::{name_of, named, runs, test};
 
 const README: &str = include_str!("../../README.md");

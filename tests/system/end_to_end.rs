@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use harness::Test;
+use support::host::Host;
 
 use crate::libraries::entries;
 use crate::named;
 use crate::needs::PLAIN_PYTHON;
-use crate::support::host::Host;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/end_to_end");
 const LIBRARIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries");

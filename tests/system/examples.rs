@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use harness::Test;
+use support::cluster::addresses;
+use support::host::Host;
 use zhit::{cli, layout};
 
 use crate::documents::bash;
-use crate::support::cluster::addresses;
-use crate::support::host::Host;
 use crate::{name_of, named, test};
 
 const COMMANDS: [&str; 16] = [

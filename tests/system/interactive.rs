@@ -2,10 +2,10 @@
 
 use harness::Test;
 use serde_json::Value;
+use support::host::{AMPLE, Host, NEVER, eventually};
 
 use crate::documents::bash;
 use crate::postgres::Server;
-use crate::support::host::{AMPLE, Host, NEVER, eventually};
 use crate::{name_of, named, test};
 
 const MANUAL: &str = include_str!("../../docs/programs.md");

@@ -14,11 +14,11 @@ use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use simple_dns::rdata::{A, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, QTYPE, RCODE, ResourceRecord, TYPE};
+use support::cluster::broker_log;
+use support::host::{Host, Process, Start, eventually};
+use support::site::{Client, text};
 
 use crate::namespaces::{Network, inside, with_file};
-use crate::support::cluster::broker_log;
-use crate::support::host::{Host, Process, Start, eventually};
-use crate::support::site::{Client, text};
 use crate::test;
 
 const NAMES: [&str; 3] = ["shop-0", "shop-1", "shop-2"];

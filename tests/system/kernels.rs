@@ -5,9 +5,9 @@ use std::fs;
 
 use harness::Test;
 use rustix::process::Signal;
+use support::host::Host;
 
 use crate::namespaces::Network;
-use crate::support::host::Host;
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -1,15 +1,6 @@
 //! Tests that need more than a compiler: other programs, root, or the history of git. If something is missing, the test counts as
 //! ignored, and the runner prints what it needs. All but a few belong to the wide run: see [`runs`].
 
-#[path = "../support/src"]
-mod support {
-    pub(crate) mod cluster;
-    pub(crate) mod host;
-    pub(crate) mod release;
-    pub(crate) mod reports;
-    pub(crate) mod site;
-}
-
 mod completions;
 mod conformance;
 mod containers;
@@ -29,6 +20,7 @@ mod packaging;
 mod postgres;
 mod prometheus;
 mod python;
+mod release;
 mod remote;
 mod runs;
 mod shortages;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use harness::Test;
 use rustix::process::{Pid, Signal, kill_process};
+use support::cluster::broker_log;
+use support::host::{Host, Process, Start, eventually};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
 use zhit_core::protocol::WorkerId;
 
-use crate::support::cluster::broker_log;
-use crate::support::host::{Host, Process, Start, eventually};
 use crate::test;
 
 const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use harness::Test;
+use support::host::Host;
 
-use crate::support::host::Host;
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use harness::Test;
 use nix::unistd::{User, geteuid};
+use support::host::{Host, eventually};
+use support::site::listen;
 
-use crate::support::host::{Host, eventually};
-use crate::support::site::listen;
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -1,9 +1,9 @@
 //! Prometheus' own tool reads the metrics, and tests the alerts of `examples/prometheus/`.
 
 use harness::Test;
+use support::host::Host;
 
 use crate::documents::bash;
-use crate::support::host::Host;
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

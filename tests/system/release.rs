@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use super::host::Start;
+use support::host::Start;
 
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 

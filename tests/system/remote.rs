@@ -14,10 +14,10 @@ use harness::Test;
 use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket, socket_with};
 use rustix::process::Signal;
+use support::host::{Ended, Host, Process, Start};
+use support::site::{compile, server};
 
 use self::programs::{CLIENTS, assert_reports, command, example};
-use crate::support::host::{Ended, Host, Process, Start};
-use crate::support::site::{compile, server};
 use crate::{named, test};
 
 /// Makes the keys. All tests share them, because this takes seconds.

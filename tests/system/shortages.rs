@@ -8,11 +8,11 @@ use std::os::unix::fs::chown;
 use harness::Test;
 use rustix::process::{Resource, Signal, getrlimit};
 use serde_json::Value;
+use support::cluster::Cluster;
+use support::host::{Host, Process, Start, eventually, signal, try_signal};
+use support::site::{compile, server};
 use zhit::os::clock;
 
-use crate::support::cluster::Cluster;
-use crate::support::host::{Host, Process, Start, eventually, signal, try_signal};
-use crate::support::site::{compile, server};
 use crate::{name_of, named, test};
 
 /// The user of alpha. It needs no name.

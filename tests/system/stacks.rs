@@ -3,10 +3,10 @@
 use std::fs;
 
 use harness::Test;
+use support::host::{Host, wait_until_asleep};
+use support::reports::{report_in, site, site_on, stop, wait_for_text};
+use support::site::text;
 
-use crate::support::host::{Host, wait_until_asleep};
-use crate::support::reports::{report_in, site, site_on, stop, wait_for_text};
-use crate::support::site::text;
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -7,10 +7,10 @@ use std::process::{Child, Command, Stdio};
 
 use harness::Test;
 use rustix::process::Signal;
+use support::cluster::addresses;
+use support::host::{AMPLE, Host, Process, eventually};
+use support::site::{Client, Reply, text};
 
-use crate::support::cluster::addresses;
-use crate::support::host::{AMPLE, Host, Process, eventually};
-use crate::support::site::{Client, Reply, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -6,12 +6,11 @@ use std::path::Path;
 
 use harness::Test;
 use rustix::process::Signal;
+use support::cluster::{Cluster, addresses};
+use support::host::{Host, Process, eventually};
+use support::site::{Client, SocketHost, compile, server, text};
 
-use crate::support::cluster::{Cluster, addresses};
-use crate::support::host::{Host, Process, eventually};
-use crate::support::release;
-use crate::support::site::{Client, SocketHost, compile, server, text};
-use crate::{path_of, prepared};
+use crate::{path_of, prepared, release};
 
 /// This release.
 const NEW: &str = env!("CARGO_BIN_EXE_zhit");

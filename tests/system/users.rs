@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use harness::Test;
 use rustix::process::{Pid, Signal, kill_process};
+use support::host::{Host, Process, Start, eventually};
 
-use crate::support::host::{Host, Process, Start, eventually};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {

@@ -1,9 +1,9 @@
 //! Broadcasts that are streamed, cancelled, or too late to start.
 
 use rustix::process::Signal;
+use support::host::{Host, eventually, signal};
 
 use super::{end, patient_broadcast, workers};
-use crate::support::host::{Host, eventually, signal};
 
 /// Runs the request as a script.
 const SHELL: &str = r#"cd $ROOM; eval "$(cat)""#;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::{Pid, Signal, kill_process_group};
+use support::host::{Host, Process, eventually, wait_until_asleep};
 use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, WAITS_FOR_GO};
-use crate::support::host::{Host, Process, eventually, wait_until_asleep};
 
 /// Fails unless each signal ends a client, its handler and its Hit before any timeout.
 #[track_caller]

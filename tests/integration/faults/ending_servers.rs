@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
+use support::host::{AMPLE, Host, NEVER, eventually};
 use zhit::os::clock;
 use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, IGNORES_SIGTERM, WAITS_FOR_GO};
-use crate::support::host::{AMPLE, Host, NEVER, eventually};
 
 /// A host with a grace longer than any test. If broker or worker ends, it has not waited for the grace.
 fn with_endless_grace(worker: &[&str]) -> Host {

@@ -3,12 +3,12 @@
 use std::fs;
 
 use rustix::process::Signal;
+use support::host::{Host, NEVER, Process, eventually, signal};
+use support::state_files;
 use zhit_core::protocol::{Attach, HitKey, Incarnation};
 use zhit_core::state::Step;
 
 use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
-use crate::support::host::{Host, NEVER, Process, eventually, signal};
-use crate::support::state_files;
 
 /// A host with this many workers, which have started the broker. The first worker runs `script` for each request.
 fn host_with_workers(workers: usize, script: &str) -> Host {

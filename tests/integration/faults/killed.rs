@@ -3,10 +3,10 @@
 use std::io::Write as _;
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::cluster::LONG_SILENCE;
+use support::host::Host;
 
 use super::{HANGS_IN_THE_SECOND, SHORT_SILENCE, WAITS_FOR_GO};
-use crate::support::cluster::LONG_SILENCE;
-use crate::support::host::Host;
 
 #[test]
 fn a_killed_handler_fails_only_its_request() {

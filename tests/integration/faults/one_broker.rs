@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 
 use rustix::process::{Pid, Signal};
+use support::host::{Host, eventually, signal, stop_process};
 use zhit::runtime::HostLock;
 use zhit_core::protocol::Term;
 
 use super::WAITS_FOR_GO;
-use crate::support::host::{Host, eventually, signal, stop_process};
 
 fn term(host: &Host) -> Term {
     host.broker_state().term

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use rustix::process::Signal;
+use support::cluster::{Cluster, addresses};
+use support::host::{Host, NEVER, eventually};
 
 use super::{SHORT_SILENCE, WAITS_FOR_GO};
-use crate::support::cluster::{Cluster, addresses};
-use crate::support::host::{Host, NEVER, eventually};
 
 /// A connection that the proxy has handed to the test, with the bytes that it has not forwarded.
 struct Caught {

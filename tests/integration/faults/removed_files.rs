@@ -8,9 +8,9 @@ use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::Signal;
+use support::host::{AMPLE, Host, eventually, signal};
 
 use super::WAITS_FOR_GO;
-use crate::support::host::{AMPLE, Host, eventually, signal};
 
 /// Appends each request to the file `ran`, then answers with it.
 const NOTES_REQUESTS: &str = "read n; echo $n >>$ROOM/ran; echo $n";

@@ -1,10 +1,10 @@
 //! Processes that are stopped (SIGSTOP) and continue later.
 
 use rustix::process::Signal;
+use support::cluster::short_patience;
+use support::host::{AMPLE, Host, signal};
 
 use super::{SECOND, WAITS_FOR_GO};
-use crate::support::cluster::short_patience;
-use crate::support::host::{AMPLE, Host, signal};
 
 /// For the tests about handlers, in which no process of zhit is silent.
 const SHORT_PATIENCE: [&str; 6] = short_patience("500ms");

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::host::{Host, Process, eventually};
+use support::host::{Host, Process, eventually};
 
 /// Writes Hit, request, slot and client into the file `notes`, then answers with the request.
 const NOTES: &str = "read client number; echo $ZHIT_HIT_ID $ZHIT_SEQ $ZHIT_SLOT $client >> $ROOM/notes; sleep 0.03; \

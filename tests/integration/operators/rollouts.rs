@@ -4,10 +4,10 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use support::host::{Host, eventually};
+use support::site::server;
 
 use super::{Deployment, LONG};
-use crate::support::host::{Host, eventually};
-use crate::support::site::server;
 
 /// Starts both hosts with this handler, which runs the script `server`.
 fn start_servers(site: &mut Deployment, handler: &str) {

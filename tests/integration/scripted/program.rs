@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::support::host::eventually;
-use crate::support::site::compile;
+use support::host::eventually;
+use support::site::compile;
 
 /// The name of the compiled program's processes.
 const NAME: &str = "program";

@@ -2,9 +2,9 @@
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::host::{Ended, Host, Process, eventually, signal};
 
 use super::program::Programs;
-use crate::support::host::{Ended, Host, Process, eventually, signal};
 
 /// What a request tells the program to do. `program.c` knows these names.
 #[derive(Clone, Copy, Debug, PartialEq)]

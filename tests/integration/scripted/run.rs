@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use rustix::process::Signal;
+use support::host::{Host, NEVER, Process, eventually, try_signal};
+use support::rng::Rng;
+use support::site::{self, Reply};
 
 use super::program::{self, Programs};
 use super::requests::{Client, Outcome, Request, Verb};
 use super::settings::{HITS_MAX, Keep, Settings};
-use crate::support::host::{Host, NEVER, Process, eventually, try_signal};
-use crate::support::rng::Rng;
-use crate::support::site::{self, Reply};
 
 /// The listener's socket in the host's room.
 const SOCKET: &str = "socket";

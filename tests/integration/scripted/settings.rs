@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::host::NEVER;
-use crate::support::rng::Rng;
+use support::host::NEVER;
+use support::rng::Rng;
 
 /// The value of `--max-hits`. It is low enough for a series of clean Hits to reach it.
 pub(super) const HITS_MAX: usize = 2;

@@ -4,9 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use rustix::process::Signal;
-
-use crate::support::host::{Host, NEVER, Process, Start, eventually};
-use crate::support::site::{Client, Reply, text};
+use support::host::{Host, NEVER, Process, Start, eventually};
+use support::site::{Client, Reply, text};
 
 /// The flags for a shell that reports each request's exit code.
 const SHELL: [&str; 6] = [

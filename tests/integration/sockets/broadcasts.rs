@@ -1,10 +1,9 @@
 //! Broadcasts that the servers themselves answer (`--broadcast-to-server`).
 
 use rustix::process::Signal;
-
-use crate::support::cluster::short_patience;
-use crate::support::host::{Ended, Host, eventually};
-use crate::support::site::{Client, SocketHost, server, text};
+use support::cluster::short_patience;
+use support::host::{Ended, Host, eventually};
+use support::site::{Client, SocketHost, server, text};
 
 /// Flags of a worker that soon notices that its server hangs.
 fn impatient() -> Vec<&'static str> {

@@ -4,10 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixListener;
 
 use rustix::io::Errno;
+use support::host::{Host, Start};
+use support::site::{Client, compile, text};
 use zhit_core::frame;
-
-use crate::support::host::{Host, Start};
-use crate::support::site::{Client, compile, text};
 
 /// A socket, and the client's command with its path.
 fn client(host: &Host, program: &str) -> (UnixListener, Start) {

@@ -1,11 +1,10 @@
 //! Reports and errors name the true cause of a loss.
 
+use support::cluster::Cluster;
+use support::host::Host;
+use support::reports::wait_for_text;
+use support::site::{Client, listen, server, text};
 use zhit_core::frame::head_of_body;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::Host;
-use crate::support::reports::wait_for_text;
-use crate::support::site::{Client, listen, server, text};
 
 #[test]
 fn a_report_does_not_deny_a_crash_below_a_wrapper() {

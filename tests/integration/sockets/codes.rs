@@ -3,10 +3,9 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::Host;
-use crate::support::site::{Client, Reply, listen};
+use support::cluster::Cluster;
+use support::host::Host;
+use support::site::{Client, Reply, listen};
 
 /// Asks through a listener with these flags, and fails unless the reply is X with this code and nothing ran.
 #[track_caller]

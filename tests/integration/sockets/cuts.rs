@@ -7,11 +7,10 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
 use bytes::Bytes;
+use support::host::{Host, eventually};
+use support::site::{Client, SocketHost, compile, server, text};
 use zhit_core::frame;
 use zhit_core::frame::{Decoder, Frame};
-
-use crate::support::host::{Host, eventually};
-use crate::support::site::{Client, SocketHost, compile, server, text};
 
 /// Calls `check` with the socket of a server without zhit, of a server that gets loans, and of a server whose requests pass the worker.
 fn on_each_route(check: impl Fn(&Host, &Path, bool)) {

@@ -3,12 +3,11 @@
 use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::host::{Host, NEVER, eventually, signal, stop_process};
+use support::site::{Client, Reply, SocketHost, compile, listen, server, text};
 use zhit::os::clock;
 use zhit::runtime::Workers;
 use zhit::runtime::state::WorkerFile;
-
-use crate::support::host::{Host, NEVER, eventually, signal, stop_process};
-use crate::support::site::{Client, Reply, SocketHost, compile, listen, server, text};
 
 /// Opens this many Hits, and gets the first reply on each.
 fn open(site: &SocketHost, count: usize) -> Vec<Client> {

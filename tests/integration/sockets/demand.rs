@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use rustix::process::Signal;
+use support::cluster::Cluster;
+use support::host::{Host, NEVER, eventually};
+use support::site::{Client, SocketHost, listen, server, text};
 use zhit_core::protocol::message::{Demand, Pong};
-
-use crate::support::cluster::Cluster;
-use crate::support::host::{Host, NEVER, eventually};
-use crate::support::site::{Client, SocketHost, listen, server, text};
 
 /// The flags of a worker whose servers end soon. They exit at their start while the file `full` exists, and wait while `slow` does.
 fn flags(processes: &'static str, minimum: &'static str) -> Vec<&'static str> {

@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::AMPLE;
-use crate::support::site::{Client, Reply, SocketHost, listen, server, text};
+use support::cluster::Cluster;
+use support::host::AMPLE;
+use support::site::{Client, Reply, SocketHost, listen, server, text};
 
 /// Connects a client with these options.
 fn connect(path: &Path, options: &str) -> Client {

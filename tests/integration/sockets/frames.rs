@@ -8,8 +8,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::host::Host;
-use crate::support::site::{SocketHost, compile, listen};
+use support::host::Host;
+use support::site::{SocketHost, compile, listen};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/sockets.md");
 
@@ -81,7 +81,7 @@ fn play_ready(manual: &str) -> char {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("server");
     let listener = UnixListener::bind(&path).expect("a socket");
-    let mut command = std::process::Command::new(crate::support::site::server());
+    let mut command = std::process::Command::new(support::site::server());
     command.env("ZHIT_SERVER_SOCKET", &path).env("ZHIT_READY", "1");
     let mut server = command
         .stdin(std::os::fd::OwnedFd::from(listener))

@@ -1,11 +1,11 @@
 //! Callers of a full pool wait in their listener, and take the offers of its slots (rule O7).
 
 use rustix::process::Signal;
+use support::host::{AMPLE, eventually, wait_until_asleep};
+use support::site::{Client, SocketHost, listen, server, text};
 use zhit_core::protocol::message::Pong;
 
 use super::offers::leases;
-use crate::support::host::{AMPLE, eventually, wait_until_asleep};
-use crate::support::site::{Client, SocketHost, listen, server, text};
 
 const PATIENT: [&str; 2] = ["--wait", "1h"];
 

@@ -4,11 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rustix::process::Signal;
+use support::cluster::short_patience;
+use support::host::{AMPLE, Host, NEVER, eventually};
+use support::site::{Reply, SocketHost, compile, server, text};
 use zhit_core::protocol::message::ServerState;
-
-use crate::support::cluster::short_patience;
-use crate::support::host::{AMPLE, Host, NEVER, eventually};
-use crate::support::site::{Reply, SocketHost, compile, server, text};
 
 /// The kernel still takes connections for a stopped server.
 #[test(wide("real time"))]

@@ -3,9 +3,8 @@
 use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::host::{Host, eventually};
-use crate::support::site::{Reply, SocketHost, compile, server, text};
+use support::host::{Host, eventually};
+use support::site::{Reply, SocketHost, compile, server, text};
 
 /// The worker is stopped, and could not pass anything on.
 #[test]

@@ -5,9 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 
 use rustix::process::{Gid, getegid, geteuid, getgroups};
-
-use crate::support::host::{AMPLE, Host};
-use crate::support::site::{Client, Reply, SocketHost, compile, text};
+use support::host::{AMPLE, Host};
+use support::site::{Client, Reply, SocketHost, compile, text};
 
 #[test]
 fn an_invalid_frame_ends_its_hit_with_a_reason_and_no_other() {

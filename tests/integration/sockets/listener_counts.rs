@@ -5,11 +5,10 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
 use rustix::process::Signal;
+use support::cluster::{short_patience, short_silence};
+use support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, signal, wait_until_asleep};
+use support::site::{Client, Reply, SocketHost, text};
 use zhit_core::protocol::limits::PASSED_WITHIN;
-
-use crate::support::cluster::{short_patience, short_silence};
-use crate::support::host::{AMPLE, Host, NEVER, assert_sleeping, eventually, signal, wait_until_asleep};
-use crate::support::site::{Client, Reply, SocketHost, text};
 
 const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
 

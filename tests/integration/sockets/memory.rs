@@ -4,10 +4,9 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::support::host::{Host, NEVER, eventually};
-use crate::support::reports::{report_in, wait_for_text};
-use crate::support::site::{SocketHost, compile, text};
+use support::host::{Host, NEVER, eventually};
+use support::reports::{report_in, wait_for_text};
+use support::site::{SocketHost, compile, text};
 
 const LIMIT: [&str; 2] = ["--kill-memory", "64MiB"];
 const EXCEEDED: &str = " MiB) exceeded --kill-memory (64 MiB)";

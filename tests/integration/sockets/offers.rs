@@ -3,13 +3,12 @@
 use std::fs;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
+use support::cluster::{short_patience, short_silence};
+use support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_asleep};
+use support::site::{Client, Reply, SocketHost, server, text};
 use zhit::os::Stat;
 use zhit::runtime::state::BrokerFile;
 use zhit::runtime::{Workers, remove_state_file};
-
-use crate::support::cluster::{short_patience, short_silence};
-use crate::support::host::{AMPLE, Host, Process, eventually, try_signal, wait_until_asleep};
-use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// Several of these intervals pass while a test keeps a worker stopped. The silence limit and the wait stay long.
 const SHORT_INTERVAL: [&str; 6] = ["--interval", "50ms", "--liveness", "80", "--wait", "30s"];

@@ -1,7 +1,7 @@
 //! A Hit that is over keeps its place in the server's process for as long as it may run there.
 
-use crate::support::host::{AMPLE, Host, NEVER};
-use crate::support::site::{SocketHost, server, text};
+use support::host::{AMPLE, Host, NEVER};
+use support::site::{SocketHost, server, text};
 
 #[test(wide("real time"))]
 fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use rustix::process::Signal;
+use support::host::{Host, NEVER, eventually};
+use support::site::{SocketHost, server, text};
 use zhit_core::text::human::size;
-
-use crate::support::host::{Host, NEVER, eventually};
-use crate::support::site::{SocketHost, server, text};
 
 #[test]
 fn each_caller_gets_a_new_copy_of_one_template() {

@@ -6,10 +6,9 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::host::{AMPLE, Host, NEVER, eventually};
+use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::message::{Pong, ProcessState};
-
-use crate::support::host::{AMPLE, Host, NEVER, eventually};
-use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// A site whose processes all work. Its grace never ends.
 fn site_with(slots: u32, flags: &[&str]) -> SocketHost {

@@ -7,9 +7,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::cluster::Cluster;
-use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::site::{SocketHost, listen};
+use support::cluster::Cluster;
+use support::host::{AMPLE, Host, eventually};
+use support::site::{SocketHost, listen};
 
 /// Starts a server that greets each client, reads `wanted` bytes or up to the end, and says goodbye. The receiver gets
 /// the bytes of each client that sends any. A starting worker also connects, to see whether the server runs.

@@ -1,7 +1,7 @@
 //! Servers that say that they work, rightly or not.
 
-use crate::support::host::{Host, eventually};
-use crate::support::site::{SocketHost, compile, text};
+use support::host::{Host, eventually};
+use support::site::{SocketHost, compile, text};
 
 fn host(then: &str) -> Host {
     let program = compile("cc", "tests/integration/sockets/ready.c", &[]);

@@ -6,10 +6,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::host::{Host, eventually};
+use support::site::server;
 use zhit_core::frame::head_of_body;
-
-use crate::support::host::{Host, eventually};
-use crate::support::site::server;
 
 /// A host with a recording server, and the directory of the records.
 fn host(flag: &str) -> (Host, PathBuf) {

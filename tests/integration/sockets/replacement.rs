@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::host::{Host, Process, eventually};
-use crate::support::site::{Client, SocketHost, listen, server, text};
+use support::host::{Host, Process, eventually};
+use support::site::{Client, SocketHost, listen, server, text};
 
 /// Connects a client that asks later. An exiting listener waits only a second for one that has not even sent its options.
 fn connect_early(path: &Path, is_silent: bool) -> Client {

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::reports::{report_in, site, stop, wait_for_text};
-use crate::support::site::{Reply, SocketHost, server, text};
+use support::host::{AMPLE, Host, eventually};
+use support::reports::{report_in, site, stop, wait_for_text};
+use support::site::{Reply, SocketHost, server, text};
 
 #[test]
 fn a_server_can_forbid_its_core_file() {

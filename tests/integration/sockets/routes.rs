@@ -4,11 +4,10 @@ use std::cell::Cell;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::cluster::addresses;
+use support::host::{Host, NEVER, eventually, wait_until_asleep};
+use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
-
-use crate::support::cluster::addresses;
-use crate::support::host::{Host, NEVER, eventually, wait_until_asleep};
-use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 /// Calls `check` with a site and a way to connect to it, for each route. The listener relays sessions, which have this `ttl`.
 fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut SocketHost, &dyn Fn(&SocketHost) -> Client)) {

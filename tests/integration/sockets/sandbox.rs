@@ -1,9 +1,8 @@
 //! `--sandbox`: a server is confined, or does not start. `tests/libraries/sandbox` has the details.
 
 use rustix::io::Errno;
-
-use crate::support::host::NEVER;
-use crate::support::site::{SocketHost, server, text};
+use support::host::NEVER;
+use support::site::{SocketHost, server, text};
 
 #[test]
 fn a_server_in_a_sandbox_gets_only_allowed_files_and_no_loan() {

@@ -6,10 +6,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::host::{AMPLE, Host, NEVER, eventually};
+use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::message::ServerState;
-
-use crate::support::host::{AMPLE, Host, NEVER, eventually};
-use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 #[test]
 fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {

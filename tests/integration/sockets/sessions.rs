@@ -1,6 +1,6 @@
 //! A caller that continues a session counts its own requests.
 
-use crate::support::site::{Client, Reply, SocketHost, text};
+use support::site::{Client, Reply, SocketHost, text};
 
 /// Returns the second caller of a session whose first caller has sent three requests.
 fn second_caller(site: &SocketHost) -> Client {

@@ -3,10 +3,9 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::reports::{stop, wait_for_text};
-use crate::support::site::{Client, Reply, SocketHost, server, text};
+use support::host::{AMPLE, Host, eventually};
+use support::reports::{stop, wait_for_text};
+use support::site::{Client, Reply, SocketHost, server, text};
 
 /// The start of a request that the server reads to its end, of one that it echoes, and of one that it stops reading.
 const UPLOAD: &[u8] = b"D\0\0\0\x01_";

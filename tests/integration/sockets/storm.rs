@@ -20,9 +20,9 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use support::host::{NEVER, while_changing};
 use zhit::os::clock;
 
-use crate::support::host::{NEVER, while_changing};
 use crowd::Crowd;
 use faults::Faults;
 use processes::{Processes, SLOTS, Server};

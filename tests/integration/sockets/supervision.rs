@@ -11,11 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::cluster::{short_patience, short_silence};
+use support::host::{AMPLE, Host, eventually, stop_process};
+use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::message::ServerState;
-
-use crate::support::cluster::{short_patience, short_silence};
-use crate::support::host::{AMPLE, Host, eventually, stop_process};
-use crate::support::site::{Client, Reply, SocketHost, server, text};
 
 #[track_caller]
 fn wait_for_servers(host: &Host, count: usize, state: ServerState) {

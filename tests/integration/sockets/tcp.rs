@@ -5,10 +5,9 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::addresses;
-use crate::support::host::{Ended, Host, Process};
-use crate::support::site::{Client, Reply, server, text};
+use support::cluster::addresses;
+use support::host::{Ended, Host, Process};
+use support::site::{Client, Reply, server, text};
 
 /// A host with the test server and a listener on a port.
 fn site(slots: u32, options: &[&str]) -> (Host, Process, String) {

@@ -12,10 +12,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use rustix::process::Signal;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-
-use crate::support::cluster::addresses;
-use crate::support::host::Host;
-use crate::support::site::server;
+use support::cluster::addresses;
+use support::host::Host;
+use support::site::server;
 
 const LISTENER: &str = "listener";
 

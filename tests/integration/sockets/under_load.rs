@@ -7,10 +7,9 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use rustix::process::Signal;
+use support::host::{AMPLE, Host, eventually};
+use support::site::{Client, Reply, SocketHost, listen, server, text};
 use zhit::os::Stat;
-
-use crate::support::host::{AMPLE, Host, eventually};
-use crate::support::site::{Client, Reply, SocketHost, listen, server, text};
 
 const CLIENTS: u32 = 8;
 

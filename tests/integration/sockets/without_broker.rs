@@ -3,10 +3,9 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::host::{Host, eventually, signal, wait_until_asleep};
-use crate::support::site::{Client, SocketHost, text};
+use support::cluster::Cluster;
+use support::host::{Host, eventually, signal, wait_until_asleep};
+use support::site::{Client, SocketHost, text};
 
 const HOSTS: [&str; 3] = ["alpha", "beta", "web"];
 

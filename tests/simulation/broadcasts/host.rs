@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::protocol::ids::{DirId, Member, Peer, Side, WorkerId};
 use zhit_core::protocol::{Message, Moment, Term};
@@ -13,7 +14,6 @@ use super::checker::Checker;
 use super::network::{Arrived, HostStatus, Network, number, peer};
 use super::worker::Worker;
 use super::world::{Clock, INTERVAL, LIVENESS, NAMES, PATIENCE, index_of};
-use crate::support::rng::Rng;
 
 /// How old the broker's knowledge of its workers may be when it answers ASK or CHECK, as in `src/broker/run.rs`.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(20);

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::{Message, Moment};
 
 use super::network::{Arrived, HostStatus};
-use crate::support::rng::Rng;
 
 /// How many messages on Unix sockets arrive twice, in percent. This happens only in seeds that lose messages.
 const REPEATED: f64 = 3.0;

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::{Message, Moment, Peer};
 
 use super::in_flight::{Flow, UnixSockets};
 use super::world::{INTERVAL, LIVENESS};
-use crate::support::rng::Rng;
 
 /// A TCP connection breaks after this time without contact.
 const SILENCE_MAX: Duration = Duration::from_millis(INTERVAL.as_millis() as u64 * LIVENESS as u64);

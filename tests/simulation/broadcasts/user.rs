@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use support::rng::Rng;
 use zhit_core::broadcast::Mode;
 use zhit_core::broadcast::coordinator::{Action, Config, Coordinator};
 use zhit_core::broadcast::member::BroadcastVerdict;
@@ -9,7 +10,6 @@ use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::Channel;
 
 use super::host::Host;
-use crate::support::rng::Rng;
 
 pub(crate) struct User {
     rng: Rng,

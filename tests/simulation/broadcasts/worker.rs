@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::ids::{Member, SlotId};
@@ -12,7 +13,6 @@ use zhit_core::state::WorkerState;
 use super::network::{Arrived, Network};
 use super::pipe::{LIMITS, Pipe};
 use super::world::{INTERVAL, NAMES, PATIENCE};
-use crate::support::rng::Rng;
 
 /// How long after the end of a stop a worker may still be reported as hung.
 const REPORT_DELAY_MAX: Duration = Duration::from_millis(1000);

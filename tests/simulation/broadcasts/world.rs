@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use support::rng::Rng;
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::broadcast::{Batch, Targets};
 use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId};
@@ -16,7 +17,6 @@ use super::host::{BrokerContext, Host};
 use super::issuer::{Issuer, IssuerContext};
 use super::network::{Arrived, Network};
 use super::worker::Worker;
-use crate::support::rng::Rng;
 
 pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) const LIVENESS: u32 = 3;

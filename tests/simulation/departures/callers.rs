@@ -10,7 +10,7 @@ use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::session::{Config, Hosts, Outbox, Outcome, Session};
 
 use super::world::{HOSTS, POOL, Party, START, World, number_of};
-use crate::support::seeds::{Verdict, require};
+use crate::seeds::{Verdict, require};
 
 pub(super) struct Listener {
     place: Place,

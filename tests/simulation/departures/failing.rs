@@ -7,7 +7,7 @@ use zhit_core::protocol::limits::INTERVAL;
 
 use super::hosts::{Host, LEASE_TAKES};
 use super::world::{DELAY_MAX, HOSTS, World};
-use crate::support::seeds::{Verdict, require};
+use crate::seeds::{Verdict, require};
 
 pub(super) const STEPS_BACK: &str = "Q6: beside a free healthy slot, a failing worker gets one Hit per grace period";
 pub(super) const STAYS_IN_USE: &str = "Q6: a failing worker serves the pages that find no healthy slot";

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use support::rng::{Rng, mix};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::{HitKey, Message, Moment, Peer};
 
 use super::callers::Listener;
 use super::failing::Judge;
 use super::hosts::{Departure, Host};
-use crate::support::rng::{Rng, mix};
-use crate::support::seeds::{BrokenPromise, Summary, require};
+use crate::seeds::{BrokenPromise, Summary, require};
 
 pub(super) const NO_DELAY: &str = "Q3: a host that has gone delays no page";
 pub(super) const NO_HIT: &str = "Q4, Q5: a host that is drained or lacks its program gets no Hit";

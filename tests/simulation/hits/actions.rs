@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::broker;
 use zhit_core::broker::EarlierState;
 use zhit_core::protocol::limits::{INTERVAL, MESSAGE_COST_BYTES, WINDOW_BYTES};
@@ -16,8 +17,7 @@ use super::nodes::{SlotNode, WorkerNode};
 use super::plan::{Freeze, Node, Process};
 use super::trace::hit_index;
 use super::world::{Event, World};
-use crate::support::rng::Rng;
-use crate::support::seeds::{BrokenPromise, Verdict, require};
+use crate::seeds::{BrokenPromise, Verdict, require};
 
 impl World {
     /// Calls the broker's state machine, and carries out its actions.

@@ -24,7 +24,7 @@ use super::nodes::pool_name;
 use super::plan::Node;
 use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
-use crate::support::seeds::{BrokenPromise, Verdict, require};
+use crate::seeds::{BrokenPromise, Verdict, require};
 
 /// So long before the end of its wait, a held caller asks the broker.
 const ASKS_BEFORE: Duration = Duration::from_millis(250);

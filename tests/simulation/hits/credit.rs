@@ -8,7 +8,7 @@ use zhit_core::protocol::limits::{FIRST_CREDIT_BYTES, MESSAGE_COST_BYTES};
 use zhit_core::protocol::message::{AckPoint, Direction, KeepAlive, Message, Packet};
 
 use super::trace::hit_index;
-use crate::support::seeds::{Verdict, require};
+use crate::seeds::{Verdict, require};
 
 /// One stream of requests or replies.
 #[derive(Debug)]

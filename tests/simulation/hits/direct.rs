@@ -9,7 +9,7 @@ use zhit_core::protocol::message::Message;
 use super::plan::{DirectOutage, Node};
 use super::trace::{hit_index, message_hash, message_text};
 use super::world::{Event, World, address_of, decode, frames_text, peer_of};
-use crate::support::seeds::{BrokenPromise, Verdict};
+use crate::seeds::{BrokenPromise, Verdict};
 
 /// Pause before a client connects again if its slot did not accept the connection.
 const RECONNECT_AFTER: Duration = Duration::from_millis(300);

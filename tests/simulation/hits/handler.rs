@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Hit;
 
 use super::invariants::{Body, Books};
-use crate::support::rng::Rng;
-use crate::support::seeds::BrokenPromise;
+use crate::seeds::BrokenPromise;
 
 /// A running handler.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ mod world;
 
 use plan::Plan;
 
-use crate::support::seeds::Simulator;
+use crate::seeds::Simulator;
 
 const FAULTS: Simulator = Simulator {
     run: |seed, is_traced| world::run(Plan::with_faults(seed), is_traced),

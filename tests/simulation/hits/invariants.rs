@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use support::rng::{Rng, mix};
 use zhit_core::protocol::message::{Channel, Closed, ClosedReason, Message};
 use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::{Attach, Status};
 use zhit_core::session::{Ledger, Outcome};
 
 use super::trace::hit_index;
-use crate::support::rng::{Rng, mix};
-use crate::support::seeds::{Verdict, require};
+use crate::seeds::{Verdict, require};
 
 /// Longest body in any plan.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use support::rng::Rng;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::head::Encoded;
 
 use super::plan::{Cut, Network, Node, Plan, Stall};
 use super::slow_links::Lane;
-use crate::support::rng::Rng;
 
 /// One direction of a connection: its address at the broker, and whether messages go to the broker.
 pub(crate) type Link = (u32, bool);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use support::state_files;
 use zhit::runtime::state::{SlotFile, WorkerFile};
 use zhit_core::broker;
 use zhit_core::protocol::ids::Member;
@@ -18,8 +19,7 @@ use super::callers::Connections;
 use super::handler::Handler;
 use super::invariants::{Body, Books};
 use super::plan::{ClientPlan, WorkerPlan};
-use crate::support::seeds::{Verdict, require};
-use crate::support::state_files;
+use crate::seeds::{Verdict, require};
 
 /// When the state machine wants its next tick.
 #[derive(Clone, Copy, Debug, Default)]

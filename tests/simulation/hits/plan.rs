@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::route::Routing;
 
 use super::slow_links::Wire;
-use crate::support::rng::Rng;
 
 /// Longest delay of a message. It must be shorter than the time for which a broker remembers a key: at least twice the
 /// silence limit of 3 s.

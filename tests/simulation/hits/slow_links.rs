@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::{UNDER_WAY, UNDER_WAY_BYTES_FIRST};
 use zhit_core::protocol::route::Routing;
 
 use super::plan::{ClientPlan, Network, Plan, WorkerPlan};
 use super::world::World;
-use crate::support::rng::Rng;
-use crate::support::seeds::{BrokenPromise, Simulator, Summary, Verdict, require};
+use crate::seeds::{BrokenPromise, Simulator, Summary, Verdict, require};
 
 const SIMULATOR: Simulator = Simulator { run };
 

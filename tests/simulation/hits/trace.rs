@@ -2,10 +2,9 @@
 
 use std::fmt::Write;
 
+use support::rng::mix;
 use zhit_core::protocol::message::{AckPoint, KeepAlive, Message, Occupied, Packet, Reattach};
 use zhit_core::protocol::{HitKey, Moment};
-
-use crate::support::rng::mix;
 
 #[derive(Debug, Default)]
 pub(crate) struct Trace {

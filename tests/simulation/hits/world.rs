@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
+use support::rng::{Rng, mix};
 use zhit_core::broker;
 use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
@@ -20,8 +21,7 @@ use super::network::Links;
 use super::nodes::{Alarm, BrokerNode, ClientNode, SlotNode, WorkerNode};
 use super::plan::{Freeze, Node, PATIENCE, Plan, Process};
 use super::trace::{Trace, hit_index, message_hash, message_text};
-use crate::support::rng::{Rng, mix};
-use crate::support::seeds::{BrokenPromise, Summary, Tally, Verdict, require};
+use crate::seeds::{BrokenPromise, Summary, Tally, Verdict, require};
 
 /// Time after the end of the faults within which everything must finish.
 const FINISH_WITHIN: Duration = Duration::from_secs(120);

@@ -3,6 +3,7 @@
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit::leadership::watcher::{Host, Watcher};
 use zhit::os::Words;
 use zhit::runtime::RuntimeError;
@@ -10,8 +11,7 @@ use zhit::runtime::state::{BrokerFile, next_term};
 use zhit_core::leadership::detector::{Action, Evidence, LastTurn, Tally as Votes, Voter};
 use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 
-use crate::support::rng::Rng;
-use crate::support::seeds::{BrokenPromise, Summary, Tally};
+use crate::seeds::{BrokenPromise, Summary, Tally};
 
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 const LIVENESS: u32 = 3;

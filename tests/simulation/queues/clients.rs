@@ -1,6 +1,7 @@
 //! Shell clients, and the sessions of callers. Each client sends one request.
 
 use bytes::Bytes;
+use support::rng::Rng;
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::session::{Config, Hosts, Outcome, Session};
@@ -8,8 +9,7 @@ use zhit_core::session::{Config, Hosts, Outcome, Session};
 use super::judge::Ticket;
 use super::plan::{HOSTS, POOL, User};
 use super::world::{Event, Node, World};
-use crate::support::rng::Rng;
-use crate::support::seeds::{Verdict, require};
+use crate::seeds::{Verdict, require};
 
 /// One visit of a user.
 pub(super) struct Client {

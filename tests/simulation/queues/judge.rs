@@ -6,7 +6,7 @@ use std::time::Duration;
 use zhit_core::protocol::Moment;
 
 use super::plan::{DELAY_US, KNOWN_WITHIN, Plan};
-use crate::support::seeds::{Verdict, require};
+use crate::seeds::{Verdict, require};
 
 pub(super) const NOT_IDLE: &str = "Q1: no slot stays idle while a client waits";
 pub(super) const IN_ORDER: &str = "Q2: the clients of a host get slots in their order";

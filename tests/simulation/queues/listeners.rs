@@ -8,7 +8,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::judge::Ticket;
 use super::world::{Event, Node, World};
-use crate::support::seeds::Verdict;
+use crate::seeds::Verdict;
 
 #[derive(Default)]
 pub(super) struct Listener {

@@ -3,10 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::INTERVAL;
-
-use crate::support::rng::Rng;
 
 pub(super) const HOSTS: [&str; 2] = ["alpha", "beta"];
 pub(super) const POOL: &str = "default";

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use support::rng::{Rng, mix};
 use zhit_core::broker::Machine;
 use zhit_core::protocol::{HitKey, Message, Moment, Peer};
 
@@ -12,8 +13,7 @@ use super::listeners::Listener;
 use super::plan::{DELAY_US, END, LOAD_FROM, Plan, START};
 use super::workers::SlotNode;
 use super::{brokers, workers};
-use crate::support::rng::{Rng, mix};
-use crate::support::seeds::{BrokenPromise, Summary, Tally, Verdict};
+use crate::seeds::{BrokenPromise, Summary, Tally, Verdict};
 
 /// A process or a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,5 +1,4 @@
 //! Simulates a cluster on this machine. Each host has its own runtime directory, and its own address in 127.0.0.0/8.
-#![allow(dead_code, reason = "each test program uses a part of it")]
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,7 +6,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
 
-use super::host::{Host, eventually};
+use crate::host::{Host, eventually};
 
 /// The port of all brokers. Their addresses differ.
 const PORT: u16 = 7420;
@@ -22,25 +21,25 @@ const LONG_TIMING: &str = "timing: {interval: 100ms, liveness: 40}\n";
 const SHORT_TIMING: &str = "timing: {interval: 100ms, patience: 1s}\n";
 
 /// Flags for frequent heartbeats, which a busy machine may delay for 4 s.
-pub(crate) const LONG_SILENCE: [&str; 4] = ["--interval", "100ms", "--liveness", "40"];
+pub const LONG_SILENCE: [&str; 4] = ["--interval", "100ms", "--liveness", "40"];
 
 /// Flags for a silence limit of 300 ms. Use them only if the test waits until a silent process is noticed.
-pub(crate) const fn short_silence(patience: &str) -> [&str; 4] {
+pub const fn short_silence(patience: &str) -> [&str; 4] {
     ["--interval", "100ms", "--patience", patience]
 }
 
 /// Flags for tests that wait until a hung handler is noticed. The silence limit stays long.
-pub(crate) const fn short_patience(patience: &str) -> [&str; 6] {
+pub const fn short_patience(patience: &str) -> [&str; 6] {
     ["--interval", "100ms", "--liveness", "40", "--patience", patience]
 }
 
-pub(crate) struct Cluster {
-    pub(crate) hosts: Vec<Host>,
-    pub(crate) layout: PathBuf,
+pub struct Cluster {
+    pub hosts: Vec<Host>,
+    pub layout: PathBuf,
 }
 
 /// Returns an address for each host that no other test uses, in any process.
-pub(crate) fn addresses(names: &[&str]) -> Vec<String> {
+pub fn addresses(names: &[&str]) -> Vec<String> {
     // The search begins at the pid, so a test seldom gets the network of one that has just ended.
     let first = std::process::id() % NETWORKS;
     let numbers = (first..NETWORKS).chain(0..first);
@@ -65,7 +64,7 @@ fn reserve(network: &str) -> bool {
 }
 
 /// Returns a layout for these hosts without keys. Each slot can have a port for clients of other hosts.
-pub(crate) fn layout(names: &[&str], addresses: &[String]) -> String {
+pub fn layout(names: &[&str], addresses: &[String]) -> String {
     let hosts = names.iter().zip(addresses);
     let hosts: Vec<String> = hosts
         .map(|(name, address)| format!("  {name}: {{address: \"{address}\", direct_ports: 7430-7449}}\n"))
@@ -75,12 +74,12 @@ pub(crate) fn layout(names: &[&str], addresses: &[String]) -> String {
 }
 
 /// Returns the log of a host's broker. Only a broker that workers have started writes this file.
-pub(crate) fn broker_log(host: &Host) -> String {
+pub fn broker_log(host: &Host) -> String {
     fs::read_to_string(host.runtime_dir().join("broker.log")).unwrap_or_default()
 }
 
 /// Waits until the broker of each host has reached all others.
-pub(crate) fn wait_until_connected(hosts: &[Host]) {
+pub fn wait_until_connected(hosts: &[Host]) {
     for host in hosts {
         eventually("a connection between all hosts", || {
             (broker_log(host).matches(" is reachable (term ").count() >= hosts.len() - 1).then_some(())
@@ -90,7 +89,7 @@ pub(crate) fn wait_until_connected(hosts: &[Host]) {
 
 impl Cluster {
     /// Creates hosts with these names. No process runs there yet.
-    pub(crate) fn new(names: &[&str]) -> Self {
+    pub fn new(names: &[&str]) -> Self {
         // The harness removes it with the test's room.
         let dir = tempfile::tempdir().expect("cannot create a directory").keep();
         let path = dir.join("layout.yaml");
@@ -103,7 +102,7 @@ impl Cluster {
     }
 
     /// Creates the same hosts with keys, so other programs cannot connect.
-    pub(crate) fn with_keys(names: &[&str]) -> Self {
+    pub fn with_keys(names: &[&str]) -> Self {
         let cluster = Self::new(names);
         let mut text = fs::read_to_string(&cluster.layout).expect("cannot read the layout");
         text = text.replace("insecure: true\n", "");
@@ -120,7 +119,7 @@ impl Cluster {
 
     /// Shortens the silence limit to 300 ms, and the patience to 1 s. Call this before any process starts, and only if the test waits
     /// for one of these times.
-    pub(crate) fn with_short_silence(self) -> Self {
+    pub fn with_short_silence(self) -> Self {
         let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
         fs::write(&self.layout, text.replace(LONG_TIMING, SHORT_TIMING)).expect("cannot write the layout");
         self
@@ -128,17 +127,17 @@ impl Cluster {
 
     /// Uses the default timing. With the short interval, a client soon gives up a slot that answers a deadline late. It also
     /// asks another host if its own broker has to wait for a processor.
-    pub(crate) fn with_default_timing(self) -> Self {
+    pub fn with_default_timing(self) -> Self {
         let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
         fs::write(&self.layout, text.replace(LONG_TIMING, "")).expect("cannot write the layout");
         self
     }
 
-    pub(crate) fn wait_until_connected(&self) {
+    pub fn wait_until_connected(&self) {
         wait_until_connected(&self.hosts);
     }
 
-    pub(crate) fn stop(self) {
+    pub fn stop(self) {
         self.hosts.into_iter().for_each(Host::stop);
     }
 }

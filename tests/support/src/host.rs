@@ -1,5 +1,4 @@
 //! A host for a test: real processes with their own runtime directory. After the test, no process and no file is left.
-#![allow(dead_code, reason = "each test program uses a part of it")]
 
 mod capture;
 mod ended;
@@ -19,22 +18,22 @@ use zhit::runtime::{RuntimeDir, RuntimePath};
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Ping, Pong};
 
-#[allow(unused_imports, reason = "each test program uses a part of it")]
-pub(crate) use ended::Ended;
-#[allow(unused_imports, reason = "each test program uses a part of it")]
-pub(crate) use process::{
+use crate::paths;
+
+pub use ended::Ended;
+pub use process::{
     AMPLE, NEVER, Process, Start, assert_sleeping, eventually, peak_kib, signal, stop_process, try_signal,
     wait_until_asleep, while_changing,
 };
 
 /// The name of the host, unless a test chooses another one.
-pub(crate) const HOST: &str = "alpha";
+pub const HOST: &str = "alpha";
 
 /// How long to wait for the answer to one PING.
 const PONG_WAIT: Duration = Duration::from_secs(1);
 
 /// The processes and files of one host.
-pub(crate) struct Host {
+pub struct Host {
     broker: Option<Process>,
     workers: Vec<Process>,
     base: TempDir,
@@ -47,13 +46,13 @@ pub(crate) struct Host {
 
 impl Host {
     /// Creates a host without processes.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::at(HOST, None, None)
     }
 
     /// Creates a host of a cluster, without processes. `namespace` is the pid of a process; the host's processes start
     /// in its network namespace.
-    pub(crate) fn of_cluster(name: &str, layout: &Path, namespace: Option<u32>) -> Self {
+    pub fn of_cluster(name: &str, layout: &Path, namespace: Option<u32>) -> Self {
         Self::at(name, Some(layout.to_owned()), namespace)
     }
 
@@ -70,7 +69,7 @@ impl Host {
             name: name.to_owned(),
             layout,
             namespace,
-            program: env!("CARGO_BIN_EXE_zhit").to_owned(),
+            program: paths::zhit().to_owned(),
         };
         host.zhit(&["ping"]).run_after_timeout();
         host.zhit(&["ping", "--hits"]).run_after_timeout();
@@ -79,7 +78,7 @@ impl Host {
 
     /// Creates a host with a broker and a worker, and waits until all slots are ready.
     #[track_caller]
-    pub(crate) fn serving(slots: u32, worker: &[&str]) -> Self {
+    pub fn serving(slots: u32, worker: &[&str]) -> Self {
         let mut host = Self::new();
         host.start_broker(&[]);
         let slots_text = slots.to_string();
@@ -91,39 +90,39 @@ impl Host {
 
     /// Creates a host with a worker that runs a shell script for each request.
     #[track_caller]
-    pub(crate) fn with_script(slots: u32, options: &[&str], script: &str) -> Self {
+    pub fn with_script(slots: u32, options: &[&str], script: &str) -> Self {
         let command = ["--", "sh", "-c", script];
         let worker: Vec<_> = options.iter().chain(&command).copied().collect();
         Self::serving(slots, &worker)
     }
 
     /// Returns the directory for the test's own files. All processes have its path in `$ROOM`.
-    pub(crate) fn room(&self) -> PathBuf {
+    pub fn room(&self) -> PathBuf {
         self.base.path().join("room")
     }
 
     /// Returns the `ZHIT_RUNTIME_DIR` of all processes.
-    pub(crate) fn runtime_base(&self) -> PathBuf {
+    pub fn runtime_base(&self) -> PathBuf {
         self.base.path().join("rt")
     }
 
     /// Returns the runtime directory of the host, below `runtime_base`.
-    pub(crate) fn runtime_dir(&self) -> PathBuf {
+    pub fn runtime_dir(&self) -> PathBuf {
         self.runtime_base().join("default").join(&self.name)
     }
 
     /// Prepares `zhit` with these arguments on this host.
-    pub(crate) fn zhit(&self, arguments: &[&str]) -> Start {
+    pub fn zhit(&self, arguments: &[&str]) -> Start {
         self.run_program(&self.program, arguments)
     }
 
     /// Replaces the `zhit` that later processes run by another build of this release.
-    pub(crate) fn use_build(&mut self, program: &str) {
+    pub fn use_build(&mut self, program: &str) {
         program.clone_into(&mut self.program);
     }
 
     /// The same for any release.
-    pub(crate) fn install(&mut self, program: &str) {
+    pub fn install(&mut self, program: &str) {
         self.use_build(program);
         // Release 0.2.0 does not know `$ZHIT_ETC`, but the user's layout comes before the machine's.
         let config = self.base.path().join("zhit");
@@ -135,7 +134,7 @@ impl Host {
     }
 
     /// Prepares any program, with the environment that `zhit` gets on this host. `zhit` is on the PATH.
-    pub(crate) fn run_program(&self, program: &str, arguments: &[&str]) -> Start {
+    pub fn run_program(&self, program: &str, arguments: &[&str]) -> Start {
         let start = match self.namespace {
             None => Start::new(program, arguments),
             Some(pid) => {
@@ -148,13 +147,13 @@ impl Host {
             None => start,
             Some(layout) => start.env("ZHIT_LAYOUT", layout),
         };
-        let program = Path::new(env!("CARGO_BIN_EXE_zhit")).parent().expect("a directory");
+        let program = Path::new(paths::zhit()).parent().expect("a directory");
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths([program.to_owned()].into_iter().chain(std::env::split_paths(&path)));
         start
             .env("PATH", path.expect("a path without a colon"))
             // The Python module, as if its package were installed.
-            .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/python"))
+            .env("PYTHONPATH", paths::repository().join("python"))
             .env("ZHIT_RUNTIME_DIR", self.runtime_base())
             .env("ZHIT_HOST", &self.name)
             // So zhit cannot find a layout of the user who runs the tests.
@@ -164,19 +163,19 @@ impl Host {
     }
 
     /// Prepares `zhit client` with these arguments.
-    pub(crate) fn client(&self, arguments: &[&str]) -> Start {
+    pub fn client(&self, arguments: &[&str]) -> Start {
         let all: Vec<_> = ["client"].iter().chain(arguments).copied().collect();
         self.zhit(&all)
     }
 
     /// Prepares `zhit client` with timeouts that are longer than any test. So it never ends because of a timeout.
-    pub(crate) fn patient_client(&self, arguments: &[&str]) -> Start {
+    pub fn patient_client(&self, arguments: &[&str]) -> Start {
         let timeouts = ["--wait", NEVER, "--ttl", NEVER, "--patience", NEVER];
         self.client(&[&timeouts, arguments].concat())
     }
 
     #[track_caller]
-    pub(crate) fn start_broker(&mut self, options: &[&str]) -> &mut Process {
+    pub fn start_broker(&mut self, options: &[&str]) -> &mut Process {
         let all: Vec<_> = ["broker"].iter().chain(options).copied().collect();
         let mut broker = self.zhit(&all).start();
         broker.wait_for_stderr("serves (pid");
@@ -184,46 +183,41 @@ impl Host {
     }
 
     /// Starts a worker. Does not wait for its slots, because there may be no broker yet.
-    pub(crate) fn start_worker(&mut self, arguments: &[&str]) -> &mut Process {
+    pub fn start_worker(&mut self, arguments: &[&str]) -> &mut Process {
         let all: Vec<_> = ["worker"].iter().chain(arguments).copied().collect();
         let worker = self.zhit(&all).start();
         self.add_worker(worker)
     }
 
     /// Adds a worker that the test has started itself. `stop` ends it with the host.
-    pub(crate) fn add_worker(&mut self, worker: Process) -> &mut Process {
+    pub fn add_worker(&mut self, worker: Process) -> &mut Process {
         self.workers.push(worker);
         self.worker()
     }
 
     #[track_caller]
-    pub(crate) fn broker(&mut self) -> &mut Process {
+    pub fn broker(&mut self) -> &mut Process {
         self.broker.as_mut().expect("the test has started no broker")
     }
 
     /// Returns the worker that was started last.
     #[track_caller]
-    pub(crate) fn worker(&mut self) -> &mut Process {
+    pub fn worker(&mut self) -> &mut Process {
         self.workers.last_mut().expect("the test has started no worker")
     }
 
     #[track_caller]
-    pub(crate) fn first_worker(&mut self) -> &mut Process {
-        self.workers.first_mut().expect("the test has started no worker")
-    }
-
-    #[track_caller]
-    pub(crate) fn take_broker(&mut self) -> Process {
+    pub fn take_broker(&mut self) -> Process {
         self.broker.take().expect("the test has started no broker")
     }
 
     #[track_caller]
-    pub(crate) fn take_worker(&mut self) -> Process {
+    pub fn take_worker(&mut self) -> Process {
         self.workers.pop().expect("the test has started no worker")
     }
 
     #[track_caller]
-    pub(crate) fn take_first_worker(&mut self) -> Process {
+    pub fn take_first_worker(&mut self) -> Process {
         assert!(!self.workers.is_empty(), "the test has started no worker");
         self.workers.remove(0)
     }
@@ -231,7 +225,7 @@ impl Host {
     /// Waits until the broker has exactly this many slots, and all are idle. A new broker also lists the workers that it only expects.
     /// Their slots do not count, because they cannot get a Hit yet.
     #[track_caller]
-    pub(crate) fn wait_for_slots(&self, slots: u32) {
+    pub fn wait_for_slots(&self, slots: u32) {
         self.wait_for(&format!("{slots} idle slots"), |pong| {
             let registered = || pong.workers.iter().filter(|worker| !worker.expected);
             let all: u32 = registered().map(|worker| worker.slots).sum();
@@ -242,12 +236,12 @@ impl Host {
 
     /// Sends PINGs to the broker until an answer satisfies `holds`.
     #[track_caller]
-    pub(crate) fn wait_for(&self, what: &str, holds: impl Fn(&Pong) -> bool) {
+    pub fn wait_for(&self, what: &str, holds: impl Fn(&Pong) -> bool) {
         eventually(what, || self.pong_now().filter(&holds));
     }
 
     /// Sends a PING to the broker. Returns `None` if no answer arrives.
-    pub(crate) fn pong_now(&self) -> Option<Pong> {
+    pub fn pong_now(&self) -> Option<Pong> {
         let context = Context::new().ok()?;
         let mut dealer = Dealer::new(&context).ok()?;
         dealer.connect(&self.runtime_dir().join("broker.sock")).ok()?;
@@ -271,7 +265,7 @@ impl Host {
 
     /// Waits until a handler has written a line to this file in `room`. Returns the text without the last newline.
     #[track_caller]
-    pub(crate) fn wait_for_file(&self, name: &str) -> String {
+    pub fn wait_for_file(&self, name: &str) -> String {
         let path = self.room().join(name);
         let whole = |text: String| text.ends_with('\n').then(|| text.trim_end().to_owned());
         eventually(&format!("the file {name}"), || {
@@ -280,13 +274,13 @@ impl Host {
     }
 
     /// Creates a file in `room`. Handlers can wait for it.
-    pub(crate) fn make_file(&self, name: &str) {
+    pub fn make_file(&self, name: &str) {
         fs::write(self.room().join(name), "\n").expect("cannot write a file");
     }
 
     /// Ends workers and brokers with SIGTERM. Checks that they exit with code 0 and leave nothing behind.
     #[track_caller]
-    pub(crate) fn stop(mut self) {
+    pub fn stop(mut self) {
         while let Some(worker) = self.workers.pop() {
             worker.end_by(Signal::TERM).code(0);
         }
@@ -298,7 +292,7 @@ impl Host {
     }
 
     /// Writes a program into the room, and returns its path.
-    pub(crate) fn write_program(&self, name: &str, mode: &str, content: impl Into<Vec<u8>>) -> PathBuf {
+    pub fn write_program(&self, name: &str, mode: &str, content: impl Into<Vec<u8>>) -> PathBuf {
         let program = self.room().join(name);
         let arguments = ["-m", mode, "/dev/stdin", program.to_str().expect("a path")];
         Start::new("install", &arguments).stdin(content).run().code(0);
@@ -306,14 +300,14 @@ impl Host {
     }
 
     /// Opens the runtime directory as a process of this host does.
-    pub(crate) fn open_dir(&self) -> RuntimeDir {
+    pub fn open_dir(&self) -> RuntimeDir {
         let place = RuntimePath::new(Some(&self.runtime_base()), "default", &self.name).expect("invalid name");
         RuntimeDir::open(&place).expect("cannot open the runtime directory")
     }
 
     /// Waits for a broker that serves, and returns its state file.
     #[track_caller]
-    pub(crate) fn broker_state(&self) -> BrokerState {
+    pub fn broker_state(&self) -> BrokerState {
         eventually("a broker's state", || {
             let state = BrokerState::read(&self.open_dir()).ok().flatten();
             state.filter(|state| state.serves)
@@ -321,19 +315,19 @@ impl Host {
     }
 
     /// Returns the last incident of a broker that hung.
-    pub(crate) fn incident(&self) -> Option<String> {
+    pub fn incident(&self) -> Option<String> {
         Incident::last(&self.open_dir())
             .expect("cannot read the state files")
             .map(|incident| incident.to_string())
     }
 
     /// Returns the pid of the broker that a worker has started.
-    pub(crate) fn elected_broker(&self) -> Option<u32> {
+    pub fn elected_broker(&self) -> Option<u32> {
         self.elected_brokers().first().copied()
     }
 
     /// Returns the pids of all brokers that workers have started. During an election there can be more than one.
-    pub(crate) fn elected_brokers(&self) -> Vec<u32> {
+    pub fn elected_brokers(&self) -> Vec<u32> {
         let elected = |(_, command): &(u32, String)| command.contains("broker --elected");
         self.processes()
             .into_iter()
@@ -342,13 +336,13 @@ impl Host {
             .collect()
     }
 
-    pub(crate) fn signal_workers(&mut self, signal: Signal) {
+    pub fn signal_workers(&mut self, signal: Signal) {
         self.workers.iter_mut().for_each(|worker| worker.signal(signal));
     }
 
     /// Stops the workers and their brokers during `act`. Otherwise they could create files in a directory that is being removed.
     #[track_caller]
-    pub(crate) fn while_stopped(&self, act: impl FnOnce()) {
+    pub fn while_stopped(&self, act: impl FnOnce()) {
         let workers = self.workers.iter().map(Process::pid);
         let pids: Vec<u32> = workers.chain(self.elected_brokers()).collect();
         for pid in &pids {
@@ -360,7 +354,7 @@ impl Host {
 
     /// Waits until the broker that a worker has started has exited by itself.
     #[track_caller]
-    pub(crate) fn wait_for_elected_broker_to_exit(&self) {
+    pub fn wait_for_elected_broker_to_exit(&self) {
         eventually("the end of the elected broker", || {
             self.elected_broker().is_none().then_some(())
         });
@@ -378,7 +372,7 @@ impl Host {
 
     /// Fails if a process, a socket or a scratch directory of this host stays. A process that was killed needs some time to end.
     #[track_caller]
-    pub(crate) fn assert_nothing_left(&self) {
+    pub fn assert_nothing_left(&self) {
         let mut last = None;
         eventually("a host without processes and sockets", || {
             let mut paths = files(&self.runtime_base());
@@ -397,13 +391,13 @@ impl Host {
 
     /// Waits until only the broker and the workers run.
     #[track_caller]
-    pub(crate) fn wait_for_handlers_to_end(&self) {
+    pub fn wait_for_handlers_to_end(&self) {
         self.wait_for_handlers_to_end_except(0);
     }
 
     /// Like [`wait_for_handlers_to_end`](Self::wait_for_handlers_to_end), but this client may still run.
     #[track_caller]
-    pub(crate) fn wait_for_handlers_to_end_except(&self, client: u32) {
+    pub fn wait_for_handlers_to_end_except(&self, client: u32) {
         eventually("the end of all handlers", || {
             let served = self.workers.iter().chain(&self.broker).map(Process::pid);
             let served: Vec<_> = served.chain([client]).collect();
@@ -415,13 +409,13 @@ impl Host {
     }
 
     /// Returns the highest memory use of the broker and the workers so far, in KiB.
-    pub(crate) fn peak_kib(&self) -> u64 {
+    pub fn peak_kib(&self) -> u64 {
         let servers = self.workers.iter().chain(&self.broker);
         servers.map(Process::peak_kib).max().unwrap_or(0)
     }
 
     /// Returns the command lines of all processes of this host.
-    pub(crate) fn commands(&self) -> Vec<String> {
+    pub fn commands(&self) -> Vec<String> {
         self.processes().into_iter().map(|(_, command)| command).collect()
     }
 
@@ -440,7 +434,7 @@ impl Host {
 
 impl Host {
     /// Describes this host for a failed test: the log of its broker, and the output of `zhit ping`.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let log = fs::read_to_string(self.runtime_dir().join("broker.log")).unwrap_or_default();
         let shown = match self.zhit(&["ping"]).output() {
             Ok(shown) => [shown.stdout, shown.stderr]

@@ -2,7 +2,7 @@
 //! line of each part explains the others.
 
 /// The parts of a text: the explanation, and the lines below it.
-pub(crate) fn parts(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub fn parts(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     text.split("\n\n")
         .filter(|part| !part.is_empty())
         .map(|part| part.split_once('\n').unwrap_or((part, "")))
@@ -10,7 +10,7 @@ pub(crate) fn parts(text: &'static str) -> impl Iterator<Item = (&'static str, &
 
 /// The objects that a command prints with `--format json` or `--access-log`: when, and their keys. Each key takes two lines, for its path
 /// and its meaning. Programs read these objects, so keys are added, and never renamed or removed.
-pub(crate) fn json_objects(command: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub fn json_objects(command: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     parts(match command {
         "client" => include_str!("../../../man/source/json/client.txt"),
         "broadcast" => include_str!("../../../man/source/json/broadcast.txt"),

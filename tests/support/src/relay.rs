@@ -30,7 +30,7 @@ struct Shared {
 }
 
 /// A relay that runs until it is dropped.
-pub(crate) struct Relay {
+pub struct Relay {
     shared: Arc<Shared>,
     path: PathBuf,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Relay {
 impl Relay {
     /// Starts a relay at the path of a slot's socket. New clients connect to the relay; older connections to the slot
     /// stay.
-    pub(crate) fn in_front_of(path: &Path) -> Self {
+    pub fn in_front_of(path: &Path) -> Self {
         let behind = path.with_extension("behind");
         fs::rename(path, &behind).expect("cannot move the slot's socket");
         let listener = UnixListener::bind(path).expect("cannot listen in the slot's place");
@@ -63,34 +63,34 @@ impl Relay {
     }
 
     /// Returns how many clients have connected.
-    pub(crate) fn connections(&self) -> usize {
+    pub fn connections(&self) -> usize {
         self.shared.connections.load(Ordering::Acquire)
     }
 
     /// Returns the number of bytes from clients, and from the slot.
-    pub(crate) fn forwarded_bytes(&self) -> (u64, u64) {
+    pub fn forwarded_bytes(&self) -> (u64, u64) {
         let [to_slot, to_client] = [&self.shared.to_slot, &self.shared.to_client];
         (to_slot.load(Ordering::Acquire), to_client.load(Ordering::Acquire))
     }
 
     /// Forwards at most so many bytes a second from now on.
-    pub(crate) fn slow_down(&self, bytes_per_second: u64) {
+    pub fn slow_down(&self, bytes_per_second: u64) {
         self.shared.bytes_per_second.store(bytes_per_second, Ordering::Release);
     }
 
     /// Closes all connections, and refuses new ones.
-    pub(crate) fn close_and_refuse(&self) {
+    pub fn close_and_refuse(&self) {
         fs::remove_file(&self.path).expect("cannot remove the socket");
         self.shared.close_all();
     }
 
     /// Closes all connections. Clients can connect again.
-    pub(crate) fn close_connections(&self) {
+    pub fn close_connections(&self) {
         self.shared.close_all();
     }
 
     /// Discards all bytes from now on. The connections stay open.
-    pub(crate) fn discard_all(&self) {
+    pub fn discard_all(&self) {
         self.shared.discards.store(true, Ordering::Release);
     }
 }
@@ -144,7 +144,7 @@ fn forward(shared: &Arc<Shared>, from: &UnixStream, to: &UnixStream, counter: fn
 }
 
 /// Forwards connections from the address `front` to `behind` with this round trip, until the test's process exits.
-pub(crate) fn delay_tcp(front: &str, behind: String, round_trip: Duration) {
+pub fn delay_tcp(front: &str, behind: String, round_trip: Duration) {
     let listener = TcpListener::bind(front).expect("cannot listen in front of the host");
     std::thread::spawn(move || {
         while let Ok((client, _)) = listener.accept() {

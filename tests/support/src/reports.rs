@@ -3,18 +3,19 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::host::{Host, eventually};
-use super::site::{SocketHost, server};
+use crate::host::{Host, eventually};
+use crate::paths;
+use crate::site::{SocketHost, server};
 
 /// A site whose servers run in `room`, where the kernel puts their core files. `start` begins the shell command of the server.
-pub(crate) fn site(slots: &str, start: &str) -> SocketHost {
+pub fn site(slots: &str, start: &str) -> SocketHost {
     site_on(Host::new(), slots, start)
 }
 
-pub(crate) fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
+pub fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
     let script = r#"cd "$ROOM" && export PWD && exec "$0" worker --grace 1s --slots "$1" --server -- sh -c "$2" "$3""#;
     let start = format!("{start} exec \"$0\"");
-    let arguments = ["-c", script, env!("CARGO_BIN_EXE_zhit"), slots, &start, server()];
+    let arguments = ["-c", script, paths::zhit(), slots, &start, server()];
     let worker = host.run_program("sh", &arguments).start();
     host.add_worker(worker);
     host.wait_for_slots(slots.parse().expect("a number"));
@@ -22,14 +23,14 @@ pub(crate) fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
 }
 
 /// The path that a message names.
-pub(crate) fn report_in(message: &str) -> PathBuf {
+pub fn report_in(message: &str) -> PathBuf {
     let (_, rest) = message.split_once("see the report ").expect(message);
     let path = rest.split([')', ';', '\n']).next().unwrap_or_default();
     PathBuf::from(path)
 }
 
 #[track_caller]
-pub(crate) fn wait_for_text(report: &PathBuf, expected: &str) -> String {
+pub fn wait_for_text(report: &PathBuf, expected: &str) -> String {
     eventually(&format!("{expected:?} in the report"), || {
         let text = fs::read_to_string(report).ok();
         text.filter(|text| text.contains(expected))
@@ -37,7 +38,7 @@ pub(crate) fn wait_for_text(report: &PathBuf, expected: &str) -> String {
 }
 
 /// Stops a site when gdb has read everything for its reports.
-pub(crate) fn stop(site: SocketHost) {
+pub fn stop(site: SocketHost) {
     let has_gdb = || site.host.commands().iter().any(|command| command.starts_with("gdb "));
     eventually("the end of gdb", || (!has_gdb()).then_some(()));
     site.stop();

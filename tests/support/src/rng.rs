@@ -1,14 +1,16 @@
 //! Random numbers from a seed, by splitmix64. A seed gives the same numbers on every machine and in every release.
-#![allow(dead_code, reason = "each test program uses a part of it")]
+//!
+//! This crate is not optimised, so the functions are `#[inline]` to get compiled with the simulators, which are.
 
 use std::ops::Range;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rng(u64);
+pub struct Rng(u64);
 
 /// The last step of splitmix64: distributes the bits of `value`.
-pub(crate) const fn mix(value: u64) -> u64 {
+#[inline]
+pub const fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -16,40 +18,48 @@ pub(crate) const fn mix(value: u64) -> u64 {
 }
 
 impl Rng {
-    pub(crate) const fn new(seed: u64) -> Self {
+    #[inline]
+    pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
     /// Returns the generator for these numbers. Different numbers give independent generators.
-    pub(crate) fn of(numbers: [u64; 3]) -> Self {
+    #[inline]
+    pub fn of(numbers: [u64; 3]) -> Self {
         Self(numbers.into_iter().fold(0, |all, number| mix(all ^ number)))
     }
 
-    pub(crate) const fn next(&mut self) -> u64 {
+    #[inline]
+    pub const fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
     /// Returns a number within the range. The range must not be empty.
-    pub(crate) fn within(&mut self, range: Range<u64>) -> u64 {
+    #[inline]
+    pub fn within(&mut self, range: Range<u64>) -> u64 {
         range.start + self.next() % (range.end - range.start)
     }
 
     /// Returns true with this probability, in percent.
-    pub(crate) fn chance(&mut self, percent: f64) -> bool {
+    #[inline]
+    pub fn chance(&mut self, percent: f64) -> bool {
         ((self.next() >> 11) as f64) < percent / 100.0 * ((1_u64 << 53) as f64)
     }
 
-    pub(crate) fn micros(&mut self, range: Range<u64>) -> Duration {
+    #[inline]
+    pub fn micros(&mut self, range: Range<u64>) -> Duration {
         Duration::from_micros(self.within(range))
     }
 
-    pub(crate) fn millis(&mut self, range: Range<u64>) -> Duration {
+    #[inline]
+    pub fn millis(&mut self, range: Range<u64>) -> Duration {
         self.micros(range.start * 1000..range.end * 1000)
     }
 
     /// Returns one of the items at random. Each item has a weight.
-    pub(crate) fn pick<T: Copy>(&mut self, items: &[(u64, T)]) -> T {
+    #[inline]
+    pub fn pick<T: Copy>(&mut self, items: &[(u64, T)]) -> T {
         let total = items.iter().map(|(weight, _)| weight).sum();
         let mut at = self.within(0..total);
         for (weight, item) in items {

@@ -1,8 +1,5 @@
 //! Sample messages for the tests of the wire format: at least one of every kind, with extreme values.
 
-#![allow(dead_code, reason = "each test program uses a part of it")]
-
-#[path = "samples_pool.rs"]
 mod pool;
 
 use bytes::Bytes;
@@ -14,14 +11,14 @@ use zhit_core::protocol::message::*;
 use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, Status, Term, TraceId, WorkerId};
 
 /// A message and its name in the tests.
-pub(crate) struct Sample {
+pub struct Sample {
     /// The name: COMMAND.what-is-special.
-    pub(crate) name: &'static str,
-    pub(crate) message: Message,
+    pub name: &'static str,
+    pub message: Message,
 }
 
 /// The key in all samples with one Hit.
-pub(crate) const HIT: HitKey = HitKey::from_bytes(*b"\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99\xaa\xbb\xcc\xdd\xee\xff");
+pub const HIT: HitKey = HitKey::from_bytes(*b"\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99\xaa\xbb\xcc\xdd\xee\xff");
 
 const OTHER: HitKey = HitKey::from_bytes([0xff; 16]);
 const DIR: DirId = DirId(*b"directory id 16.");
@@ -54,7 +51,7 @@ fn segment(channel: Channel, length: usize, end: Option<Status>) -> Segment {
 }
 
 /// Returns a packet with one complete request or reply.
-pub(crate) fn whole(seq: u64, body: impl Into<Bytes>) -> Packet {
+pub fn whole(seq: u64, body: impl Into<Bytes>) -> Packet {
     let body = body.into();
     let segments = vec![segment(Channel::Body, body.len(), Some(Status::Ok))];
     Packet {
@@ -67,7 +64,7 @@ pub(crate) fn whole(seq: u64, body: impl Into<Bytes>) -> Packet {
 }
 
 /// Returns DATA with this packet.
-pub(crate) fn data(direction: Direction, packet: Packet) -> Message {
+pub fn data(direction: Direction, packet: Packet) -> Message {
     Message::Data(Data {
         hit: HIT,
         attach: Attach(1),
@@ -78,7 +75,7 @@ pub(crate) fn data(direction: Direction, packet: Packet) -> Message {
 }
 
 /// Returns all samples of normal size.
-pub(crate) fn samples() -> Vec<Sample> {
+pub fn samples() -> Vec<Sample> {
     [
         registry(),
         opening(),
@@ -811,7 +808,7 @@ fn probes() -> Vec<Sample> {
 }
 
 /// Returns samples with the greatest allowed lengths.
-pub(crate) fn large_samples() -> Vec<Sample> {
+pub fn large_samples() -> Vec<Sample> {
     let name = "n".repeat(NAME_BYTES_MAX);
     let hints = vec![
         Hint {

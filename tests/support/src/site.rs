@@ -1,5 +1,4 @@
 //! A host with a server in C (`--server`) and a listener for plain sockets.
-#![allow(dead_code, reason = "each test program uses a part of it")]
 
 mod client;
 
@@ -8,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use super::host::{Host, Process};
+use crate::host::{Host, Process};
+use crate::paths;
 
-pub(crate) use client::{Client, Reply};
+pub use client::{Client, Reply};
 
 /// Compiles a C or C++ program, which includes no file of zhit but `zhit.h`. Returns its path.
-pub(crate) fn compile(compiler: &str, source: &str, flags: &[&str]) -> String {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR"));
+pub fn compile(compiler: &str, source: &str, flags: &[&str]) -> String {
+    let top = paths::repository();
     let files = [source, "libraries/c/zhit.h", "libraries/c/zhit_methods.h"];
     let texts = files.map(|file| fs::read(top.join(file)).expect("cannot read a source"));
     let build = |directory: &Path| {
@@ -30,52 +30,47 @@ pub(crate) fn compile(compiler: &str, source: &str, flags: &[&str]) -> String {
         let status = command.status().expect("cannot run the C compiler");
         assert!(status.success(), "cannot compile {source} with {flags:?}");
     };
-    let directory = harness::build_once(
-        env!("CARGO_TARGET_TMPDIR"),
-        "c",
-        (compiler, source, flags, texts),
-        build,
-    );
+    let directory = harness::build_once(paths::build_cache(), "c", (compiler, source, flags, texts), build);
     format!("{}/program", directory.to_str().expect("the path is not UTF-8"))
 }
 
 /// Returns the path of the test server.
-pub(crate) fn server() -> &'static str {
+pub fn server() -> &'static str {
     static PROGRAM: OnceLock<String> = OnceLock::new();
     PROGRAM.get_or_init(|| compile("cc", "tests/support/site/server.c", &[]))
 }
 
 /// A host with the test server and a listener.
-pub(crate) struct SocketHost {
-    pub(crate) host: Host,
-    pub(crate) listener: Process,
+pub struct SocketHost {
+    pub host: Host,
+    pub listener: Process,
 }
 
 impl SocketHost {
-    pub(crate) fn new(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
+    pub fn new(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
         let all = [&["--server"], worker, &["--", server()]].concat();
         Self::of(Host::serving(slots, &all), listener)
     }
 
     /// For tests that wait until the worker's grace is over.
-    pub(crate) fn with_short_grace(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
+    pub fn with_short_grace(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
         Self::new(slots, &[&["--grace", "1s"], worker].concat(), listener)
     }
 
-    pub(crate) fn of(host: Host, options: &[&str]) -> Self {
+    pub fn of(host: Host, options: &[&str]) -> Self {
         let listener = listen(&host, "socket", options);
         Self { host, listener }
     }
 
-    pub(crate) fn path(&self) -> PathBuf {
+    pub fn path(&self) -> PathBuf {
         self.host.room().join("socket")
     }
 
-    pub(crate) fn connect(&self) -> Client {
+    pub fn connect(&self) -> Client {
         Client::connect(&self.path())
     }
 
-    pub(crate) fn stop(self) {
+    pub fn stop(self) {
         self.listener.end_by(rustix::process::Signal::TERM).code(0);
         assert!(
             !self.host.room().join("socket").exists(),
@@ -85,7 +80,7 @@ impl SocketHost {
     }
 }
 
-pub(crate) fn listen(host: &Host, name: &str, options: &[&str]) -> Process {
+pub fn listen(host: &Host, name: &str, options: &[&str]) -> Process {
     let path = host.room().join(name);
     let path = path.to_str().expect("the path is not UTF-8");
     let mut listener = host.client(&[&["--listen", path], options].concat()).start();
@@ -93,7 +88,7 @@ pub(crate) fn listen(host: &Host, name: &str, options: &[&str]) -> Process {
     listener
 }
 
-pub(crate) fn text(reply: Reply) -> String {
+pub fn text(reply: Reply) -> String {
     match reply {
         Reply::Answer(body) => String::from_utf8(body).expect("the answer is not UTF-8"),
         other => panic!("expected an answer, got {other:?}"),

@@ -4,7 +4,7 @@ use zhit::runtime::state::{WorkerFile, WorkerInfo};
 use zhit_core::protocol::Incarnation;
 
 /// Returns the state file of a worker that has just started.
-pub(crate) fn file(incarnation: Incarnation, slots: u32) -> WorkerFile {
+pub fn file(incarnation: Incarnation, slots: u32) -> WorkerFile {
     let info = WorkerInfo {
         slots,
         pool: "default".to_owned(),

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::host::{Ended, Start};
+use support::host::{Ended, Start};
 
 /// Each client in examples/, with the program that runs it.
 pub(super) const CLIENTS: [(&str, &str, &str); 6] = [

@@ -3,9 +3,6 @@
 //! The test plays both sides: slots that claim and release servers, and a control thread that takes a turn only if it was woken, a deadline
 //! has passed or it has observed something. Slots may act between any two steps of that turn.
 
-#[path = "../../../../tests/support/src/rng.rs"]
-mod rng;
-
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -13,12 +10,12 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::diagnosis::Symptom;
 use zhit_core::fleet::{ServerId, TemplateId};
 use zhit_core::protocol::message::{Outcome, ProcessState};
 use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, WorkerId};
 
-use self::rng::Rng;
 use super::info::ProcessInfo;
 use super::readiness::Readiness;
 use super::state::State;

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use support::host::eventually;
+use support::rng::Rng;
 use zhit::os::clock;
 use zhit_core::frame;
 use zhit_core::frame::{Frame, HEAD_BYTES, Over};
@@ -11,8 +13,6 @@ use zhit_core::frame::{Frame, HEAD_BYTES, Over};
 use super::plan::{Act, CallerPlan, Language, Step};
 use super::request::{CANCELLED, FAILED, Request};
 use super::wire::Wire;
-use crate::support::host::eventually;
-use crate::support::rng::Rng;
 
 pub(super) const DEADLINE_PASSED: u32 = 124;
 const CANCELLED_BY_ZHIT: u32 = 125;

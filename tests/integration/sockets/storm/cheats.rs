@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use support::host::NEVER;
+use support::rng::Rng;
+
 use super::caller::{Player, Record};
 use super::plan::{Act, CallerPlan, Spot, Step, Transport};
 use super::processes::{Processes, SLOTS, Server};
 use super::verdict::check_truth;
-use crate::support::host::NEVER;
-use crate::support::rng::Rng;
 
 /// Plays a caller with one request, and returns the verdict.
 fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {

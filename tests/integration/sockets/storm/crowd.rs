@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use support::rng::Rng;
+
 use super::caller::{End, Player, Record};
 use super::kinds::Kinds;
 use super::plan::{self, CallerPlan, Language, Transport};
 use super::wire::Addresses;
-use crate::support::rng::Rng;
 
 /// How many plans a client tries for one Hit.
 const PLANS_MAX: usize = 500;

@@ -7,12 +7,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use support::host::{eventually, try_signal};
+use support::rng::Rng;
 use zhit::os::clock;
 use zhit_core::protocol::Moment;
 
 use super::processes::Processes;
-use crate::support::host::{eventually, try_signal};
-use crate::support::rng::Rng;
 
 /// The longest stop, with its weight. Some stops exceed the deadlines and the grace. Most are short, because soon all clients wait for
 /// the stopped process, and further faults then meet no request.

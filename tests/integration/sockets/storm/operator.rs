@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use support::host::{Ended, Host, Process, eventually, while_changing};
 use zhit::os::clock;
-
-use crate::support::host::{Ended, Host, Process, eventually, while_changing};
 
 /// The commands for one host. A drained host gets no Hit, so the reload does not wait for the trial of its servers.
 const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::rng::Rng;
+use support::rng::Rng;
 
 /// The deadline of callers with a request that the server holds back.
 const SHORT_DEADLINE: Duration = Duration::from_millis(100);

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
+use support::cluster::{self, Cluster};
+use support::host::{Host, Process};
+use support::site::compile;
 
 use super::plan::Language;
 use super::wire::Addresses;
 use crate::sockets::tls::Tls;
-use crate::support::cluster::{self, Cluster};
-use crate::support::host::{Host, Process};
-use crate::support::site::compile;
 
 pub(super) const SLOTS: u32 = 26;
 

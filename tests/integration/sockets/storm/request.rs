@@ -13,10 +13,10 @@
 
 use std::sync::LazyLock;
 
+use support::rng::Rng;
 use zhit_core::frame::{HEAD_BYTES, head_of_body};
 
 use super::plan::{Act, Spot, Step};
-use crate::support::rng::Rng;
 
 pub(super) const FAILED: u32 = 65;
 pub(super) const CANCELLED: u32 = 75;

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use support::cluster::Cluster;
+use support::host::NEVER;
+
 use super::caller::Record;
 use super::crowd::{Crowd, Progress};
 use super::faults::{Faults, Harm, Victim};
@@ -12,8 +15,6 @@ use super::operator::Operator;
 use super::processes::{Processes, Server};
 use super::wire::Addresses;
 use super::{OVERTIME_CALLERS, scale, verdict};
-use crate::support::cluster::Cluster;
-use crate::support::host::NEVER;
 
 const HOSTS: &[&str] = &["alpha", "beta", "gamma"];
 

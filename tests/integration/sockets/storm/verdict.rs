@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use support::rng::Rng;
 use zhit_core::frame::Over;
 
 use super::caller::{DEADLINE_PASSED, End, Ran, Record};
 use super::plan::{self, Act, Language};
-use crate::support::rng::Rng;
 
 const HIT_LOST: u32 = 6;
 

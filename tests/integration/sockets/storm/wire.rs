@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustls::StreamOwned;
+use support::host::eventually;
+use support::rng::Rng;
 use zhit_core::frame::{Decoder, Frame};
 
 use super::plan::Transport;
 use crate::sockets::tls::Tls;
-use crate::support::host::eventually;
-use crate::support::rng::Rng;
 
 /// Longer than a caller waits for its slot.
 const SILENCE_MAX: Duration = Duration::from_secs(40);

@@ -9,7 +9,7 @@ use zhit_core::session::describe;
 use super::client::Client;
 use super::judge::Case;
 use super::plan::{Signal, Trouble};
-use crate::support::seeds::Verdict;
+use crate::seeds::Verdict;
 
 /// The exit code and message of a client that has ended; `None`: it prints nothing.
 pub(super) fn last_words(client: &Client) -> Option<(Exit, String)> {

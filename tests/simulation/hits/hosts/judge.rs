@@ -12,7 +12,7 @@ use super::books::{Books, Request, Run};
 use super::client::Client;
 use super::operator::Operator;
 use super::plan::{Plan, Trouble, Usage};
-use crate::support::seeds::{BrokenPromise, Verdict, require};
+use crate::seeds::{BrokenPromise, Verdict, require};
 
 /// A caller must be on another host this long after it has asked the unplugged one.
 const MOVED_WITHIN: Duration = Duration::from_millis(1100);

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::{Message, Moment, Peer};
 
 use super::plan::{Plan, READY, START, Trouble};
-use crate::support::rng::Rng;
-use crate::support::seeds::Tally;
+use crate::seeds::Tally;
 
 const NEVER: Moment = Moment::from_micros(u64::MAX);
 

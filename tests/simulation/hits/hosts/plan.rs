@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use support::rng::Rng;
 use zhit_core::protocol::limits::TTL;
 use zhit_core::protocol::route::Routing;
 use zhit_core::protocol::{HitKey, Moment};
-
-use crate::support::rng::Rng;
 
 pub(super) const HOSTS: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 pub(super) const POOL: &str = "default";

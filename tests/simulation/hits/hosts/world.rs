@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use support::rng::mix;
 use zhit_core::protocol::Term;
 
 use super::books::Books;
@@ -14,8 +15,7 @@ use super::operator::Operator;
 use super::plan::{Plan, READY, Trouble};
 use super::script::Script;
 use super::worker::Worker;
-use crate::support::rng::mix;
-use crate::support::seeds::{BrokenPromise, Summary, require};
+use crate::seeds::{BrokenPromise, Summary, require};
 
 /// Pause between two ticks of all processes.
 const TICK: Duration = Duration::from_millis(20);

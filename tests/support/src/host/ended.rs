@@ -7,27 +7,27 @@ use rustix::process::Signal;
 use super::process::SLACK;
 
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub struct Ended {
     pub(super) what: String,
     /// The exit code, or 128 + n if signal n killed the process.
-    pub(crate) code: i32,
+    pub code: i32,
     /// The signal that killed the process.
     pub(super) signal: Option<i32>,
-    pub(crate) stdout: Vec<u8>,
-    pub(crate) stderr: String,
+    pub stdout: Vec<u8>,
+    pub stderr: String,
     /// Time since the start, or since the signal of [`end_by`](super::Process::end_by).
-    pub(crate) took: Duration,
+    pub took: Duration,
 }
 
 impl Ended {
     /// Returns stdout as text.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.stdout).into_owned()
     }
 
     /// Fails if the exit code is another one.
     #[track_caller]
-    pub(crate) fn code(self, code: i32) -> Self {
+    pub fn code(self, code: i32) -> Self {
         assert_eq!(
             self.code, code,
             "exit code of {}; its stderr:\n{}",
@@ -39,7 +39,7 @@ impl Ended {
     /// Fails if the process was not killed by this signal. An exit with code 128 + n is not enough, because a shell
     /// continues its loop after that.
     #[track_caller]
-    pub(crate) fn died_by(self, signal: Signal) -> Self {
+    pub fn died_by(self, signal: Signal) -> Self {
         let (what, stderr) = (&self.what, &self.stderr);
         let (died_by, code) = (self.signal, self.code);
         assert_eq!(
@@ -52,7 +52,7 @@ impl Ended {
 
     /// Fails if a signal killed the process, or if its exit code is another one.
     #[track_caller]
-    pub(crate) fn exited(self, code: i32) -> Self {
+    pub fn exited(self, code: i32) -> Self {
         assert_eq!(
             self.signal, None,
             "signal that killed {}; its stderr:\n{}",
@@ -63,7 +63,7 @@ impl Ended {
 
     /// Fails if stderr does not contain this text.
     #[track_caller]
-    pub(crate) fn says(self, text: &str) -> Self {
+    pub fn says(self, text: &str) -> Self {
         assert!(
             self.stderr.contains(text),
             "stderr of {} lacks {text:?}:\n{}",
@@ -74,7 +74,7 @@ impl Ended {
     }
 
     /// Returns stderr without the client's notes on a slot that answers slowly. A busy machine can cause them in any test.
-    pub(crate) fn stderr_without_slow_notes(&self) -> String {
+    pub fn stderr_without_slow_notes(&self) -> String {
         let is_note = |line: &str| {
             line.starts_with("zhit: client: ")
                 && line.contains(" has been silent for ")
@@ -88,21 +88,21 @@ impl Ended {
 
     /// Fails if stderr has anything but notes on slow answers.
     #[track_caller]
-    pub(crate) fn quiet(self) -> Self {
+    pub fn quiet(self) -> Self {
         assert_eq!(self.stderr_without_slow_notes(), "", "stderr of {}", self.what);
         self
     }
 
     /// Fails if stderr is not empty. This is for tests about silence.
     #[track_caller]
-    pub(crate) fn strictly_quiet(self) -> Self {
+    pub fn strictly_quiet(self) -> Self {
         assert_eq!(self.stderr, "", "stderr of {} is not empty", self.what);
         self
     }
 
     /// Fails if stdout is another text.
     #[track_caller]
-    pub(crate) fn wrote(self, text: &str) -> Self {
+    pub fn wrote(self, text: &str) -> Self {
         assert_eq!(
             self.text(),
             text,
@@ -116,7 +116,7 @@ impl Ended {
     /// Fails if the process took longer than this. A busy machine can exceed any limit, so only the wide run may set one.
     /// In the default run, set the timeout that must not expire to [`NEVER`](super::NEVER) instead.
     #[track_caller]
-    pub(crate) fn sooner_than(self, timeout: Duration) -> Self {
+    pub fn sooner_than(self, timeout: Duration) -> Self {
         let (what, took) = (&self.what, self.took);
         assert!(
             took < timeout,
@@ -128,7 +128,7 @@ impl Ended {
 
     /// Fails if the process took longer than this plus [`SLACK`]. Only for the wide run.
     #[track_caller]
-    pub(crate) fn within(self, span: Duration) -> Self {
+    pub fn within(self, span: Duration) -> Self {
         let (what, took) = (&self.what, self.took);
         assert!(
             took < span + SLACK,

@@ -14,16 +14,16 @@ use super::capture::{Captured, Moved, closed_pipe, feed, full_pipe};
 use super::ended::Ended;
 
 /// Longest wait of a test without progress. A process that takes longer hangs.
-pub(crate) const LIMIT: Duration = Duration::from_secs(40);
+pub(super) const LIMIT: Duration = Duration::from_secs(40);
 
 /// Tolerance of the tests that check whether something is quick, because the machine may be busy.
-pub(crate) const SLACK: Duration = Duration::from_secs(4);
+pub(super) const SLACK: Duration = Duration::from_secs(4);
 
 /// A timeout for flags that is longer than any test. So if a process ends, it has another reason.
-pub(crate) const NEVER: &str = "1h";
+pub const NEVER: &str = "1h";
 
 /// A timeout for flags that passes in a test, but that healthy processes must meet, also on a busy machine.
-pub(crate) const AMPLE: &str = "2s";
+pub const AMPLE: &str = "2s";
 
 /// The pause between two checks of a condition is this part of the time waited so far, within these limits. So a long wait leaves the
 /// processors to other tests.
@@ -33,20 +33,20 @@ const CHECK_PAUSE_MAX: Duration = Duration::from_millis(40);
 
 /// Sends a signal to a process that must exist.
 #[track_caller]
-pub(crate) fn signal(pid: u32, signal: Signal) {
+pub fn signal(pid: u32, signal: Signal) {
     assert!(try_signal(pid, signal), "process {pid} has ended");
 }
 
 /// Sends a signal. Returns false if the process has ended.
 #[track_caller]
-pub(crate) fn try_signal(pid: u32, signal: Signal) -> bool {
+pub fn try_signal(pid: u32, signal: Signal) -> bool {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
     kill_process(pid, signal).is_ok()
 }
 
 /// Stops a process with all its threads. Until the last one stops, the process can still accept and answer something.
 #[track_caller]
-pub(crate) fn stop_process(process: Pid) {
+pub fn stop_process(process: Pid) {
     kill_process(process, Signal::STOP).expect("cannot stop a process");
     let is_stopped = |task: io::Result<fs::DirEntry>| {
         let stat = task.and_then(|task| fs::read_to_string(task.path().join("stat")));
@@ -64,17 +64,13 @@ pub(crate) fn stop_process(process: Pid) {
 ///
 /// After [`LIMIT`].
 #[track_caller]
-pub(crate) fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
+pub fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
     while_changing(what, || (), check)
 }
 
 /// Like [`eventually`], but [`LIMIT`] counts from the last change of what `progress` returns.
 #[track_caller]
-pub(crate) fn while_changing<T, P: PartialEq>(
-    what: &str,
-    progress: impl FnMut() -> P,
-    check: impl FnMut() -> Option<T>,
-) -> T {
+pub fn while_changing<T, P: PartialEq>(what: &str, progress: impl FnMut() -> P, check: impl FnMut() -> Option<T>) -> T {
     poll(what, CHECK_PAUSE_MAX, progress, check)
 }
 
@@ -133,7 +129,7 @@ enum Output {
 }
 
 /// A command that can be started as a process.
-pub(crate) struct Start {
+pub struct Start {
     command: Command,
     what: String,
     input: Input,
@@ -143,7 +139,7 @@ pub(crate) struct Start {
 
 impl Start {
     /// Prepares a program. Its signals have their default actions, as in a terminal.
-    pub(crate) fn new(program: &str, arguments: &[&str]) -> Self {
+    pub fn new(program: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("env");
         command
             .arg("--default-signal=INT,HUP,PIPE")
@@ -162,60 +158,60 @@ impl Start {
         }
     }
 
-    pub(crate) fn env(mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) -> Self {
+    pub fn env(mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) -> Self {
         self.command.env(name, value);
         self
     }
 
     /// Adds an argument, which may be any bytes.
-    pub(crate) fn arg(mut self, argument: impl AsRef<std::ffi::OsStr>) -> Self {
+    pub fn arg(mut self, argument: impl AsRef<std::ffi::OsStr>) -> Self {
         self.command.arg(argument);
         self
     }
 
     /// Sends these bytes to stdin, and then closes it.
-    pub(crate) fn stdin(mut self, bytes: impl Into<Vec<u8>>) -> Self {
+    pub fn stdin(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.input = Input::Bytes(bytes.into());
         self
     }
 
     /// Makes stdin a pipe for the test: [`Process::stdin`].
-    pub(crate) fn hold_stdin(mut self) -> Self {
+    pub fn hold_stdin(mut self) -> Self {
         self.input = Input::Held;
         self
     }
 
     /// Makes stdout a pipe that is open but never read.
-    pub(crate) fn leave_stdout_unread(mut self) -> Self {
+    pub fn leave_stdout_unread(mut self) -> Self {
         self.output = Output::Unread;
         self
     }
 
     /// Makes stdout a pipe whose reader is closed, as in `| head -c0`.
-    pub(crate) fn close_stdout(mut self) -> Self {
+    pub fn close_stdout(mut self) -> Self {
         self.output = Output::Closed;
         self
     }
 
     /// Keeps only length and hash of the output: [`Process::digest`].
-    pub(crate) fn digest_stdout(mut self) -> Self {
+    pub fn digest_stdout(mut self) -> Self {
         self.output = Output::Digested;
         self
     }
 
     /// Makes stdout a non-blocking pipe, as Node does. Keeps only length and hash of the output.
-    pub(crate) fn nonblocking_stdout(mut self) -> Self {
+    pub fn nonblocking_stdout(mut self) -> Self {
         self.output = Output::NonBlocking;
         self
     }
 
     /// Makes stderr a pipe that is full and never read.
-    pub(crate) fn fill_stderr(mut self) -> Self {
+    pub fn fill_stderr(mut self) -> Self {
         self.stderr_full = true;
         self
     }
 
-    pub(crate) fn start(mut self) -> Process {
+    pub fn start(mut self) -> Process {
         self.command.stdin(match self.input {
             Input::Nothing => Stdio::null(),
             Input::Bytes(_) | Input::Held => Stdio::piped(),
@@ -283,17 +279,17 @@ impl Start {
 
     /// Starts the process and waits until it has ended.
     #[track_caller]
-    pub(crate) fn run(self) -> Ended {
+    pub fn run(self) -> Ended {
         self.start().wait()
     }
 }
 
 /// A running process. Dropping it kills the process.
-pub(crate) struct Process {
+pub struct Process {
     what: String,
     child: Child,
     /// The standard input, if the test writes it.
-    pub(crate) stdin: Option<ChildStdin>,
+    pub stdin: Option<ChildStdin>,
     stdout: Captured,
     stderr: Captured,
     /// The progress on stdin and stdout. Stderr does not count, because a process that hangs may go on logging.
@@ -304,11 +300,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    pub(crate) fn is_running(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         if self.ended.is_none() {
             self.ended = self.child.try_wait().expect("cannot wait for a child process");
         }
@@ -316,7 +312,7 @@ impl Process {
     }
 
     /// Sends a signal if the process still runs. Later, its pid can belong to another process.
-    pub(crate) fn signal(&mut self, signal: Signal) {
+    pub fn signal(&mut self, signal: Signal) {
         if self.is_running() {
             let pid = Pid::from_child(&self.child);
             match signal {
@@ -326,17 +322,17 @@ impl Process {
         }
     }
 
-    pub(crate) fn has_logged(&self) -> bool {
+    pub fn has_logged(&self) -> bool {
         self.stderr.output().count > 0
     }
 
-    pub(crate) fn has_said(&self, text: &str) -> bool {
+    pub fn has_said(&self, text: &str) -> bool {
         self.stderr.text().contains(text)
     }
 
     /// Waits until stderr contains this text.
     #[track_caller]
-    pub(crate) fn wait_for_stderr(&mut self, text: &str) {
+    pub fn wait_for_stderr(&mut self, text: &str) {
         self.wait_until(&format!("{text:?} on stderr"), Moved::default(), |process| {
             process.stderr.text().contains(text)
         });
@@ -344,7 +340,7 @@ impl Process {
 
     /// Waits until stdout contains this text. Other output does not count as progress, because it may never end.
     #[track_caller]
-    pub(crate) fn wait_for_line(&mut self, text: &str) {
+    pub fn wait_for_line(&mut self, text: &str) {
         self.wait_until(&format!("{text:?} on stdout"), Moved::default(), |process| {
             process.stdout.text().contains(text)
         });
@@ -352,7 +348,7 @@ impl Process {
 
     /// Waits until the process has written this many bytes to stdout.
     #[track_caller]
-    pub(crate) fn wait_for_stdout(&mut self, bytes: usize) {
+    pub fn wait_for_stdout(&mut self, bytes: usize) {
         self.wait_until(&format!("{bytes} bytes on stdout"), self.moved.clone(), |process| {
             process.stdout.output().count >= bytes
         });
@@ -378,7 +374,7 @@ impl Process {
 
     /// Waits until the process has ended, and returns its output.
     #[track_caller]
-    pub(crate) fn wait(mut self) -> Ended {
+    pub fn wait(mut self) -> Ended {
         let what = format!("the end of {}", self.what);
         let moved = self.moved.clone();
         let has_ended = || (!self.is_running()).then(|| clock::now().since(self.began));
@@ -401,26 +397,26 @@ impl Process {
 
     /// Sends a signal and waits until the process has ended. [`Ended::took`] counts from the signal.
     #[track_caller]
-    pub(crate) fn end_by(mut self, signal: Signal) -> Ended {
+    pub fn end_by(mut self, signal: Signal) -> Ended {
         self.began = clock::now();
         self.signal(signal);
         self.wait()
     }
 
     /// Returns the hash (XXH3) of stdout so far. Needs [`Start::digest_stdout`].
-    pub(crate) fn digest(&self) -> u64 {
+    pub fn digest(&self) -> u64 {
         self.stdout.output().hash.digest()
     }
 
     /// Returns the peak memory so far in KiB, without the program's code. A debug build has about 20 MiB of it resident, however much data
     /// it holds.
-    pub(crate) fn peak_kib(&self) -> u64 {
+    pub fn peak_kib(&self) -> u64 {
         peak_kib(self.pid()).saturating_sub(status_kib(self.pid(), "RssFile:"))
     }
 }
 
 /// Returns the highest memory use of a process so far (`VmHWM`), in KiB.
-pub(crate) fn peak_kib(pid: u32) -> u64 {
+pub fn peak_kib(pid: u32) -> u64 {
     status_kib(pid, "VmHWM:")
 }
 
@@ -452,13 +448,13 @@ fn switches_if_asleep(pids: &[u32]) -> Option<Vec<String>> {
 /// Waits until no thread of these processes has woken up from one check to the next. Then they have handled all input that reached
 /// them before the call. A thread that waits for a processor does not sleep, so a busy machine only delays the result.
 #[track_caller]
-pub(crate) fn wait_until_asleep(pids: &[u32]) {
+pub fn wait_until_asleep(pids: &[u32]) {
     wait_for_quiet_pauses(pids, 1);
 }
 
 /// Fails if one of these processes spins. They may wake up for their timers.
 #[track_caller]
-pub(crate) fn assert_sleeping(pids: &[u32]) {
+pub fn assert_sleeping(pids: &[u32]) {
     wait_for_quiet_pauses(pids, 20);
 }
 

@@ -12,11 +12,11 @@ use rustix::net::{RecvFlags, recv};
 use zhit_core::frame;
 use zhit_core::frame::{Decoder, Frame, Over};
 
-use crate::support::host::eventually;
+use crate::host::eventually;
 
 /// The reply to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub enum Reply {
     Answer(Vec<u8>),
     Failed(u32, String),
     Over(Over),
@@ -24,7 +24,7 @@ pub(crate) enum Reply {
     End,
 }
 
-pub(crate) struct Client {
+pub struct Client {
     stream: UnixStream,
     decoder: Decoder,
     input: Bytes,
@@ -32,20 +32,20 @@ pub(crate) struct Client {
 
 impl Client {
     #[track_caller]
-    pub(crate) fn connect(path: &Path) -> Self {
+    pub fn connect(path: &Path) -> Self {
         // Connecting fails while the listener's queue is full, so try again.
         Self::on(eventually("a connection", || UnixStream::connect(path).ok()))
     }
 
     /// A client on a TCP connection.
     #[track_caller]
-    pub(crate) fn connect_to(address: &str) -> Self {
+    pub fn connect_to(address: &str) -> Self {
         let stream = eventually("a connection", || TcpStream::connect(address).ok());
         // The type only names the family. All calls work with every connected socket.
         Self::on(OwnedFd::from(stream).into())
     }
 
-    pub(crate) fn on(stream: UnixStream) -> Self {
+    pub fn on(stream: UnixStream) -> Self {
         stream
             .set_read_timeout(Some(Duration::from_secs(40)))
             .expect("cannot set a timeout for reads");
@@ -60,7 +60,7 @@ impl Client {
     }
 
     /// Sends a request, and reads the reply at the same time.
-    pub(crate) fn ask(&mut self, body: &[u8]) -> Reply {
+    pub fn ask(&mut self, body: &[u8]) -> Reply {
         let mut writer = self.stream.try_clone().expect("cannot duplicate the connection");
         std::thread::scope(|scope| {
             scope.spawn(move || {
@@ -73,34 +73,34 @@ impl Client {
     }
 
     /// Sends a request without waiting for the reply.
-    pub(crate) fn send(&mut self, body: &[u8]) {
+    pub fn send(&mut self, body: &[u8]) {
         let head = frame::head_of_body(body.len(), true);
         self.write_raw(&[&head[..], body].concat());
     }
 
-    pub(crate) fn cancel(&mut self, request: u64) {
+    pub fn cancel(&mut self, request: u64) {
         self.write_raw(&frame::cancel(request));
     }
 
     /// Sends options, one on each line.
-    pub(crate) fn choose(&mut self, options: &str) {
+    pub fn choose(&mut self, options: &str) {
         self.write_raw(&frame::options(options));
     }
 
     /// Returns whether the connection has taken the bytes.
-    pub(crate) fn write_raw(&mut self, bytes: &[u8]) -> bool {
+    pub fn write_raw(&mut self, bytes: &[u8]) -> bool {
         self.stream.write_all(bytes).is_ok()
     }
 
     /// Closes the connection for writing.
-    pub(crate) fn shut_down_writing(&mut self) {
+    pub fn shut_down_writing(&mut self) {
         self.stream
             .shutdown(Shutdown::Write)
             .expect("cannot close the connection for writing");
     }
 
     /// Closes the connection for writing, and reads all remaining bytes.
-    pub(crate) fn finish_raw(mut self) -> Vec<u8> {
+    pub fn finish_raw(mut self) -> Vec<u8> {
         self.shut_down_writing();
         let mut rest = Vec::new();
         self.stream.read_to_end(&mut rest).expect("cannot read to the end");
@@ -108,7 +108,7 @@ impl Client {
     }
 
     /// Reads the next reply. Skips progress reports.
-    pub(crate) fn reply(&mut self) -> Reply {
+    pub fn reply(&mut self) -> Reply {
         let mut body = Vec::new();
         loop {
             match self.next() {
@@ -129,7 +129,7 @@ impl Client {
 
     /// Reads the next frame, which must be the name of the Hit.
     #[track_caller]
-    pub(crate) fn key(&mut self) -> String {
+    pub fn key(&mut self) -> String {
         match self.next() {
             Some(Frame::Key(name)) => name,
             other => panic!("expected the name of the Hit, got {other:?}"),
@@ -138,7 +138,7 @@ impl Client {
 
     /// Reads the next frame, which must be a progress report.
     #[track_caller]
-    pub(crate) fn progress(&mut self) -> (u64, u64, String) {
+    pub fn progress(&mut self) -> (u64, u64, String) {
         match self.next() {
             Some(Frame::Progress(progress)) => (progress.done, progress.total, progress.note),
             other => panic!("expected a progress report, got {other:?}"),
@@ -146,12 +146,12 @@ impl Client {
     }
 
     /// Whether a read would return at once.
-    pub(crate) fn has_input(&self) -> bool {
+    pub fn has_input(&self) -> bool {
         !self.input.is_empty() || recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT).is_ok()
     }
 
     /// Reads the next frame, or a piece of a body. Returns `None` at the end of the connection.
-    pub(crate) fn next(&mut self) -> Option<Frame> {
+    pub fn next(&mut self) -> Option<Frame> {
         loop {
             if let Some(frame) = self.decoder.next(&mut self.input).expect("cannot decode a frame") {
                 return Some(frame);
@@ -169,7 +169,7 @@ impl Client {
 
     /// Reads the message that the Hit has ended.
     #[track_caller]
-    pub(crate) fn over(&mut self) -> Over {
+    pub fn over(&mut self) -> Over {
         match self.reply() {
             Reply::Over(over) => over,
             other => panic!("expected the end of the Hit, got {other:?}"),
