@@ -177,7 +177,7 @@ if __name__ == "__main__":
 """
 
 
-@pytest.fixture(params=[pytest.param(name, marks=SLOW) for name in ("0.4.0", "0.5.0", "0.7.0", "previous")])
+@pytest.fixture(params=[pytest.param(name, marks=SLOW) for name in ("0.4.0", "0.5.0", "0.7.0", "0.9.0", "previous")])
 def release(request):
     return request.param
 
@@ -222,7 +222,7 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, UPGRADE)
 
 
-@pytest.mark.parametrize("release", [pytest.param(name, marks=SLOW) for name in ("0.5.0", "0.7.0", "previous")])
+@pytest.mark.parametrize("release", [pytest.param(name, marks=SLOW) for name in ("0.5.0", "0.7.0", "0.9.0", "previous")])
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)

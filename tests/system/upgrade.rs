@@ -33,7 +33,7 @@ pub(crate) fn trials() -> Vec<Test> {
         upgrade(a_new_broker_follows_an_old_one_that_is_killed),
         upgrade(an_old_broker_follows_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
-        upgrade(a_stream_has_no_limit_if_its_issuer_and_worker_are_new),
+        upgrade(a_stream_between_releases_has_no_limit),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
@@ -219,7 +219,7 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
     cluster.hosts.into_iter().for_each(Host::stop);
 }
 
-fn a_stream_has_no_limit_if_its_issuer_and_worker_are_new(old: &str) {
+fn a_stream_between_releases_has_no_limit(old: &str) {
     for (issuer, broker, worker) in [(old, NEW, NEW), (NEW, old, old), (NEW, old, NEW)] {
         let mut host = Host::new();
         host.install(broker);
@@ -229,12 +229,7 @@ fn a_stream_has_no_limit_if_its_issuer_and_worker_are_new(old: &str) {
         host.wait_for_slots(1);
         host.install(issuer);
         let stream = |lines| host.zhit(&["broadcast", "--stream", lines]).run();
-        let long = stream("500000");
-        if issuer == worker {
-            assert_eq!(long.code(0).text().lines().count(), 500_000);
-        } else {
-            long.code(1).says("the reply is longer than 1048576 bytes");
-        }
+        assert_eq!(stream("500000").code(0).text().lines().count(), 500_000);
         stream("2").code(0).wrote("alpha/w1: 1\nalpha/w1: 2\n");
         host.stop();
     }
