@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser as _};
 
-use super::find::Site;
+use super::find::Location;
 use super::settings::configured_timing;
 use super::{Cli, Command, ping};
 use crate::inspect::{NameKind, Names, Target, Task};
@@ -83,8 +83,8 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
     let site = match kind {
         // The file may define several clusters, and the user has not chosen one yet.
-        NameKind::Cluster => Site::without_layout(&cli.place, false),
-        _ => Site::find(&cli.place, false)?,
+        NameKind::Cluster => Location::without_layout(&cli.place, false),
+        _ => Location::find(&cli.place, false)?,
     };
     let timing = configured_timing(&site.layout);
     let mut options = ping::defaults(site.place, timing, &site.layout);

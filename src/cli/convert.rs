@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::FromArgMatches as _;
 
-use super::find::Site;
+use super::find::Location;
 use super::ignored::{self, Typed};
 use super::mistakes::{long_dash, usage_error, with_short_values, with_tip, without_keys};
 use super::{
@@ -96,7 +96,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
     }
     let site = site(&place, &role, is_reload)?;
     let cluster = place.cluster;
-    let Site { place, layout, .. } = site;
+    let Location { place, layout, .. } = site;
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let timing = settings::timing_of(&role, &layout)?;
     let command = match role {
@@ -136,7 +136,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
 }
 
 /// Finds this command's layout and prints any notes about it.
-fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, String> {
+fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Location, String> {
     let serves = match role {
         CommandArgs::Broker(args) => !args.stop,
         role => matches!(role, CommandArgs::Serve(_) | CommandArgs::Worker(_)),
@@ -148,10 +148,10 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
         announce_start();
     }
     let found = match role {
-        CommandArgs::Serve(args) if args.kept => Site::of_kept_pool(place),
-        CommandArgs::Ping(args) if args.wait_ready.is_none() => Site::to_show(place),
-        CommandArgs::Top(_) => Site::to_show(place),
-        _ => Site::find(place, serves),
+        CommandArgs::Serve(args) if args.kept => Location::of_kept_pool(place),
+        CommandArgs::Ping(args) if args.wait_ready.is_none() => Location::to_show(place),
+        CommandArgs::Top(_) => Location::to_show(place),
+        _ => Location::find(place, serves),
     };
     let site = match found {
         // An invalid layout must not leave the host without a broker. The worker passes all flags that this broker
@@ -160,12 +160,12 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Site, 
             crate::term::error(&format_args!(
                 "broker: cannot read the layout, so this broker serves only its own host: {why}"
             ));
-            Site::without_layout(place, serves)
+            Location::without_layout(place, serves)
         }
         // `zhit check` must work even if the current layout is invalid, because users run it to check their fix.
         Err(why) if is_check => {
             crate::term::error(&format_args!("check: cannot compare with the current layout: {why}"));
-            Site::without_layout(place, serves)
+            Location::without_layout(place, serves)
         }
         found => found?,
     };

@@ -29,7 +29,7 @@ const LISTED_SOON: Duration = Duration::from_millis(200);
 
 /// The host, cluster and layout of this process.
 #[derive(Debug)]
-pub(super) struct Site {
+pub(super) struct Location {
     pub(super) place: Place,
     /// Empty if there is no layout.
     pub(super) layout: Layout,
@@ -39,7 +39,7 @@ pub(super) struct Site {
     pub(super) unlisted: Option<String>,
 }
 
-impl Site {
+impl Location {
     /// The site of a process without a layout. `serves` is set for a broker or a worker.
     pub(super) fn without_layout(args: &PlaceArgs, serves: bool) -> Self {
         let cluster = args.cluster.clone().unwrap_or_else(|| DEFAULT.to_owned());
