@@ -81,13 +81,13 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
         .flatten();
     let line = [OsStr::new("zhit"), OsStr::new(PING)].into_iter().chain(place.copied());
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
-    let site = match kind {
+    let location = match kind {
         // The file may define several clusters, and the user has not chosen one yet.
         NameKind::Cluster => Location::without_layout(&cli.place, false),
         _ => Location::find(&cli.place, false)?,
     };
-    let timing = configured_timing(&site.layout);
-    let mut options = ping::defaults(site.place, timing, &site.layout);
+    let timing = configured_timing(&location.layout);
+    let mut options = ping::defaults(location.place, timing, &location.layout);
     if matches!(kind, NameKind::Host | NameKind::Worker) {
         // Listing the workers of every host would offer too many choices.
         let typed = word.split_once('/').map(|(host, _)| host);
@@ -101,7 +101,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let task = Task::Names(Names {
         kind,
         word: word.to_owned(),
-        of_layout: of_layout(kind, &site.layout, cli.place.layout),
+        of_layout: of_layout(kind, &location.layout, cli.place.layout),
     });
     Ok(Command::Inspect(task, options))
 }

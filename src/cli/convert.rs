@@ -94,9 +94,9 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
     if let CommandArgs::Completions(args) = role {
         return Ok((Command::Completions(args.script()), Layout::default()));
     }
-    let site = site(&place, &role, is_reload)?;
+    let location = location(&place, &role, is_reload)?;
     let cluster = place.cluster;
-    let Location { place, layout, .. } = site;
+    let Location { place, layout, .. } = location;
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let timing = settings::timing_of(&role, &layout)?;
     let command = match role {
@@ -136,7 +136,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
 }
 
 /// Finds this command's layout and prints any notes about it.
-fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Location, String> {
+fn location(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Location, String> {
     let serves = match role {
         CommandArgs::Broker(args) => !args.stop,
         role => matches!(role, CommandArgs::Serve(_) | CommandArgs::Worker(_)),
@@ -144,7 +144,7 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Locati
     let is_elected = matches!(role, CommandArgs::Broker(args) if args.elected);
     let is_check = matches!(role, CommandArgs::Check(_));
     if serves && !is_reload {
-        // Finding the site can take seconds, if a name server is slow.
+        // Finding the location can take seconds, if a name server is slow.
         announce_start();
     }
     let found = match role {
@@ -153,7 +153,7 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Locati
         CommandArgs::Top(_) => Location::to_show(place),
         _ => Location::find(place, serves),
     };
-    let site = match found {
+    let location = match found {
         // An invalid layout must not leave the host without a broker. The worker passes all flags that this broker
         // needs.
         Err(why) if is_elected && !is_reload => {
@@ -169,10 +169,10 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Locati
         }
         found => found?,
     };
-    for note in &site.notes {
+    for note in &location.notes {
         crate::term::note(note);
     }
-    if let Some(why) = &site.unlisted {
+    if let Some(why) = &location.unlisted {
         if matches!(role, CommandArgs::Broadcast(_)) {
             return Err(format!("{why}. A broadcast must reach all hosts"));
         }
@@ -182,11 +182,11 @@ fn site(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Locati
         crate::term::note(why);
     }
     match role {
-        CommandArgs::Worker(args) if site.may_lack_layout() && !args.has_handler() => Err(format!(
+        CommandArgs::Worker(args) if location.may_lack_layout() && !args.has_handler() => Err(format!(
             "cannot choose a handler for pool {}: zhit may have missed its layout, as reported above; correct that, or name a \
              program with -- CMD",
             args.pool
         )),
-        _ => Ok(site),
+        _ => Ok(location),
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct Location {
 }
 
 impl Location {
-    /// The site of a process without a layout. `serves` is set for a broker or a worker.
+    /// The location of a process without a layout. `serves` is set for a broker or a worker.
     pub(super) fn without_layout(args: &PlaceArgs, serves: bool) -> Self {
         let cluster = args.cluster.clone().unwrap_or_else(|| DEFAULT.to_owned());
         Self {
@@ -51,16 +51,16 @@ impl Location {
         }
     }
 
-    /// The site of `zhit serve --kept`. If the layout has hosts, only its defaults are used.
+    /// The location of `zhit serve --kept`. If the layout has hosts, only its defaults are used.
     pub(super) fn of_kept_pool(args: &PlaceArgs) -> Result<Self, String> {
         let file = args.layout.clone().or_else(|| layout::find().file);
         match file.map(|file| read(&file, args, &mut Vec::new())) {
             Some(Err(_)) => Ok(Self::apart(args, true)),
             Some(Ok(Some(layout))) if !(layout.hosts.is_empty() && layout.listings.is_empty()) => {
-                let mut site = Self::apart(args, true);
-                site.layout.timing = layout.timing;
-                site.layout.client = layout.client;
-                Ok(site)
+                let mut location = Self::apart(args, true);
+                location.layout.timing = layout.timing;
+                location.layout.client = layout.client;
+                Ok(location)
             }
             _ => Self::find(args, true),
         }
@@ -72,7 +72,7 @@ impl Location {
         Self::without_layout(&args, serves)
     }
 
-    /// The site for `zhit ping` and `zhit top`, which fall back to the pools in [`APART`] if there is nothing else to show.
+    /// The location for `zhit ping` and `zhit top`, which fall back to the pools in [`APART`] if there is nothing else to show.
     pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
         let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
         let found = Self::find(args, false);
@@ -80,23 +80,28 @@ impl Location {
         if args.cluster.is_some() || !has_broker(&apart.place, runtime::RuntimePath::from_env) {
             return found;
         }
-        let mut site = match found {
-            Ok(site) => site,
+        let mut location = match found {
+            Ok(location) => location,
             Err(why) => {
                 apart.notes.push(why);
                 return Ok(apart);
             }
         };
-        let has_others = !site.place.lacks_key && site.layout.remotes().keys().any(|host| *host != site.place.host);
-        if !has_others && !has_broker(&site.place, runtime::RuntimePath::for_client) {
+        let has_others = !location.place.lacks_key
+            && location
+                .layout
+                .remotes()
+                .keys()
+                .any(|host| *host != location.place.host);
+        if !has_others && !has_broker(&location.place, runtime::RuntimePath::for_client) {
             return Ok(apart);
         }
         let note = format!("your Python programs also have pools of their own; to see them, add --cluster {APART}");
-        site.notes.push(note);
-        Ok(site)
+        location.notes.push(note);
+        Ok(location)
     }
 
-    /// Determines the site of this process from its flags and the layout.
+    /// Determines the location of this process from its flags and the layout.
     ///
     /// # Errors
     /// If the layout or the key cannot be used.
