@@ -127,10 +127,8 @@ fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> S
 
 #[cfg(test)]
 mod tests {
-    use zhit_core::protocol::message::{Pong, PongWorker, Usage};
+    use zhit_core::protocol::message::{Pong, PongWorker, State, Usage, WorkState};
     use zhit_core::protocol::{HitId, Message, SlotId, WorkerId};
-
-    use zhit_core::protocol::message::{State, WorkState};
 
     use super::*;
 
