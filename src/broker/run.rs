@@ -2,74 +2,34 @@
 //!
 //! It is single-threaded. For messages of open Hits, it parses only the head and forwards the body without copying it.
 
-use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use tracing::{debug, info, warn};
-use zhit_core::broker::{Action, Config, EarlierState, Machine, Notice};
+use tracing::warn;
+use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::permissions::AccessRole;
 use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit_core::protocol::message::{Disconnect, Drain, Manage, OperatorOrder};
-use zhit_core::protocol::{Member, Message, Moment, Peer};
-use zhit_core::text::human::{count, span};
-use zhit_core::text::one_line;
+use zhit_core::protocol::message::{Disconnect, Manage};
+use zhit_core::protocol::{Message, Moment, Peer};
+use zhit_core::text::human::count;
 
-use super::cleanup::Cleanup;
-use super::final_messages::FinalMessages;
-use super::groups::has_groups;
+use super::discovery::Discovery;
+use super::drain_store::DrainStore;
+use super::notices::log_notice;
 use super::sockets::{From, Sockets};
-use super::worker_exits::WorkerExits;
+use super::worker_monitor::WorkerMonitor;
 use crate::layout::Layout;
-use crate::net::{self, Context, Incoming, Interest, Poll, Received, Sent};
-use crate::os::{Life, Waker, clock, descriptors_max, fault, flood};
-use crate::runtime::state::{BrokerFile, WorkerFile};
-use crate::runtime::{RuntimeDir, Workers, read_drain, store_drain};
+use crate::net::{Context, Incoming, Interest, Poll, Received, Sent};
+use crate::os::{Waker, clock, descriptors_max, fault, flood};
+use crate::runtime::RuntimeDir;
+use crate::runtime::state::BrokerFile;
 use crate::term::exit::Failure;
 
 /// The minimum time between two checks of the workers' loops, no matter how many queries arrive.
 const WORKERS_CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-/// A new host should appear in the name server's answers within this time, even if other servers cache old answers.
-const LISTED_WITHIN: Duration = Duration::from_secs(30);
-
 /// How long an idle broker that is about to exit waits for the first message from clients that have just connected.
 const LAST_CLIENTS_WITHIN: Duration = Duration::from_millis(50);
-
-/// Logs an event about another host. Some lines are rate-limited, because any process that can connect can claim to be a host and change
-/// its claim each time.
-fn log_notice(host: &str, notice: &Notice) {
-    match notice {
-        Notice::Replaced(_) | Notice::OtherLayout if !flood::may_log_line(clock::now()) => {}
-        Notice::Joined(term) => info!("host {host} is reachable (term {term})"),
-        Notice::Replaced(term) => info!("host {host} has a new broker (term {term})"),
-        Notice::Expired(silent) => warn!(
-            "host {host} is unreachable: its broker has not answered for {}",
-            span(*silent)
-        ),
-        Notice::OtherLayout => warn!("host {host} has a different layout: compare its file with the file on this host"),
-        Notice::OtherCluster { own, other } => warn!(
-            "{host} belongs to cluster {}, but is connected to this broker of cluster {own}; if these are different clusters, give each \
-            its own ports, otherwise use the same name in both layouts",
-            one_line(other)
-        ),
-        Notice::CannotConnect => warn!(
-            "host {host} cannot connect to this host, although this host can reach it: open this host's port in the firewall, or \
-            correct its address in the layout"
-        ),
-        Notice::Refuses(why) => warn!("cannot reach host {host}: {why}"),
-        Notice::Dropped(error) => flood::warn_dropped(clock::now(), host, error),
-    }
-}
-
-/// Logs the hosts that are in `one` but not in `other`.
-fn log_missing(change: &str, one: &Layout, other: &Layout) {
-    let missing = one.hosts.keys().filter(|host| !other.hosts.contains_key(*host));
-    let names: Vec<&str> = missing.map(String::as_str).collect();
-    if !names.is_empty() {
-        info!("{} {change}: {}", count(names.len() as u64, "host"), names.join(", "));
-    }
-}
 
 /// Whether members of the services' group may send this message. They have an operator's rights, except that the state machine does not let
 /// them manage the host, or use it while it is drained.
@@ -84,27 +44,16 @@ pub(super) struct Loop {
     machine: Machine,
     actions: Vec<Action>,
     sockets: Sockets,
-    exits: WorkerExits,
-    final_messages: FinalMessages,
-    cleanup: Cleanup,
+    workers: WorkerMonitor,
+    drains: DrainStore,
     /// The state file of this host's brokers.
     file: BrokerFile,
     dir: RuntimeDir,
-    /// The state files of registered workers, which show when their loops last turned.
-    worker_files: HashMap<Member, WorkerFile>,
-    workers_checked_at: Moment,
     /// Cleared while the broker is refusing slots for lack of file descriptors, so that the warning is logged only once.
     has_room: bool,
-    /// The layout, with the hosts that name servers list.
-    layout: Layout,
-    /// When to warn that the name server does not list this host.
-    warn_unlisted_at: Option<Moment>,
-    /// Publishes the hosts from SRV records to the other processes on this host.
-    published: net::HostsFile,
+    discovery: Discovery,
     /// A pending request to reload the layout. It is safe to drop, because the sender repeats it.
     reload: Option<Manage>,
-    /// When to retry if the drain could not be stored.
-    store_drain_at: Moment,
 }
 
 impl Loop {
@@ -117,22 +66,14 @@ impl Loop {
         machine.limit_slots(descriptors_max() / 2);
         Ok(Self {
             sockets: Sockets::new(context, &dir, silence_max)?,
-            exits: WorkerExits::new().map_err(|error| {
-                format!("cannot watch processes: {error}; raise the limit of open files (ulimit -n)")
-            })?,
-            final_messages: FinalMessages::default(),
-            cleanup: Cleanup::start(&dir, interval)?,
+            workers: WorkerMonitor::start(dir.clone(), interval)?,
+            drains: DrainStore::new(dir.clone(), interval),
             file,
             dir,
-            worker_files: HashMap::new(),
-            workers_checked_at: Moment::ZERO,
             machine,
             has_room: true,
-            layout: Layout::default(),
-            warn_unlisted_at: Some(clock::now() + LISTED_WITHIN),
-            published: net::HostsFile::default(),
+            discovery: Discovery::new(),
             reload: None,
-            store_drain_at: Moment::ZERO,
             actions: Vec::new(),
         })
     }
@@ -155,31 +96,14 @@ impl Loop {
 
     /// Restores the leases that earlier brokers granted, and the host's drained state.
     pub(super) fn recover(&mut self) -> Result<(), Failure> {
-        match read_drain(&self.dir) {
-            Ok(Some(drain)) => {
-                let by = one_line(&drain.by);
-                warn!("this host gets no new Hits, because {by} has drained it; to end this, run zhit resume");
-                self.machine
-                    .set_drain(clock::now(), Some(drain.clone()), &mut self.actions);
-            }
-            Ok(None) => {}
-            Err(error) => warn!("{error}; assuming that this host is not drained"),
+        if let Some(drain) = self.drains.load() {
+            self.machine.set_drain(clock::now(), Some(drain), &mut self.actions);
         }
         let (leases, known_since) = self.file.leases();
         // Only dead workers that held a recent lease are needed right away. There may be thousands of others, so the cleanup reads those
         // later.
         let served_by = leases.iter().filter_map(|lease| Some(lease.slot?.0)).collect();
-        let mut workers = Workers::read(&self.dir, &served_by).unwrap_or_else(|error| {
-            warn!(%error, "cannot read the state files of the workers; if a worker dies, its clients may not learn which requests ran");
-            Workers::default()
-        });
-        // Rule L21: treat a dead worker as alive until all its handlers' processes are gone. The worker's own process cannot be watched.
-        for worker in &mut workers.all {
-            if !worker.alive && has_groups(worker) {
-                worker.alive = true;
-                worker.pid = 0;
-            }
-        }
+        let workers = self.workers.read_earlier(&served_by);
         let earlier = EarlierState {
             leases: &leases,
             known_since,
@@ -198,49 +122,16 @@ impl Loop {
         let others = hosts.into_keys().filter(|host| host != me);
         self.machine.set_other_hosts(clock::now(), layout.digest(), others);
         self.machine.set_access(layout.principals(), &mut self.actions);
-        self.layout = layout;
+        self.discovery.set_layout(layout);
         self.perform()
     }
 
     /// Adds the hosts that name servers now list, and removes unlisted ones that no longer answer. Never blocks.
     pub(super) fn update_hosts(&mut self) -> Result<(), Failure> {
-        if self.layout.listings.is_empty() {
+        let Some(next) = self.discovery.update(&self.dir, &self.machine) else {
             return Ok(());
-        }
-        let mut next = self.layout.clone();
-        let mut known = BTreeMap::new();
-        let me = &self.machine.config().host;
-        for (entry, listing) in &self.layout.listings {
-            let records = listing.srv.as_deref().unwrap_or_default();
-            // If there is no list, keep the current hosts.
-            if let Ok(listed) = net::listed(records, Duration::ZERO) {
-                next.set_listed(entry, &listed, |host| host == me || !self.machine.is_unreachable(host));
-                known.insert(records.to_owned(), next.listed_in(records));
-            }
-        }
-        if !known.is_empty()
-            && !next.remotes().contains_key(me)
-            && self.warn_unlisted_at.take_if(|at| *at <= clock::now()).is_some()
-        {
-            let names: Vec<&str> = next
-                .hosts
-                .keys()
-                .map(String::as_str)
-                .filter(|host| host != me)
-                .collect();
-            warn!(
-                "other hosts cannot find this one, because the name server does not list {me}: set ZHIT_HOST to this host's name in \
-                the SRV records, or correct the records; it lists {}",
-                names.join(", ")
-            );
-        }
-        self.published.update(&self.dir, known);
-        if next.hosts == self.layout.hosts {
-            return Ok(());
-        }
-        log_missing("joined", &next, &self.layout);
-        log_missing("left", &self.layout, &next);
-        let me = me.clone();
+        };
+        let me = self.machine.config().host.clone();
         self.set_layout(&me, next)
     }
 
@@ -287,7 +178,7 @@ impl Loop {
     /// Like [`turn`](Self::turn), but waits no longer than `longest`.
     fn turn_within(&mut self, stop: &Waker, longest: Duration) -> Result<(), Failure> {
         self.file.record_turn(clock::now());
-        self.final_messages.on_turn(clock::now());
+        self.workers.on_turn(clock::now());
         let is_drained = self.receive_from_this_host()?;
         for (from, frames) in self.sockets.receive_from_others(clock::now())? {
             // Some messages are slow to handle, which must not look like a hang.
@@ -295,10 +186,10 @@ impl Loop {
             self.on_frames(from, frames)?;
         }
         self.report_trouble();
-        self.retry_storing_drain();
-        for dead in self.final_messages.take_finished(is_drained) {
-            self.cleanup.clean_up_after(dead);
+        if let Some(stored) = self.machine.drain().and_then(|drain| self.drains.retry(drain)) {
+            self.machine.set_drain(clock::now(), Some(stored), &mut self.actions);
         }
+        self.workers.on_messages_read(is_drained);
         // This comes before the tick, because the tick restarts timers if this loop has stalled (rule A3).
         self.check_workers(self.machine.config().interval / 2);
         self.machine.on_tick(clock::now(), &mut self.actions);
@@ -336,7 +227,7 @@ impl Loop {
                     is_member,
                     ..
                 }) => {
-                    self.final_messages.on_message(peer);
+                    self.workers.on_message(peer);
                     let from = if is_member { From::Member } else { From::Local };
                     self.on_frames(from(peer), frames)?;
                 }
@@ -411,80 +302,16 @@ impl Loop {
         self.perform()
     }
 
-    /// Reads when each worker's loops last turned, and whether its handlers are hung. Does nothing if the last check was less than `pause`
-    /// ago.
+    /// Checks the workers, and whether other hosts refuse this one, unless the last check was less than `pause` ago.
     fn check_workers(&mut self, pause: Duration) {
         let now = clock::now();
-        if now < self.workers_checked_at + pause {
+        if !self.workers.check(now, pause, &mut self.machine) {
             return;
         }
         flood::log_omitted(now);
-        self.workers_checked_at = now;
-        for dead in self.exits.check_locks(&self.dir) {
-            self.worker_ended(dead);
-        }
         let sockets = &mut self.sockets;
         self.machine
             .check_refusals(|host| sockets.others.refusal(host), &mut self.actions);
-        for worker in self.machine.workers().collect::<Vec<_>>() {
-            if !self.worker_files.contains_key(&worker) {
-                match WorkerFile::open(&self.dir, worker) {
-                    Ok(view) => self.worker_files.extend(view.map(|view| (worker, view))),
-                    Err(error) => debug!(%error, "cannot read the state file of {}", worker.worker),
-                }
-            }
-            if let Some(view) = self.worker_files.get(&worker) {
-                let control = (view.turned_at(), false);
-                let loops = [control].into_iter().chain(view.slots());
-                self.machine.on_loop_turns(worker, loops.collect());
-            }
-        }
-    }
-
-    fn watch(&mut self, worker: Member, (pid, start_ticks): (u32, u64)) {
-        if self.exits.has(worker) {
-            // The broker has been watching this process since startup, because a state file listed it.
-            return;
-        }
-        match self.exits.add(&self.dir, worker, (pid, start_ticks)) {
-            Life::Runs => return info!("worker {} is running (pid {pid})", worker.worker),
-            Life::Unknown(why) => {
-                return info!(
-                    "worker {} is running (pid {pid}); the broker checks its locks, because it cannot watch the process: {why}",
-                    worker.worker
-                );
-            }
-            Life::Ended => {}
-        }
-        // A pid of 0 means that the worker was already known to be dead and only its handlers remain, so there is nothing to log.
-        if pid > 0 {
-            warn!(
-                "worker {} died before the broker could watch it (pid {pid})",
-                worker.worker
-            );
-        }
-        self.worker_ended(worker);
-    }
-
-    /// Handles a worker's exit. Its clients are told once the broker has read the worker's last messages and all its handlers' processes
-    /// are gone (rule O9).
-    fn worker_ended(&mut self, worker: Member) {
-        self.exits.remove(worker);
-        let peers = self.machine.on_process_ended(worker);
-        self.final_messages.on_ended(clock::now(), worker, peers);
-    }
-
-    fn end_cleared_workers(&mut self) -> Result<(), Failure> {
-        for dead in self.cleanup.cleared() {
-            // If the cleanup found a registered worker only through its file, the worker has just died. Its last messages must be read
-            // first, so leave it to `worker_ended`.
-            if !dead.is_only_file || !self.machine.is_registered(dead.member) {
-                let now = clock::now();
-                let state = dead.state.as_ref();
-                self.machine.on_worker_died(now, dead.member, state, &mut self.actions);
-            }
-        }
-        self.perform()
     }
 
     fn send(&mut self, to: Peer, message: Message) -> Result<(), Failure> {
@@ -523,64 +350,29 @@ impl Loop {
                     Action::SendToHost(host, message) => self.send_to_host(&host, &message)?,
                     Action::HangUp(host) => self.sockets.others.hang_up(&host),
                     Action::Log(host, notice) => log_notice(&host, &notice),
-                    Action::Watch(worker, process) => self.watch(worker, process),
+                    Action::Watch(worker, process) => self.workers.watch(worker, process, &mut self.machine),
                     Action::Record(lease) => self.file.lease(&lease),
-                    Action::StoreDrain(operator, order) => self.store_drain(operator, &order),
-                    Action::Reload(order) => self.reload = Some(order),
-                    Action::Unwatch(worker) => {
-                        info!("worker {} is no longer registered", worker.worker);
-                        self.exits.remove(worker);
-                        self.worker_files.remove(&worker);
+                    Action::StoreDrain(operator, order) => {
+                        let stored = self.drains.store(&order);
+                        self.machine
+                            .on_drain_stored(clock::now(), (operator, &order), stored, &mut self.actions);
                     }
+                    Action::Reload(order) => self.reload = Some(order),
+                    Action::Unwatch(worker) => self.workers.unwatch(worker),
                 }
             }
         }
         Ok(())
     }
 
-    fn store_drain(&mut self, operator: Peer, order: &Manage) {
-        let is_drain = order.order != OperatorOrder::Resume;
-        let stored = store_drain(&self.dir, is_drain.then_some(&order.by)).map_err(|error| error.to_string());
-        let by = one_line(&order.by);
-        match &stored {
-            Ok(()) if is_drain => info!("{by} has drained this host"),
-            Ok(()) => info!("{by} has resumed this host"),
-            Err(why) if is_drain => {
-                warn!("{by} has drained this host, but a broker restart would undo the drain: {why}");
-            }
-            Err(_) => {}
-        }
-        self.machine
-            .on_drain_stored(clock::now(), (operator, order), stored, &mut self.actions);
-    }
-
-    /// If the drain could not be saved to its file, retries once per interval.
-    fn retry_storing_drain(&mut self) {
-        let Some(drain) = self.machine.drain() else { return };
-        let now = clock::now();
-        if drain.unstored.is_empty() || now < self.store_drain_at {
-            return;
-        }
-        self.store_drain_at = now + self.machine.config().interval;
-        if store_drain(&self.dir, Some(&drain.by)).is_ok() {
-            info!("the drain is stored now, so it will survive a broker restart");
-            let stored = Drain {
-                by: drain.by.clone(),
-                unstored: String::new(),
-            };
-            self.machine.set_drain(now, Some(stored), &mut self.actions);
-        }
-    }
-
     fn wait(&mut self, stop: &Waker, longest: Duration) -> Result<(), Failure> {
-        let others = [self.final_messages.next_deadline(), self.sockets.next_deadline()];
+        let others = [self.workers.next_deadline(), self.sockets.next_deadline()];
         let others = others.into_iter().flatten();
         let deadline = others.fold(self.machine.next_deadline(), Moment::min);
         let timeout = deadline.since(clock::now()).min(longest);
         let mut poll = Poll::new();
         let stopped = poll.fd(stop, Interest::READ);
-        let ended = poll.fd(&self.exits, Interest::READ);
-        let cleared = poll.fd(&self.cleanup, Interest::READ);
+        let workers = self.workers.poll(&mut poll);
         let keys = self.sockets.poll(clock::now(), &mut poll);
         let ready = poll.wait(Some(timeout))?;
         for host in self.sockets.on_polled(clock::now(), &ready, keys, longest) {
@@ -589,15 +381,9 @@ impl Loop {
         if ready.readable(stopped) {
             stop.drain();
         }
-        if ready.readable(ended) {
-            for worker in self.exits.ended() {
-                self.worker_ended(worker);
-            }
-        }
-        if ready.readable(cleared) {
-            self.end_cleared_workers()?;
-        }
-        Ok(())
+        self.workers
+            .on_polled(&ready, workers, &mut self.machine, &mut self.actions);
+        self.perform()
     }
 }
 
