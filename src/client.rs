@@ -3,6 +3,7 @@
 mod comparison;
 mod input;
 mod meter;
+mod mode;
 mod options;
 mod output;
 mod printer;

@@ -1,6 +1,5 @@
-//! The loop of `zhit client`, for requests from arguments or stdin, and for `--hold`.
+//! The loop of `zhit client`, which every [`Mode`] shares.
 
-use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
@@ -8,15 +7,14 @@ use rustix::stdio::stdin;
 use zhit_core::Exit;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CLOSE_READ_WITHIN;
-use zhit_core::protocol::message::{EndHit, Message, WorkState};
+use zhit_core::protocol::message::WorkState;
 use zhit_core::protocol::route::Routing;
 use zhit_core::session::{Leave, Outcome, Session, describe};
 
 use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
+use super::mode::{Hold, Mode};
 use super::output::Sink;
-use super::printer::Printer;
-use super::replay::Replay;
 use super::report;
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
@@ -27,7 +25,7 @@ use crate::os::signals::Stop;
 use crate::os::{Waker, clock, random_key, this_process};
 use crate::runtime;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{self, Bar, Output, Screen, print};
+use crate::term::{Bar, Output};
 
 /// The maximum time between two turns of the loop, which keeps the progress bar moving and ensures that a silent slot is noticed.
 const TURN_MAX: Duration = Duration::from_millis(250);
@@ -40,21 +38,13 @@ struct Client {
     driver: Driver,
     broker: BrokerClient,
     source: Source,
+    /// Holds back the requests until the flags have been checked against an existing Hit.
     comparison: Option<Comparison>,
-    /// Why this client is leaving the Hit without sending a request.
-    refusal: Option<String>,
-    printer: Printer,
-    /// Compares the replies with recorded ones.
-    replay: Option<Replay>,
+    mode: Mode,
     sink: Sink,
     /// Whether the user was warned about the current hang.
     has_warned: bool,
     patience: Duration,
-    /// Whether to print the name of the Hit at the end, because other clients will use it.
-    prints_name: bool,
-    /// The command for `--hold`: its words until the Hit is open, and then the running process.
-    command_words: Vec<OsString>,
-    command: Option<Command>,
 }
 
 /// Runs the client, prints all messages, and returns the exit code.
@@ -106,26 +96,20 @@ impl Client {
             wait_for_connection(&mut broker, waker, started_at + silence_max)?;
             started_at = clock::now();
         }
-        let is_exact = options.input == Input::Stdin;
         let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
         let source = Source::new(&mut options.input, options.widens_pipes);
-        let replay = match &mut options.input {
-            Input::Replay(record) => Some(Replay::new(std::mem::take(record))),
-            _ => None,
-        };
+        let mode = Mode::new(&options.hit_use, options.input, options.format);
         hit.wait = hit.wait.map(|wait| wait.max(WAIT_MIN));
         let owns_hit = matches!(options.hit_use, HitUse::Own | HitUse::Hold(_));
         hit.process = if owns_hit { this_process() } else { None };
         let mut attached = None;
-        let mut command_words = Vec::new();
         match options.hit_use {
             HitUse::Own => {}
             HitUse::Open => hit.leave = Leave::Detach,
-            HitUse::Hold(command) => {
+            HitUse::Hold(_) => {
                 // This client sends no requests itself.
                 hit.leave = Leave::Hold;
                 hit.routing = Routing::Broker;
-                command_words = command;
             }
             HitUse::Use(name) => {
                 hit.leave = Leave::Detach;
@@ -133,7 +117,6 @@ impl Client {
             }
             HitUse::Close(name) => attached = Some(name),
         }
-        let prints_name = attached.is_none() && hit.leave == Leave::Detach;
         let session = match attached {
             Some(name) => {
                 hit.hosts.only = Some(name.host);
@@ -148,9 +131,7 @@ impl Client {
             broker: broker.with_refusal(place.no_key()),
             source,
             comparison: Comparison::new(options.expected, timing),
-            refusal: None,
-            replay,
-            printer: Printer::new(options.format, is_exact, Screen::stderr().is_terminal()),
+            mode,
             sink: Sink::new(
                 waker.clone(),
                 Bar::beside_input(options.progress, "client", clock::now(), is_typed),
@@ -158,9 +139,6 @@ impl Client {
             ),
             has_warned: false,
             patience: timing.patience,
-            prints_name,
-            command_words,
-            command: None,
         })
     }
 
@@ -211,8 +189,7 @@ impl Client {
             // The client leaves cleanly, so that the next one can use the Hit.
             Some(ComparisonResult::Refuse(why)) => {
                 self.source = Source::new(&mut Input::Arguments(Vec::new()), false);
-                self.replay = None;
-                self.refusal = Some(why);
+                self.mode = Mode::Refused(why);
             }
         }
         self.comparison = None;
@@ -222,7 +199,7 @@ impl Client {
     /// Returns the exit code once everything has finished and all messages are printed.
     fn ended(&mut self, stop: &Stop) -> Result<Option<Exit>, Failure> {
         let session = &self.driver.session;
-        if let Some(command) = &mut self.command {
+        if let Mode::Hold(Hold::Running(command)) = &mut self.mode {
             if session.outcome().is_some() {
                 // The command's Hit no longer exists, so stop the command.
                 command.end();
@@ -246,44 +223,18 @@ impl Client {
             report::explain_interruption(&self.driver.session);
             return Ok(Some(Exit::of_signal(stop.signal())));
         }
-        if let Some(why) = self.refusal.take() {
-            return Err(Ended::with(Exit::Usage, why));
-        }
-        let name = session.name().map_or_else(String::new, |name| name.to_string());
-        if session.is_holder() {
-            let started = Command::start(&self.command_words, &[(HIT_VARIABLE, name)], stop);
+        if let Mode::Hold(Hold::Waiting(words)) = &self.mode
+            && session.is_holder()
+        {
+            let name = session.name().map_or_else(String::new, |name| name.to_string());
+            let started = Command::start(words, &[(HIT_VARIABLE, name)], stop);
             if started.is_err() {
                 self.driver.abandon(&mut self.broker)?;
             }
-            self.command = Some(started?);
+            self.mode = Mode::Hold(Hold::Running(started?));
             return Ok(None);
         }
-        if let Some(text) = self.replay.as_ref().and_then(Replay::unanswered) {
-            term::note(&format_args!("client: {text}"));
-        }
-        let exit = report::explain_end(session, &mut self.broker).unwrap_or_else(|| match &self.replay {
-            Some(replay) => {
-                let (result, exit) = replay.result();
-                term::note(&format_args!("client: {result}"));
-                exit
-            }
-            None => self.printer.exit,
-        });
-        if exit == Exit::Success
-            && self.prints_name
-            && let Err(error) = print(&mut Output::Stdout, format!("{name}\n"))
-        {
-            // Without its key, nobody could use or close the Hit.
-            let hit = session.key().id();
-            let by = "its client".to_owned();
-            let _ = self.broker.say(&Message::EndHit(EndHit {
-                hit,
-                by,
-                ..EndHit::default()
-            }));
-            return Err(error);
-        }
-        Ok(Some(exit))
+        self.mode.finish(session, &mut self.broker).map(Some)
     }
 
     /// Passes replies to the writer for as long as it has room.
@@ -300,17 +251,9 @@ impl Client {
             if piece.end.is_some() {
                 self.source.meter.on_answer();
             }
-            let is_printed = self.replay.as_ref().is_none_or(Replay::is_recorded);
-            let difference = self.replay.as_mut().and_then(|replay| replay.on_piece(&piece));
-            if is_printed {
-                self.printer.on_piece(now, piece, session, &mut self.sink);
-            }
-            if let Some(text) = difference {
-                self.sink
-                    .write(Output::Stderr, format!("zhit: client: {text}\n").into());
-            }
+            self.mode.on_piece(now, piece, session, &mut self.sink);
         }
-        self.printer.flush(&mut self.sink);
+        self.mode.flush(&mut self.sink);
         self.sink.check_written()
     }
 
@@ -330,14 +273,7 @@ impl Client {
         if self.comparison.is_some() {
             return;
         }
-        if let Some((request, is_last)) = self.replay.as_mut().and_then(Replay::next_request) {
-            self.source.push(request, is_last);
-        }
-        let now = clock::now();
-        let session = &mut self.driver.session;
-        let from = session.seq();
-        let written = self.source.pump(now, session);
-        (from..=session.written()).for_each(|seq| self.printer.on_request(now, seq));
+        let written = self.mode.send(clock::now(), &mut self.source, &mut self.driver.session);
         self.sink.bar.sent(written);
     }
 
@@ -391,7 +327,7 @@ impl Client {
         let mut poll = Poll::new();
         let woken = poll.fd(waker, Interest::READ);
         let readable = poll.fd(&input, Interest::READ.when(reads_stdin));
-        if let Some(command) = &self.command {
+        if let Mode::Hold(Hold::Running(command)) = &self.mode {
             poll.fd(command, Interest::READ);
         }
         let ready = self.driver.wait(&mut self.broker, poll, TURN_MAX)?;

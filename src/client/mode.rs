@@ -1,0 +1,142 @@
+//! The modes of `zhit client`. A mode supplies the requests, interprets the replies and chooses the exit code.
+
+use std::ffi::OsString;
+
+use zhit_core::Exit;
+use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::{EndHit, Message};
+use zhit_core::protocol::stream::Piece;
+use zhit_core::session::Session;
+
+use super::input::Source;
+use super::output::Sink;
+use super::printer::Printer;
+use super::replay::Replay;
+use super::report::explain_end;
+use super::{HitUse, Input};
+use crate::net::broker_client::BrokerClient;
+use crate::os::command::Command;
+use crate::term::exit::{Ended, Failure};
+use crate::term::{self, Format, Output, Screen, print};
+
+pub(super) enum Mode {
+    /// Sends the requests from the arguments or stdin, if there are any, and prints the replies.
+    Requests(Printer),
+    /// Sends recorded requests, and compares the replies with the recorded ones.
+    Replay(Box<Replay>, Printer),
+    /// Opens a Hit for other clients, and prints its name.
+    Open,
+    /// Keeps a Hit open while a command runs.
+    Hold(Hold),
+    /// Leaves the Hit without sending a request, for this reason.
+    Refused(String),
+}
+
+/// The command of `--hold`.
+pub(super) enum Hold {
+    /// The command's words, until the Hit is open.
+    Waiting(Vec<OsString>),
+    Running(Command),
+}
+
+impl Mode {
+    pub(super) fn new(hit_use: &HitUse, input: Input, format: Format) -> Self {
+        let is_exact = input == Input::Stdin;
+        let printer = || Printer::new(format, is_exact, Screen::stderr().is_terminal());
+        match (hit_use, input) {
+            (HitUse::Open, _) => Self::Open,
+            (HitUse::Hold(words), _) => Self::Hold(Hold::Waiting(words.clone())),
+            (_, Input::Replay(record)) => Self::Replay(Box::new(Replay::new(record)), printer()),
+            (_, Input::Arguments(_) | Input::Lines | Input::Stdin) => Self::Requests(printer()),
+        }
+    }
+
+    /// Writes as many requests as fit into the session. Returns the number of bytes written.
+    pub(super) fn send(&mut self, now: Moment, source: &mut Source, session: &mut Session) -> u64 {
+        if let Self::Replay(replay, _) = self
+            && let Some((request, is_last)) = replay.next_request()
+        {
+            source.push(request, is_last);
+        }
+        let from = session.seq();
+        let written = source.pump(now, session);
+        if let Some(printer) = self.printer() {
+            (from..=session.written()).for_each(|seq| printer.on_request(now, seq));
+        }
+        written
+    }
+
+    /// Handles a part of a reply.
+    pub(super) fn on_piece(&mut self, now: Moment, piece: Piece, session: &Session, sink: &mut Sink) {
+        match self {
+            Self::Requests(printer) => printer.on_piece(now, piece, session, sink),
+            Self::Replay(replay, printer) => {
+                let is_printed = replay.is_recorded();
+                let difference = replay.on_piece(&piece);
+                if is_printed {
+                    printer.on_piece(now, piece, session, sink);
+                }
+                if let Some(text) = difference {
+                    sink.write(Output::Stderr, format!("zhit: client: {text}\n").into());
+                }
+            }
+            // These modes send no requests.
+            Self::Open | Self::Hold(_) | Self::Refused(_) => {}
+        }
+    }
+
+    /// Passes buffered output to the sink.
+    pub(super) fn flush(&mut self, sink: &mut Sink) {
+        if let Some(printer) = self.printer() {
+            printer.flush(sink);
+        }
+    }
+
+    /// Prints the result once the session is over, and returns the exit code.
+    pub(super) fn finish(&self, session: &Session, broker: &mut BrokerClient) -> Result<Exit, Failure> {
+        match self {
+            Self::Requests(printer) => Ok(explain_end(session, broker).unwrap_or(printer.exit)),
+            Self::Replay(replay, _) => {
+                if let Some(text) = replay.unanswered() {
+                    term::note(&format_args!("client: {text}"));
+                }
+                Ok(explain_end(session, broker).unwrap_or_else(|| {
+                    let (result, exit) = replay.result();
+                    term::note(&format_args!("client: {result}"));
+                    exit
+                }))
+            }
+            Self::Open => {
+                let exit = explain_end(session, broker).unwrap_or(Exit::Success);
+                if exit == Exit::Success {
+                    print_name(session, broker)?;
+                }
+                Ok(exit)
+            }
+            Self::Hold(_) => Ok(explain_end(session, broker).unwrap_or(Exit::Success)),
+            Self::Refused(why) => Err(Ended::with(Exit::Usage, why.clone())),
+        }
+    }
+
+    const fn printer(&mut self) -> Option<&mut Printer> {
+        match self {
+            Self::Requests(printer) | Self::Replay(_, printer) => Some(printer),
+            Self::Open | Self::Hold(_) | Self::Refused(_) => None,
+        }
+    }
+}
+
+/// Prints the name of the Hit, or ends the Hit if that fails.
+fn print_name(session: &Session, broker: &mut BrokerClient) -> Result<(), Failure> {
+    let name = session.name().map_or_else(String::new, |name| name.to_string());
+    print(&mut Output::Stdout, format!("{name}\n")).inspect_err(|_| {
+        // Without its key, nobody could use or close the Hit.
+        let hit = session.key().id();
+        let by = "its client".to_owned();
+        let _ = broker.say(&Message::EndHit(EndHit {
+            hit,
+            by,
+            ..EndHit::default()
+        }));
+    })
+}
