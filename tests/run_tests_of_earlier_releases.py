@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Runs what was written for earlier releases with this checkout's libraries: their examples, the scripts of their manuals, and their tests
-of Python, C++, .NET and Java. It needs the history of git, root, and the programs that .ci/run installs."""
+of Python, C++, .NET and Java. It needs the history of git, root, and the programs that .ci/install installs."""
 
 from __future__ import annotations
 
