@@ -1,5 +1,7 @@
 //! Private pools, which all parts of the machine must hide from other hosts.
 
+mod recorded;
+
 use super::testing::{config, peer, receive, register};
 use super::*;
 use crate::protocol::ids::{BroadcastId, ReturnPath};
