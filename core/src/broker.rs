@@ -15,7 +15,8 @@
 //! | `mesh` | knows the brokers of other hosts |
 //! | `clusters` | notices senders of another cluster |
 //! | `operations` | reloads, drains and resumes the host |
-//! | `guests` | checks the permissions of guests |
+//! | `guests` | authorises the messages of guests, other hosts and other local users |
+//! | `report` | describes the host for `zhit ping` |
 
 mod backlogs;
 mod broadcasts;
@@ -34,6 +35,7 @@ mod permits;
 mod queue;
 mod recovery;
 mod registry;
+mod report;
 mod shared;
 mod stepping_back;
 #[cfg(test)]
@@ -43,34 +45,32 @@ mod tests;
 mod totals;
 mod wants;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use backlogs::Backlogs;
+use guests::Guests;
 use leasing::Leasing;
 use members::Members;
 use mesh::Mesh;
 use operations::Operations;
 use other_hosts::OtherHosts;
 use registry::Registry;
+use report::Report;
 use shared::Shared;
 use totals::Totals;
 
 use crate::key::PublicKey;
-use crate::permissions::{Access, AccessRole, Principal};
+use crate::permissions::Access;
 use crate::protocol::head::Head;
 use crate::protocol::ids::Side;
-use crate::protocol::limits::{
-    BUSY_LISTED_MAX, PONG_HOSTS_MAX, PONG_METHODS_MAX, PONG_WORKERS_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX,
-    UNUSED_BROKER_LIFETIME, WAITING_LISTED_MAX,
-};
+use crate::protocol::limits::UNUSED_BROKER_LIFETIME;
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    BacklogReport, Direction, Disconnect, Drain, HostState, LayoutState, Manage, Message, Open, OperatorOrder, Ping,
-    Placement, Pong, PoolQueue, Probe, Recall, RefusalReason, Roll, Usage, Withdraw,
+    BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall,
+    RefusalReason, TurnedAway, Watch,
 };
 use crate::protocol::mutation::{Rule, is_off};
-use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId, Term};
+use crate::protocol::{Attach, HitKey, Member, Moment, Peer, Term};
 use crate::state::WorkerState;
 
 pub use mesh::Notice;
@@ -86,7 +86,7 @@ pub struct Machine {
     leasing: Leasing,
     mesh: Mesh,
     operations: Operations,
-    access: Access,
+    guests: Guests,
     /// Why other hosts cannot reach this broker, if they cannot.
     trouble: Option<String>,
     tick_at: Moment,
@@ -102,7 +102,7 @@ impl Machine {
             leasing: Leasing::new(now, config.silence_max()),
             mesh: Mesh::default(),
             operations: Operations::default(),
-            access: Access::default(),
+            guests: Guests::default(),
             trouble: None,
             tick_at: now + config.interval,
             last_used_at: now,
@@ -213,34 +213,10 @@ impl Machine {
     /// Handles a message from another local user in the services' group. Such users may not manage the host.
     pub fn on_member_message(&mut self, now: Moment, from: Peer, mut message: Message, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            if let Message::Manage(_) = message {
-                machine.shared.send(from, Message::Disconnect(Disconnect::Forbidden));
-            } else if !machine.refuses_pin(from, &mut message) {
+            if guests::authorise_member(&mut machine.shared, &machine.leasing, from, &mut message) {
                 machine.dispatch(from, message);
             }
         });
-    }
-
-    /// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may already have
-    /// a slot (rule O6), so it is unpinned instead of refused.
-    fn refuses_pin(&mut self, from: Peer, message: &mut Message) -> bool {
-        let Message::Open(open) = message else { return false };
-        let is_first = !open.resume && open.age_ms == 0 && self.leasing.owner_of(open.hit).is_none();
-        let is_refused = std::mem::take(&mut open.is_pinned) && is_first && self.shared.is_drained(&open.pool);
-        if is_refused {
-            let placement = Placement {
-                hit: open.hit,
-                attempt: open.attempt,
-                refusal: Some(RefusalReason::Forbidden),
-                trouble: format!(
-                    "{} is drained, so only its own user and guests with operator: true may use it; omit --on",
-                    self.shared.config.host
-                ),
-                ..Placement::default()
-            };
-            self.shared.send(from, Message::Placement(placement));
-        }
-        is_refused
     }
 
     /// Returns the recipient of a message for an open Hit, or `None` to drop the message.
@@ -282,48 +258,40 @@ impl Machine {
                 self.members.on_register(shared, &mut self.leasing, from, &register);
                 // The layout may have changed since an earlier broker leased this Hit.
                 if let Some(last) = register.last.filter(|last| !last.owner.is_empty()) {
-                    guests::end_if_forbidden(&self.access, &mut self.leasing, shared, last.key);
+                    self.guests.end_if_forbidden(&mut self.leasing, shared, last.key);
                 }
             }
             Message::Open(open) => self.on_open(from, String::new(), open),
-            Message::Withdraw(Withdraw {
-                turned_away: Some(pool),
-                ..
-            }) => {
+            Message::TurnedAway(TurnedAway { pool, .. }) => {
                 if !shared.registry.hides(&pool, from) {
                     let (slots, _) = shared.registry.count(&pool);
                     shared.totals.add_turned_away(&pool, slots > 0);
                 }
             }
-            Message::Withdraw(Withdraw {
-                hit,
-                backlog: Some(report),
-                ..
-            }) => {
-                let listener = if report.listener == 0 {
-                    hit.number()
-                } else {
-                    report.listener
-                };
-                self.on_backlog(from, BacklogReport { listener, ..*report });
-            }
+            Message::PortableBacklog(backlog) => self.on_backlog(from, backlog.into()),
             Message::Backlog(report) => self.on_backlog(from, report),
             Message::Recall(Recall { pool }) => self.leasing.on_recalled(shared, from, &pool),
             Message::Withdraw(withdraw) => self.leasing.on_withdraw(shared, from, &withdraw),
             Message::Declined(declined) => self.leasing.on_declined(shared, from, &declined),
-            Message::Ping(Ping::HOSTS) => self.list_hosts(from),
-            Message::Ping(Ping { nonce }) => self.on_ping(from, nonce),
-            Message::Probe(Probe { nonce, slot, .. }) if slot == SlotId::default() => self.on_probe(from, nonce),
+            Message::Ping(ping) => self.report(from, |report| Message::Pong(report.pong(ping.nonce))),
+            // Only a listener that is connected to the socket for other hosts can subscribe.
+            Message::Watch(_) => self.dispatch(from, Message::Ping(Watch::AS_PING)),
+            Message::ListHosts(_) => self.report(from, |report| Message::Pong(report.hosts())),
+            Message::ListUsage(list) => self.report(from, |report| Message::Usage(report.usage(list.nonce))),
+            Message::ListBroadcasts(_) => self.report(from, |report| Message::Roster(report.broadcasts())),
             Message::Probe(probe) => shared.forward_probe(from, &probe),
             Message::EndHit(end) => self.leasing.on_end_hit(shared, from, &end),
             Message::Ask(ask) => shared.forward_ask(from, &ask),
+            Message::PullOutput(pull) => shared.forward_pull(from, &pull),
+            Message::Confirm(confirm) => shared.forward_confirm(from, &confirm),
+            Message::Cancel(cancel) => shared.forward_cancel(from, &cancel),
             Message::Answer(ref answer) => {
                 self.members.broadcasts.on_answer(shared, from, answer);
                 shared.forward_reply(from, message);
             }
             Message::State(_) => shared.forward_reply(from, message),
             // Rule B1: do not answer while unknown workers may still register. The issuer repeats ROLL.
-            Message::Roll(roll) if roll == Roll::UNFINISHED || !self.leasing.may_miss_workers(shared.now) => {
+            Message::Roll(roll) if !self.leasing.may_miss_workers(shared.now) => {
                 self.members.on_roll(shared, from, &roll);
             }
             Message::Roll(_) => {}
@@ -364,114 +332,18 @@ impl Machine {
         }
     }
 
-    fn on_ping(&mut self, from: Peer, nonce: u64) {
-        let (mut workers_total, mut workers) = self.members.describe(&self.shared, PONG_WORKERS_MAX);
-        let hidden = workers.extract_if(.., |worker| self.shared.registry.hides(&worker.pool, from));
-        workers_total -= hidden.count();
-        let busy = self.shared.backlogs.busy_slots();
-        let backlogs = self.shared.backlogs.lengths();
-        let mut methods_left = PONG_METHODS_MAX;
-        for worker in &mut workers {
-            if let Some(work) = &mut worker.work {
-                work.methods.truncate(methods_left);
-                methods_left -= work.methods.len();
-            }
-            let its = busy.range(SlotId::new(worker.worker, 0)..=SlotId::new(worker.worker, worker.slots));
-            worker.busy = worker.busy.max(its.count() as u32);
-        }
-        let pools = self.shared.totals.iter();
-        let pools = pools.filter(|totals| !self.shared.registry.hides(&totals.pool, from));
-        let config = &self.shared.config;
-        let trouble = self.trouble.clone().or_else(|| self.mesh.trouble());
-        let pong = Pong {
-            nonce,
-            host: config.host.clone(),
-            pid: config.pid,
-            has_broadcasts: self.members.broadcasts.list(&self.shared, from).next().is_some(),
-            term: config.term,
-            uptime_ms: self.shared.now.since(self.shared.started_at).as_millis() as u64,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            trouble: trouble
-                .or_else(|| self.shared.totals.trouble())
-                .or_else(|| self.leasing.trouble(&self.shared))
-                .unwrap_or_default(),
-            queued: backlogs.fold(self.leasing.counts().1 as u32, |sum, queue| {
-                sum.saturating_add(queue.waiting)
-            }),
-            workers_total: workers_total as u32,
-            workers,
-            pools: pools.cloned().collect(),
-            queues: self.queues(from, POOLS_COUNTED_MAX),
-            hosts: Vec::new(),
-            state: Some(Box::new(self.host_state())),
-        };
-        self.shared.send(from, Message::Pong(pong));
-    }
-
-    fn host_state(&self) -> HostState {
-        HostState {
-            drain: self.shared.drain.clone(),
-            is_quiet: operations::is_quiet(&self.shared, &self.members),
-            drained_hosts: self.mesh.drained_hosts().take(PONG_HOSTS_MAX).cloned().collect(),
-            layout: self.mesh.layout(),
-            remarks: self.operations.remarks(&self.shared),
-            knows_layout_only: true,
-            has_refused: self.operations.has_refused(&self.shared),
-        }
-    }
-
-    fn list_hosts(&mut self, from: Peer) {
-        let pong = Pong {
-            nonce: Ping::HOSTS.nonce,
-            host: self.shared.config.host.clone(),
-            hosts: self.mesh.hosts().take(PONG_HOSTS_MAX).cloned().collect(),
-            state: Some(Box::new(self.host_state())),
-            ..Pong::default()
-        };
-        self.shared.send(from, Message::Pong(pong));
-    }
-
-    /// The number of clients waiting here or in listeners, for up to `max` pools that this peer may see. Clients can invent names, so pools
-    /// with workers come first.
-    fn queues(&self, from: Peer, max: usize) -> Vec<PoolQueue> {
-        let Shared { registry, backlogs, .. } = &self.shared;
-        let mut lengths = BTreeMap::<(bool, String), u32>::new();
-        for queue in self.leasing.queue().lengths().chain(backlogs.lengths().cloned()) {
-            let length = lengths.entry((!registry.stays(&queue.pool), queue.pool)).or_default();
-            *length = length.saturating_add(queue.waiting);
-        }
-        let queues = lengths
-            .into_iter()
-            .map(|((_, pool), waiting)| PoolQueue { pool, waiting });
-        queues
-            .filter(|queue| !registry.hides(&queue.pool, from))
-            .take(max)
-            .collect()
-    }
-
-    /// Replies with a report on who is using this host's slots.
-    fn on_probe(&mut self, from: Peer, nonce: u64) {
-        let Shared {
-            now,
-            registry,
-            backlogs,
-            ..
-        } = &self.shared;
-        let mut busy = backlogs.busy_slots();
-        busy.extend(self.leasing.busy_slots(registry));
-        busy.retain(|slot| !registry.hides_slot(*slot, from));
-        let mut waiting = self.leasing.queue().longest(*now, WAITING_LISTED_MAX);
-        waiting.extend(backlogs.longest(*now));
-        waiting.retain(|client| !registry.hides(&client.pool, from));
-        waiting.sort_by_key(|client| Reverse(client.waited_ms));
-        waiting.truncate(WAITING_LISTED_MAX);
-        let usage = Usage {
-            nonce,
-            busy: busy.into_iter().take(BUSY_LISTED_MAX).collect(),
-            waiting,
-            queues: self.queues(from, POOLS_LISTED_MAX),
-        };
-        self.shared.send(from, Message::Usage(usage));
+    /// Answers a question about this host's status.
+    fn report(&mut self, asker: Peer, write: impl FnOnce(&Report<'_>) -> Message) {
+        let answer = write(&Report {
+            asker,
+            trouble: self.trouble.as_deref(),
+            shared: &self.shared,
+            members: &self.members,
+            leasing: &self.leasing,
+            mesh: &self.mesh,
+            operations: &self.operations,
+        });
+        self.shared.send(asker, answer);
     }
 
     /// Handles the exit of a worker's process. Its slots receive no new Hits, but its handler processes may still be running. Returns the
@@ -504,20 +376,17 @@ impl Machine {
 
     /// Sets each key's permissions, and ends the Hits whose owners may no longer use their pool.
     pub fn set_access(&mut self, access: Access, out: &mut Vec<Action>) {
-        let previous = std::mem::replace(&mut self.access, access);
         self.handle(self.shared.now, out, |machine| {
-            guests::end_all_forbidden(&previous, &machine.access, &mut machine.leasing, &mut machine.shared);
+            machine
+                .guests
+                .set_access(access, &mut machine.leasing, &mut machine.shared);
         });
     }
 
     /// Whether the owner of `key` may send this message for an open Hit. `key` is `None` if the cluster uses no keys, in which case
     /// everything is allowed.
     pub fn admits(&self, key: Option<PublicKey>, head: Head) -> bool {
-        let may_send = |guest: &Principal| {
-            let pool = self.leasing.pool_of(&self.shared.registry, head.hit);
-            guest.role.may_send(head.command) && pool.is_none_or(|pool| guest.may_use(pool))
-        };
-        key.is_none_or(|key| self.access.get(&key).is_some_and(may_send))
+        self.guests.admits(&self.shared, &self.leasing, key, head)
     }
 
     /// Handles a message from the socket for other hosts. `key` is the sender's key, if the cluster uses keys.
@@ -529,60 +398,17 @@ impl Machine {
         out: &mut Vec<Action>,
     ) {
         self.handle(now, out, |machine| {
-            if key.is_none_or(|key| machine.access.contains_key(&key)) {
-                machine.mesh.compare_cluster(&mut machine.shared, from, &message);
+            let Self {
+                shared,
+                leasing,
+                mesh,
+                guests,
+                ..
+            } = machine;
+            if guests.knows(key) {
+                mesh.compare_cluster(shared, from, &message);
             }
-            let Some(key) = key else {
-                return machine.dispatch_public(from, String::new(), message);
-            };
-            let Some(guest) = machine.access.get(&key) else {
-                return;
-            };
-            let shared = &mut machine.shared;
-            if let Message::Relay(relay) = &message
-                && let Some(Err(error)) = relay.command()
-            {
-                return shared.actions.push(Notice::dropped(from, error));
-            }
-            if !guests::may_send(&machine.access, guest, &message) {
-                return shared.send(from, Message::Disconnect(Disconnect::Forbidden));
-            }
-            if matches!(&message, Message::Withdraw(Withdraw { turned_away: Some(pool), .. }) if !guest.may_use(pool)) {
-                return;
-            }
-            if let Message::Withdraw(Withdraw {
-                backlog: Some(report), ..
-            }) = &mut message
-            {
-                report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
-            }
-            if let Message::Backlog(report) = &mut message {
-                report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
-            }
-            guests::sign(guest, &mut message);
-            if let Message::Open(open) = &mut message {
-                if !guests::may_be(&machine.access, guest, &open.host) {
-                    open.host.clone_from(&guest.name);
-                }
-                if guest.role < AccessRole::Host {
-                    // A guest could claim any waiting time, so measure its wait from its first OPEN here.
-                    open.waited_ms = 0;
-                }
-                if guest.hits_max.is_some() && !open.resume && !machine.leasing.knows_all_hits(shared.now) {
-                    // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will repeat
-                    // OPEN.
-                    return;
-                }
-                if let Some(reason) = guests::refusal(guest, open, &machine.leasing, &shared.registry) {
-                    if reason == RefusalReason::Limit {
-                        machine.leasing.bar_earlier_attempts(shared, open);
-                    }
-                    return shared.refuse(from, open, reason);
-                }
-            }
-            let owner = guest.name.clone();
-            let is_operator = guest.role >= AccessRole::Operator;
-            if is_operator || !machine.refuses_pin(from, &mut message) {
+            if let Some(owner) = guests.authorise(shared, leasing, (from, key), &mut message) {
                 machine.dispatch_public(from, owner, message);
             }
         });
@@ -594,7 +420,7 @@ impl Machine {
             Message::Greet(greeting) => self.mesh.on_greet(shared, from, &greeting),
             Message::Want(want) => self.leasing.on_want(shared, from, &want),
             Message::Relay(relay) if relay.host == shared.config.host => {
-                if relay.path.0.is_empty() && matches!(relay.message(), Some(Ok(Message::Ping(Ping::WATCH)))) {
+                if relay.path.0.is_empty() && matches!(relay.message(), Some(Ok(Message::Watch(_)))) {
                     self.mesh.on_watch(shared, from);
                 } else if let Some(sender) = self.mesh.sender_behind(shared.now, from, &relay.path) {
                     self.dispatch_relayed(from, sender, &relay);
@@ -624,7 +450,11 @@ impl Machine {
                 self.on_open(from, owner, open);
             }
             // MANAGE is never relayed, so the connection's key identifies the sender.
-            Message::Withdraw(_) | Message::Backlog(_) | Message::Manage(_) => self.dispatch(from, message),
+            Message::Withdraw(_)
+            | Message::TurnedAway(_)
+            | Message::Backlog(_)
+            | Message::PortableBacklog(_)
+            | Message::Manage(_) => self.dispatch(from, message),
             // Workers must be on the broker's host.
             _ => shared.send(from, Message::Disconnect(Disconnect::Unexpected)),
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::broker::period_factor;
 use crate::protocol::mesh::Relay;
-use crate::protocol::message::Ping;
+use crate::protocol::message::Watch;
 use crate::protocol::{Message, Moment};
 
 /// How many times per interval the listener retries a host that it is not connected to.
@@ -141,10 +141,7 @@ impl HostWatch {
             if host.ask_at <= now {
                 host.ask_at = now + period;
                 host.owes_since.get_or_insert(now);
-                questions.push((
-                    name.clone(),
-                    Message::Relay(Relay::to(name, &Message::Ping(Ping::WATCH))),
-                ));
+                questions.push((name.clone(), Message::Relay(Relay::to(name, &Message::Watch(Watch)))));
             }
         }
         questions
@@ -158,7 +155,7 @@ impl HostWatch {
     }
 }
 
-/// The pools that a host serves, if this message answers [`Ping::WATCH`].
+/// The pools that a host serves, if this message answers [`Watch`].
 fn pools_in(message: &Message) -> Option<BTreeSet<String>> {
     Some(match message {
         Message::News(news) => news.pools.iter().map(|one| one.pool.clone()).collect(),

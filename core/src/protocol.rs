@@ -21,6 +21,7 @@ pub mod message;
 mod methods;
 pub mod mutation;
 mod operations;
+mod overloads;
 mod pace;
 mod ping;
 mod registration;

@@ -281,7 +281,9 @@ impl Loop {
             }
         };
         // Pulls skip the check: a stream sends one for every part, and checking all workers that often would be too slow.
-        if matches!(&message, Message::Ask(ask) if ask.pull.is_none()) || matches!(message, Message::Check(_)) {
+        if matches!(&message, Message::Ask(ask) if ask.pull.is_none())
+            || matches!(message, Message::Confirm(_) | Message::Cancel(_) | Message::Check(_))
+        {
             // The answer reports hung workers, so it needs up-to-date timestamps from their loops.
             self.check_workers(WORKERS_CHECK_PAUSE);
         }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use tracing::warn;
 use zhit_core::host_watch::HostWatch;
-use zhit_core::protocol::message::{AckPoint, BacklogReport, KeepAlive, Withdraw};
-use zhit_core::protocol::{Attach, HitKey, Message, Moment};
+use zhit_core::protocol::message::{AckPoint, BacklogReport, KeepAlive, TurnedAway};
+use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Moment};
 use zhit_core::session::{Hosts, Outbox, Session};
 
 use super::options::ListenOptions;
@@ -198,10 +198,10 @@ impl<'a> SharedBrokers<'a> {
     /// Reports that one of this listener's limits turned a client away. Only one broker is told, preferably the local one.
     pub(super) fn report_turned_away(&mut self, pool: &str) {
         let Ok(hit) = random_key() else { return };
-        let message = Message::Withdraw(Withdraw {
+        let message = Message::TurnedAway(TurnedAway {
             hit,
-            turned_away: Some(pool.to_owned()),
-            ..Withdraw::default()
+            attempt: Attempt::default(),
+            pool: pool.to_owned(),
         });
         for broker in &mut self.clients {
             if broker.say(&message).is_ok_and(|sent| sent == Sent::Done) {
@@ -232,11 +232,7 @@ impl<'a> SharedBrokers<'a> {
             &if self.knows_backlog && host.is_none() {
                 Message::Backlog(BacklogReport { listener, ..report })
             } else {
-                Message::Withdraw(Withdraw {
-                    hit: HitKey::from_bytes((u128::from(listener) << 64 | u128::from(listener)).to_be_bytes()),
-                    backlog: Some(Box::new(BacklogReport { listener, ..report })),
-                    ..Withdraw::default()
-                })
+                Message::PortableBacklog(BacklogReport { listener, ..report }.into())
             },
         );
     }

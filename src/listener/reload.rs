@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tracing::{error, info, warn};
 use zhit_core::protocol::limits::UNUSED_BROKER_LIFETIME;
-use zhit_core::protocol::message::{LayoutState, Listens, Ping};
+use zhit_core::protocol::message::{LayoutState, ListHosts, Listens};
 use zhit_core::protocol::{Message, Moment};
 
 use super::ListenOptions;
@@ -67,7 +67,7 @@ impl Reloads {
     pub(super) fn next_message(&mut self, now: Moment, options: &ListenOptions) -> Option<Message> {
         let message = match &mut self.broker {
             Broker::Unknown if now < self.send_at => return None,
-            Broker::Unknown => Message::Ping(Ping::HOSTS),
+            Broker::Unknown => Message::ListHosts(ListHosts),
             Broker::Informed(sent) => {
                 let layout = self.layout.state();
                 if now < self.send_at && sent.as_ref() == Some(&layout) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::mesh::Relay;
-use zhit_core::protocol::message::{Disconnect, Ping, Pong, RefusalReason};
+use zhit_core::protocol::message::{Disconnect, ListHosts, Ping, Pong, RefusalReason};
 use zhit_core::protocol::{Message, Moment};
 
 use crate::net::cluster_check::ClusterCheck;
@@ -47,7 +47,7 @@ pub struct BrokerClient {
     refusals: BTreeSet<String>,
     /// When to next check whether this host was renamed; `None` if the user chose the name.
     check_name_at: Option<Moment>,
-    /// The first answer to [`Ping::HOSTS`]: the host of the broker that answered, and the other hosts in its layout.
+    /// The first answer to [`ListHosts`]: the host of the broker that answered, and the other hosts in its layout.
     hosts_of_broker: Option<(String, Vec<String>)>,
     /// For each broker that answered PING, the other hosts that it reported as drained.
     drained: BTreeMap<String, Vec<String>>,
@@ -329,7 +329,7 @@ impl BrokerClient {
         if self.hosts_of_broker.is_some() {
             return Ok(Sent::Done);
         }
-        self.ask(&Message::Ping(Ping::HOSTS))
+        self.ask(&Message::ListHosts(ListHosts))
     }
 
     /// Makes the next [`ask_for_hosts`](Self::ask_for_hosts) ask again, because the broker's layout may have changed.
@@ -395,7 +395,7 @@ impl BrokerClient {
                 self.drained.insert(host.clone(), state.drained_hosts.clone());
             }
             match message {
-                Message::Pong(pong) if pong.nonce == Ping::HOSTS.nonce => {
+                Message::Pong(pong) if pong.is_host_list() => {
                     self.hosts_of_broker.get_or_insert((host, pong.hosts));
                 }
                 message => return Ok(Some((host, Ok(message)))),

@@ -70,7 +70,7 @@ pub const fn at(_point: Point) {}
 pub fn at_sending(message: &Message) {
     match message {
         Message::Roster(_) => at(Point::Roster),
-        Message::Ask(ask) if !ask.is_confirmation => at(Point::Ask),
+        Message::Ask(_) | Message::PullOutput(_) => at(Point::Ask),
         Message::Answer(answer) if answer.status.is_none() => at(Point::Running),
         Message::Answer(_) => at(Point::Answer),
         _ => {}

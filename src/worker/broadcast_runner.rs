@@ -118,7 +118,9 @@ impl BroadcastRunner {
             handler,
             reply: Vec::new(),
             is_streamed: ask.pull.is_some() && matches!(worker.options.on_broadcast, OnBroadcast::Command(_)),
-            reply_max: (ask.reply_max as usize).min(BROADCAST_BYTES_MAX),
+            reply_max: ask
+                .reply_max
+                .map_or(BROADCAST_BYTES_MAX, |max| BROADCAST_BYTES_MAX.min(max as usize)),
             stderr: BytesMut::new(),
             stall: Stall::new(now, worker.options.timing.patience),
             state: WorkState::Running,

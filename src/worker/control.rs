@@ -263,7 +263,9 @@ impl Control {
         }
         match message {
             Message::Registered(registered) => self.on_registered(now, &registered),
-            Message::Ask(ask) => self.broadcasts.on_ask(now, ask, &mut self.actions),
+            Message::Ask(_) | Message::PullOutput(_) | Message::Confirm(_) | Message::Cancel(_) => {
+                self.broadcasts.on_message(now, message, &mut self.actions);
+            }
             Message::Manage(manage) => {
                 // When a drain starts or ends, the answer to this heartbeat carries the new state.
                 self.heartbeats.register_at = Moment::ZERO;

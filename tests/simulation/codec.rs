@@ -358,12 +358,7 @@ fn encoding_panics_if_a_chunk_is_too_long() {
 fn encoding_panics_if_the_hit_has_no_key() {
     assert_panics("the Hit has no key", || {
         let (hit, attempt) = (HitKey::default(), Attempt(1));
-        Message::Withdraw(Withdraw {
-            hit,
-            attempt,
-            ..Withdraw::default()
-        })
-        .encode();
+        Message::Withdraw(Withdraw { hit, attempt }).encode();
     });
 }
 

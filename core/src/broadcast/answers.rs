@@ -9,9 +9,9 @@ use std::time::Duration;
 use entry::{Entry, State};
 
 use super::stream::Limits;
-use crate::protocol::ids::{BroadcastId, Member, Peer, Side};
+use crate::protocol::ids::{BroadcastId, Member, Peer, ReturnPath, Side};
 use crate::protocol::limits::{BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
-use crate::protocol::message::{Answer, Ask, Channel, Standing, WorkState};
+use crate::protocol::message::{Answer, Ask, Cancel, Channel, Message, Standing, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Moment, Status};
@@ -102,31 +102,45 @@ impl Broadcasts {
         self.entries.iter().all(|entry| entry.has_run() && entry.is_delivered())
     }
 
-    /// Handles ASK, which may start, repeat or cancel a broadcast, or confirm its answer. If the answer is not ready, the next tick reports
-    /// that the broadcast is in progress.
-    pub fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
+    /// Handles a message from an issuer, and ignores any other.
+    pub fn on_message(&mut self, now: Moment, message: Message, out: &mut Vec<Action>) {
+        match message {
+            Message::Ask(ask) => self.on_ask(now, ask, out),
+            // Like any repeat, a pull renews the return path, and fetches the answer once all output is delivered.
+            Message::PullOutput(pull) => self.on_ask(now, pull.into_repeat(), out),
+            Message::Confirm(confirm) if confirm.members.contains(&self.me) && self.serves(&confirm.path) => {
+                if let Some(entry) = self.find(confirm.id) {
+                    entry.drop_answer();
+                }
+            }
+            Message::Cancel(cancel) if cancel.members.contains(&self.me) && self.serves(&cancel.path) => {
+                self.on_cancel(now, cancel, out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the issuer with this return path may use the worker's pool.
+    fn serves(&self, path: &ReturnPath) -> bool {
+        !self.is_private || Peer::from_path(path).is_some_and(|issuer| issuer.side() == Side::Local)
+    }
+
+    /// Handles a new or repeated request. If the answer is not ready, the next tick reports that the broadcast is in progress.
+    fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         if !ask.members.contains(&self.me) {
             // The message is for an earlier or later worker with the same number.
             return;
         }
-        let is_local = Peer::from_path(&ask.path).is_some_and(|issuer| issuer.side() == Side::Local);
-        if self.is_private && !is_local {
+        if !self.serves(&ask.path) {
             let answer = Answer {
                 id: ask.id,
                 member: self.me,
                 path: ask.path,
                 ..refusal(PRIVATE)
             };
-            return out.extend((!ask.is_confirmation).then_some(Action::Send(answer)));
+            return out.push(Action::Send(answer));
         }
-        if ask.cancels {
-            return self.cancel(now, ask, out);
-        }
-        let entry = self.find(ask.id);
-        if ask.is_confirmation {
-            return entry.into_iter().for_each(Entry::drop_answer);
-        }
-        if let Some(entry) = entry
+        if let Some(entry) = self.find(ask.id)
             && !is_off(Rule::B2)
         {
             return entry.on_ask(now, ask, out);
@@ -148,18 +162,16 @@ impl Broadcasts {
     }
 
     /// Cancels a broadcast, even an unknown one (rule B7), and reports the outcome. The sender asks again until the command has ended.
-    fn cancel(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
-        let id = ask.id;
+    fn on_cancel(&mut self, now: Moment, cancel: Cancel, out: &mut Vec<Action>) {
+        let id = cancel.id;
         let member = self.me;
-        let path = ask.path.clone();
         let asks_servers = self.asks_servers;
         let dropped = || Answer {
             status: Some(Status::Cancelled),
             ..refusal("the command did not start")
         };
         if self.find(id).is_none() && !is_off(Rule::B7) {
-            let mut new = Entry::new(now, member, ask, self.stream_limits);
-            new.end(now, dropped(), &mut Vec::new());
+            let new = Entry::cancelled(now, member, &cancel, dropped());
             self.make_room();
             self.entries.push_back(new);
         }
@@ -194,7 +206,7 @@ impl Broadcasts {
         out.push(Action::Send(Answer {
             id,
             member,
-            path,
+            path: cancel.path,
             is_about_cancel: true,
             ..outcome
         }));

@@ -19,7 +19,7 @@ use super::member::{Books, BroadcastVerdict, Member};
 use super::{Batch, Mode, Targets};
 use crate::protocol::ids::{self, BroadcastId};
 use crate::protocol::limits::MEMBERS_LISTED_MAX;
-use crate::protocol::message::{Answer, Ask, Channel, Condition, Fate, Ran, WorkState};
+use crate::protocol::message::{Answer, Channel, Condition, Confirm, Fate, Ran, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Message, Moment, Status};
 use crate::text::human::span;
@@ -341,13 +341,12 @@ impl Coordinator {
         for (host, mut all) in std::mem::take(&mut self.unconfirmed) {
             while !all.is_empty() {
                 let members = all.split_off(all.len().saturating_sub(MEMBERS_LISTED_MAX));
-                let confirmation = Ask {
+                let confirmation = Confirm {
                     id,
                     members,
-                    is_confirmation: true,
-                    ..Ask::default()
+                    path: ids::ReturnPath::default(),
                 };
-                out.push(Action::Send(host, Message::Ask(confirmation)));
+                out.push(Action::Send(host, Message::Confirm(confirmation)));
             }
         }
     }

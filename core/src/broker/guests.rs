@@ -1,17 +1,172 @@
-//! Checks what guests and other hosts may do, according to the layout.
+//! Checks what guests and other hosts may do, according to the layout, and restricts other local users.
 
-use super::Shared;
 use super::leasing::Leasing;
 use super::queue::PendingOpen;
 use super::registry::Registry;
+use super::{Notice, Shared};
+use crate::key::PublicKey;
 use crate::permissions::{Access, AccessRole, Principal};
-use crate::protocol::head::Command;
-use crate::protocol::message::{Message, Open, Placement, RefusalReason};
-use crate::protocol::{Attach, HitKey};
+use crate::protocol::head::{Command, Head};
+use crate::protocol::message::{Disconnect, Message, Open, Placement, PortableBacklog, RefusalReason};
+use crate::protocol::{Attach, HitKey, Peer};
+
+/// The owners of the layout's keys. A sender's `key` is `None` if the cluster uses no keys, in which case everything is allowed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Guests {
+    access: Access,
+}
+
+impl Guests {
+    /// Sets each key's permissions, and ends the Hits whose owners may no longer use their pool.
+    pub(super) fn set_access(&mut self, access: Access, leasing: &mut Leasing, shared: &mut Shared) {
+        let previous = std::mem::replace(&mut self.access, access);
+        let owned: Vec<HitKey> = leasing.owners().map(|(hit, _)| hit).collect();
+        for hit in owned {
+            if let Some(pending) = leasing.queued(hit)
+                && let Some(owner) = leasing.owner_of(hit)
+                && is_revoked(&previous, &self.access, owner, &pending.open.pool)
+            {
+                refuse_waiting(shared, pending);
+            }
+            self.end_if_forbidden(leasing, shared, hit);
+        }
+    }
+
+    /// Ends a Hit if its owner may no longer use the pool.
+    pub(super) fn end_if_forbidden(&self, leasing: &mut Leasing, shared: &mut Shared, hit: HitKey) {
+        let owner = leasing.owner_of(hit).filter(|owner| !owner.is_empty());
+        let pool = leasing.pool_of(&shared.registry, hit);
+        let may_go_on = |owner: &str| {
+            let mut principals = self.access.values().filter(|guest| guest.name == owner);
+            principals.any(|guest| pool.is_none_or(|pool| guest.may_use(pool)))
+        };
+        if owner.is_none_or(may_go_on) {
+            return;
+        }
+        if let Some(slot) = leasing.cancel(hit) {
+            let why = "your key may no longer use its pool";
+            shared.abandon(slot, hit, Attach(0), why.to_owned());
+        }
+    }
+
+    /// Whether the sender may talk to this broker at all.
+    pub(super) fn knows(&self, key: Option<PublicKey>) -> bool {
+        key.is_none_or(|key| self.access.contains_key(&key))
+    }
+
+    /// Whether the owner of `key` may send this message for an open Hit.
+    pub(super) fn admits(&self, shared: &Shared, leasing: &Leasing, key: Option<PublicKey>, head: Head) -> bool {
+        let may_send = |guest: &Principal| {
+            let pool = leasing.pool_of(&shared.registry, head.hit);
+            guest.role.may_send(head.command) && pool.is_none_or(|pool| guest.may_use(pool))
+        };
+        key.is_none_or(|key| self.access.get(&key).is_some_and(may_send))
+    }
+
+    /// Checks a message from the socket for other hosts, and corrects the fields that its sender may not choose. Returns the name of the
+    /// key's owner, which is empty without a key, or `None` if the message was refused or dropped.
+    pub(super) fn authorise(
+        &self,
+        shared: &mut Shared,
+        leasing: &mut Leasing,
+        (from, key): (Peer, Option<PublicKey>),
+        message: &mut Message,
+    ) -> Option<String> {
+        let Some(key) = key else { return Some(String::new()) };
+        let guest = self.access.get(&key)?;
+        if let Message::Relay(relay) = message
+            && let Some(Err(error)) = relay.command()
+        {
+            shared.actions.push(Notice::dropped(from, error));
+            return None;
+        }
+        if !may_send(&self.access, guest, message) {
+            shared.send(from, Message::Disconnect(Disconnect::Forbidden));
+            return None;
+        }
+        sign(guest, message);
+        let is_allowed = match message {
+            Message::Open(open) => self.authorise_open(shared, leasing, (from, guest), open),
+            Message::TurnedAway(turned_away) => guest.may_use(&turned_away.pool),
+            Message::Backlog(report) | Message::PortableBacklog(PortableBacklog { report, .. }) => {
+                report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
+                true
+            }
+            _ => true,
+        };
+        is_allowed.then(|| guest.name.clone())
+    }
+
+    fn authorise_open(
+        &self,
+        shared: &mut Shared,
+        leasing: &mut Leasing,
+        (from, guest): (Peer, &Principal),
+        open: &mut Open,
+    ) -> bool {
+        if !may_be(&self.access, guest, &open.host) {
+            open.host.clone_from(&guest.name);
+        }
+        if guest.role < AccessRole::Host {
+            // A guest could claim any waiting time, so measure its wait from its first OPEN here.
+            open.waited_ms = 0;
+        }
+        if guest.hits_max.is_some() && !open.resume && !leasing.knows_all_hits(shared.now) {
+            // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will repeat OPEN.
+            return false;
+        }
+        if let Some(reason) = refusal(guest, open, leasing, &shared.registry) {
+            if reason == RefusalReason::Limit {
+                leasing.bar_earlier_attempts(shared, open);
+            }
+            shared.refuse(from, open, reason);
+            return false;
+        }
+        guest.role >= AccessRole::Operator || !refuses_pin(shared, leasing, from, open)
+    }
+
+    #[cfg(test)]
+    pub(super) const fn access_mut(&mut self) -> &mut Access {
+        &mut self.access
+    }
+}
+
+/// Checks a message from another local user in the services' group. Returns false if it was refused.
+pub(super) fn authorise_member(shared: &mut Shared, leasing: &Leasing, from: Peer, message: &mut Message) -> bool {
+    match message {
+        Message::Manage(_) => {
+            shared.send(from, Message::Disconnect(Disconnect::Forbidden));
+            false
+        }
+        Message::Open(open) => !refuses_pin(shared, leasing, from, open),
+        _ => true,
+    }
+}
+
+/// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may already have
+/// a slot (rule O6), so it is unpinned instead of refused.
+fn refuses_pin(shared: &mut Shared, leasing: &Leasing, from: Peer, open: &mut Open) -> bool {
+    let is_first = !open.resume && open.age_ms == 0 && leasing.owner_of(open.hit).is_none();
+    let is_refused = std::mem::take(&mut open.is_pinned) && is_first && shared.is_drained(&open.pool);
+    if is_refused {
+        let placement = Placement {
+            hit: open.hit,
+            attempt: open.attempt,
+            refusal: Some(RefusalReason::Forbidden),
+            trouble: format!(
+                "{} is drained, so only its own user and guests with operator: true may use it; omit --on",
+                shared.config.host
+            ),
+            ..Placement::default()
+        };
+        shared.send(from, Message::Placement(placement));
+    }
+    is_refused
+}
 
 /// Whether the owner of a key may send this message. This depends on its role (the table in
 /// [`permissions`](crate::permissions)), and on some fields of the message.
-pub(super) fn may_send(access: &Access, guest: &Principal, message: &Message) -> bool {
+fn may_send(access: &Access, guest: &Principal, message: &Message) -> bool {
     let may = |command| guest.role.may_send(command);
     may(message.command())
         && match message {
@@ -25,14 +180,14 @@ pub(super) fn may_send(access: &Access, guest: &Principal, message: &Message) ->
 
 /// Whether the owner of a key may claim this name. A host's key is valid only for that host, and a shared key for every host without a key
 /// of its own.
-pub(super) fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
+fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
     let has_name = |other: &Principal| other.name == name;
     has_name(guest) || (guest.is_shared && !name.is_empty() && !access.values().any(has_name))
 }
 
 /// Stamps ENDHIT and MANAGE with the guest that sent them, even if the ENDHIT is relayed to another host. Only operators may end other
 /// people's Hits.
-pub(super) fn sign(guest: &Principal, message: &mut Message) {
+fn sign(guest: &Principal, message: &mut Message) {
     match message {
         Message::Manage(manage) if guest.role == AccessRole::Host => {
             manage.by = format!("{} ({})", guest.name, manage.by);
@@ -57,7 +212,7 @@ pub(super) fn sign(guest: &Principal, message: &mut Message) {
 }
 
 /// Returns the reason to refuse a guest's OPEN, or `None` if the guest may have a slot.
-pub(super) fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registry) -> Option<RefusalReason> {
+fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registry) -> Option<RefusalReason> {
     let pool = leasing.pool_of(registry, open.hit).unwrap_or(&open.pool);
     if !guest.may_use(pool) || !guest.may_use(&open.pool) {
         return Some(RefusalReason::Forbidden);
@@ -68,20 +223,6 @@ pub(super) fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registr
     (others >= hits_max).then_some(RefusalReason::Limit)
 }
 
-/// Ends all Hits whose owners may no longer use the pool. Call this after the layout changes.
-pub(super) fn end_all_forbidden(previous: &Access, access: &Access, leasing: &mut Leasing, shared: &mut Shared) {
-    let owned: Vec<HitKey> = leasing.owners().map(|(hit, _)| hit).collect();
-    for hit in owned {
-        if let Some(pending) = leasing.queued(hit)
-            && let Some(owner) = leasing.owner_of(hit)
-            && is_revoked(previous, access, owner, &pending.open.pool)
-        {
-            refuse_waiting(shared, pending);
-        }
-        end_if_forbidden(access, leasing, shared, hit);
-    }
-}
-
 /// Whether a guest has lost its access to the pool. A renamed guest has not, and its waiting clients simply queue again.
 fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bool {
     let has_access = access.iter().any(|(key, guest)| {
@@ -89,23 +230,6 @@ fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bo
         (guest.name == owner || was_owner) && guest.may_use(pool)
     });
     !owner.is_empty() && !has_access
-}
-
-/// Ends a Hit if its owner may no longer use the pool.
-pub(super) fn end_if_forbidden(access: &Access, leasing: &mut Leasing, shared: &mut Shared, hit: HitKey) {
-    let owner = leasing.owner_of(hit).filter(|owner| !owner.is_empty());
-    let pool = leasing.pool_of(&shared.registry, hit);
-    let may_go_on = |owner: &str| {
-        let mut principals = access.values().filter(|guest| guest.name == owner);
-        principals.any(|guest| pool.is_none_or(|pool| guest.may_use(pool)))
-    };
-    if owner.is_none_or(may_go_on) {
-        return;
-    }
-    if let Some(slot) = leasing.cancel(hit) {
-        let why = "your key may no longer use its pool";
-        shared.abandon(slot, hit, Attach(0), why.to_owned());
-    }
 }
 
 /// Tells a client in the queue that it has lost its access. This is the last chance, because the socket drops all further messages from
@@ -126,7 +250,6 @@ fn refuse_waiting(shared: &mut Shared, pending: &PendingOpen) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::key::PublicKey;
     use crate::protocol::mesh::Greeting;
     use crate::protocol::{Incarnation, Term};
 

@@ -298,18 +298,6 @@ impl Members {
     /// Answers ROLL with the list of workers. During the first interval, expected workers may still be registering. In that case no answer
     /// is sent, and the issuer repeats ROLL (rule B1).
     pub(super) fn on_roll(&self, shared: &mut Shared, from: Peer, roll: &Roll) {
-        if *roll == Roll::UNFINISHED {
-            let unfinished = self.broadcasts.list(shared, from).collect();
-            return shared.send(
-                from,
-                Message::Roster(Roster {
-                    id: roll.id,
-                    total: 0,
-                    members: Vec::new(),
-                    unfinished,
-                }),
-            );
-        }
         if !self.expected.is_empty() && shared.now.since(self.listening_since) < shared.config.interval {
             return;
         }

@@ -656,10 +656,17 @@ pub(super) const fn is_question(message: &Message) -> bool {
     matches!(
         message,
         Message::Ping(_)
+            | Message::Watch(_)
+            | Message::ListHosts(_)
             | Message::Probe(_)
+            | Message::ListUsage(_)
             | Message::EndHit(_)
             | Message::Roll(_)
+            | Message::ListBroadcasts(_)
             | Message::Ask(_)
+            | Message::PullOutput(_)
+            | Message::Confirm(_)
+            | Message::Cancel(_)
             | Message::Check(_)
     )
 }

@@ -8,9 +8,10 @@ use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
 use super::registry::{Among, Registry, Reserve, SlotKey, Worker};
 use super::totals::Totals;
+use crate::protocol::ids::ReturnPath;
 use crate::protocol::message::{
-    AckPoint, Ask, Close, CloseReason, Drain, Manage, Message, Open, Placement, Probe, RefusalReason, Registered,
-    ServerState,
+    AckPoint, Ask, Cancel, Close, CloseReason, Confirm, Drain, Manage, Message, Open, Placement, Probe, PullOutput,
+    RefusalReason, Registered, ServerState,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -241,25 +242,62 @@ impl Shared {
         }
     }
 
-    /// Forwards the request of a broadcast to its workers. Missing workers are skipped: CHECK tells the issuer what
-    /// happened to them.
+    /// Forwards the request of a broadcast to its workers.
     pub(super) fn forward_ask(&mut self, from: Peer, ask: &Ask) {
         // Rule B6: the message may be delayed by a stopped worker, so the countdown must start here.
         let start_before = ask
             .start_within_ms
             .map(|ms| self.now.as_micros() + u64::from(ms) * 1000);
-        for member in ask.members.iter().collect::<BTreeSet<_>>() {
+        self.forward_to_workers(from, &ask.members, |path, members| {
+            Message::Ask(Ask {
+                path,
+                members,
+                body: ask.body.clone(),
+                start_before,
+                ..*ask
+            })
+        });
+    }
+
+    pub(super) fn forward_pull(&mut self, from: Peer, pull: &PullOutput) {
+        let forwarded_at = Some(self.now.as_micros());
+        self.forward_to_workers(from, &pull.members, |path, members| {
+            Message::PullOutput(PullOutput {
+                path,
+                members,
+                forwarded_at,
+                ..*pull
+            })
+        });
+    }
+
+    pub(super) fn forward_confirm(&mut self, from: Peer, confirm: &Confirm) {
+        let id = confirm.id;
+        self.forward_to_workers(from, &confirm.members, |path, members| {
+            Message::Confirm(Confirm { id, path, members })
+        });
+    }
+
+    pub(super) fn forward_cancel(&mut self, from: Peer, cancel: &Cancel) {
+        let id = cancel.id;
+        self.forward_to_workers(from, &cancel.members, |path, members| {
+            Message::Cancel(Cancel { id, path, members })
+        });
+    }
+
+    /// Sends each worker a `copy` of an issuer's message that lists only this worker. Missing workers are skipped: CHECK tells the issuer
+    /// what happened to them.
+    fn forward_to_workers(
+        &mut self,
+        from: Peer,
+        members: &[Member],
+        copy: impl Fn(ReturnPath, Vec<Member>) -> Message,
+    ) {
+        for member in members.iter().collect::<BTreeSet<_>>() {
             let worker = self.registry.worker(*member);
             let worker = worker.filter(|worker| !self.registry.hides(&worker.pool, from));
             if let Some(control) = worker.and_then(Worker::control) {
-                let ask = Ask {
-                    path: from.to_path(),
-                    members: vec![*member],
-                    body: ask.body.clone(),
-                    start_before,
-                    ..*ask
-                };
-                self.send(control, Message::Ask(ask));
+                self.send(control, copy(from.to_path(), vec![*member]));
             }
         }
     }

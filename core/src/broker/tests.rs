@@ -6,8 +6,8 @@ use super::testing::{config, peer, receive, register};
 use super::*;
 use crate::protocol::ids::{BroadcastId, ReturnPath};
 use crate::protocol::mesh::Greeting;
-use crate::protocol::message::{Ask, Register, Roll};
-use crate::protocol::{Incarnation, WorkerId};
+use crate::protocol::message::{Ask, Cancel, Confirm, Ping, Probe, Pull, PullOutput, Register, Roll};
+use crate::protocol::{Incarnation, SlotId, WorkerId};
 
 const NOW: Moment = Moment::from_micros(1_000_000_000);
 
@@ -58,6 +58,7 @@ fn reveals(is_private: bool, from: Peer, message: Message) -> bool {
 #[test]
 fn only_its_own_host_reaches_a_private_pool() {
     let id = BroadcastId([1; 16]);
+    let members = vec![Member::new(WorkerId(1), Incarnation(1))];
     let messages = [
         Message::Open(Open {
             hit: HitKey::from_bytes([1; 16]),
@@ -68,8 +69,26 @@ fn only_its_own_host_reaches_a_private_pool() {
         Message::Ping(Ping { nonce: 1 }),
         Message::Roll(Roll { id, pool: None }),
         Message::Ask(Ask {
-            members: vec![Member::new(WorkerId(1), Incarnation(1))],
+            members: members.clone(),
             ..Ask::default()
+        }),
+        Message::PullOutput(PullOutput {
+            id,
+            path: ReturnPath::default(),
+            members: members.clone(),
+            reply_max: None,
+            forwarded_at: None,
+            pull: Pull::default(),
+        }),
+        Message::Confirm(Confirm {
+            id,
+            path: ReturnPath::default(),
+            members: members.clone(),
+        }),
+        Message::Cancel(Cancel {
+            id,
+            path: ReturnPath::default(),
+            members: members.clone(),
         }),
         Message::Probe(Probe {
             nonce: 1,

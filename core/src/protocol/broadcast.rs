@@ -20,13 +20,9 @@ pub struct Roll {
     pub pool: Option<String>,
 }
 
-impl Roll {
-    /// Asks for a ROSTER with the [unfinished broadcasts](Roster::unfinished) instead of the workers.
-    pub const UNFINISHED: Self = Self {
-        id: BroadcastId(*b"list unfinished "),
-        pool: None,
-    };
-}
+/// Asks for a ROSTER with the [unfinished broadcasts](Roster::unfinished) instead of the workers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListBroadcasts;
 
 /// ROSTER: lists the workers of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -40,7 +36,7 @@ pub struct Roster {
     /// The workers, sorted by number.
     #[cbor(n(2), decode_with = "fields::list::<MEMBERS_LISTED_MAX, _, _>")]
     pub members: Vec<ListedWorker>,
-    /// Only in the answer to [`Roll::UNFINISHED`].
+    /// Only in the answer to [`ListBroadcasts`].
     #[cbor(
         n(3),
         skip_if = "fields::is_default",
@@ -87,47 +83,65 @@ pub struct ListedWorker {
 }
 
 /// ASK: tells each of these workers to run a request once and answer.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Ask {
     /// Id of the broadcast.
-    #[n(0)]
     pub id: BroadcastId,
     /// Deadline of the request in milliseconds, or 0 for none.
-    #[n(1)]
     pub timeout_ms: u32,
-    /// The maximum size of a reply in bytes, or [`Ask::UNLIMITED`].
-    #[n(2)]
-    pub reply_max: u32,
+    /// The maximum size of a reply in bytes, or `None` for an unlimited stream (rule B9).
+    pub reply_max: Option<u32>,
     /// The return path to the issuer.
-    #[n(3)]
     pub path: ReturnPath,
     /// The workers.
-    #[cbor(n(4), decode_with = "fields::list::<MEMBERS_LISTED_MAX, _, _>")]
     pub members: Vec<Member>,
-    /// Confirms that the answers of these workers have arrived. The workers run nothing, and forget their answers.
-    #[n(5)]
-    pub is_confirmation: bool,
     /// Set by the issuer: the milliseconds left for starting the request, or `None` if there is no limit.
-    #[n(6)]
     pub start_within_ms: Option<u32>,
     /// Set by the broker: the same limit as a deadline on its host's clock, in microseconds (rule B6).
-    #[n(7)]
     pub start_before: Option<u64>,
     /// Asks for the output while the request runs.
-    #[n(8)]
     pub pull: Option<Pull>,
-    /// Cancels the broadcast. `is_confirmation` is set too, so that nothing runs if an older release drops this field.
-    #[cbor(n(9), skip_if = "fields::is_default")]
-    pub cancels: bool,
     /// The request.
-    #[cbor(skip)]
     pub body: Bytes,
 }
 
-impl Ask {
-    /// The `reply_max` that requests an unlimited stream (rule B9). This is a special value rather than a new field, because brokers of
-    /// 0.9.0 would drop a new field but pass this value on. Older workers reduce it to their own limit.
-    pub const UNLIMITED: u32 = u32::MAX;
+/// Asks for the next part of a streamed broadcast's output. It never starts the command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PullOutput {
+    /// Id of the broadcast.
+    pub id: BroadcastId,
+    /// The return path to the issuer.
+    pub path: ReturnPath,
+    /// The workers.
+    pub members: Vec<Member>,
+    /// The current value of [`Ask::reply_max`].
+    pub reply_max: Option<u32>,
+    /// Set by the broker: the time on its host's clock, in microseconds.
+    pub forwarded_at: Option<u64>,
+    /// Which part to send.
+    pub pull: Pull,
+}
+
+/// Confirms that the answers of these workers have arrived, so that the workers can forget them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Confirm {
+    /// Id of the broadcast.
+    pub id: BroadcastId,
+    /// The return path to the issuer.
+    pub path: ReturnPath,
+    /// The workers.
+    pub members: Vec<Member>,
+}
+
+/// Cancels a broadcast on these workers, even if they have not received it yet (rule B7).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cancel {
+    /// Id of the broadcast.
+    pub id: BroadcastId,
+    /// The return path to the issuer.
+    pub path: ReturnPath,
+    /// The workers.
+    pub members: Vec<Member>,
 }
 
 /// Allows a worker to send one [`Part`] as soon as it has any output (rule B8).
@@ -205,7 +219,7 @@ pub struct Answer {
     /// body.
     #[n(9)]
     pub part: Option<Part>,
-    /// Whether this message reports the outcome of [`Ask::cancels`] rather than the outcome of the request.
+    /// Whether this message reports the outcome of [`Cancel`] rather than the outcome of the request.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub is_about_cancel: bool,
     /// Whether the command exited without any output, and the request lacked the final newline that `read` needs.

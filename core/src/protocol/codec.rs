@@ -101,28 +101,39 @@ pub(super) fn read<'a, T: Decode<'a, ()>>(command: Command, header: &'a [u8]) ->
 }
 
 /// Defines [`Command`] and [`Message`](super::Message). Each row gives the message's name, its struct and its number, then the fields
-/// stored in the head (in braces) and the body (after `+`).
+/// stored in the head (in braces) and the body (after `+`). After `@overloaded`, each block gives a command, its number, the function
+/// that decodes it, and the messages that share it.
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
         $name:ident($fields:ident) = $number:literal $({ $hit:ident $(, $head:ident)* })? $(+ $payload:ident)?;
+    )+
+    @overloaded $(
+        $command:ident = $shared_number:literal, $read:path {
+            $($(#[$meaning_doc:meta])* $meaning:ident $({ $($meaning_head:ident),+ })?;)+
+        }
     )+) => {
         /// The kind of a message. Numbers `0x10` to `0x3f` belong to Hits, `0x60` to `0x6f` to broadcasts, and `0x70` to
         /// `0x7f` to the mesh of brokers.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Command {
             $($(#[$doc])* $name,)+
+            $(#[doc = concat!("Shared by:" $(, " [`", stringify!($meaning), "`]")+)] $command,)+
             /// A command that this release does not know.
             Unknown(u8),
         }
 
         impl Command {
-            /// All known commands, by number.
-            pub const ALL: &'static [Self] = &[$(Self::$name),+];
+            /// All known commands.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)+ $(Self::$command,)+];
 
             /// The number in the head.
             pub const fn number(self) -> u8 {
-                match self { $(Self::$name => $number,)+ Self::Unknown(number) => number }
+                match self {
+                    $(Self::$name => $number,)+
+                    $(Self::$command => $shared_number,)+
+                    Self::Unknown(number) => number,
+                }
             }
 
             /// The command with this number.
@@ -132,7 +143,11 @@ macro_rules! messages {
                 const BY_NUMBER: [Command; 256] = {
                     let (mut table, mut at) = ([Command::Unknown(0); 256], 0);
                     while at < table.len() {
-                        table[at] = match at { $($number => Command::$name,)+ _ => Command::Unknown(at as u8) };
+                        table[at] = match at {
+                            $($number => Command::$name,)+
+                            $($shared_number => Command::$command,)+
+                            _ => Command::Unknown(at as u8),
+                        };
                         at += 1;
                     }
                     table
@@ -143,12 +158,18 @@ macro_rules! messages {
 
         /// Any message.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Message { $($(#[$doc])* $name($fields),)+ }
+        pub enum Message {
+            $($(#[$doc])* $name($fields),)+
+            $($($(#[$meaning_doc])* $meaning($meaning),)+)+
+        }
 
         impl Message {
             /// The kind of the message.
             pub const fn command(&self) -> Command {
-                match self { $(Self::$name(_) => Command::$name,)+ }
+                match self {
+                    $(Self::$name(_) => Command::$name,)+
+                    $($(Self::$meaning(_))|+ => Command::$command,)+
+                }
             }
 
             /// The head of this message.
@@ -156,6 +177,7 @@ macro_rules! messages {
                 let mut head = Head::new(self.command());
                 match self {
                     $(Self::$name(_fields) => { $(head.$hit = _fields.$hit; $(head.$head = _fields.$head;)*)? })+
+                    $($(Self::$meaning(_fields) => { $($(head.$meaning_head = _fields.$meaning_head;)+)? })+)+
                 }
                 head
             }
@@ -169,6 +191,7 @@ macro_rules! messages {
                 let head = self.head();
                 let frames = match self {
                     $(Self::$name(fields) => codec::write(&head, fields, None$(.or(Some(&fields.$payload)))?),)+
+                    $($(Self::$meaning(fields) => fields.write(&head),)+)+
                 };
                 let check = || Self::decode(&frames.header, frames.body.clone()).err();
                 debug_assert_eq!(check(), None, "the encoded message does not decode");
@@ -190,6 +213,7 @@ macro_rules! messages {
                         $(fields.$payload.join(codec::inline_body(header, _end), second).map_err(bad)?;)?
                         Ok(Self::$name(fields))
                     })+
+                    $(Command::$command => $read(&head, header, second),)+
                     Command::Unknown(number) => Err(MessageError::UnknownCommand(number)),
                 }
             }

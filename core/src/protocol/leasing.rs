@@ -229,24 +229,35 @@ pub struct Hint {
     pub idle: u32,
 }
 
-/// WITHDRAW: cancels an OPEN, or reports clients that have no slot.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+/// WITHDRAW: cancels an OPEN.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdraw {
     /// Key of the Hit.
-    #[cbor(skip)]
     pub hit: HitKey,
     /// The newest attempt.
-    #[cbor(skip)]
     pub attempt: Attempt,
-    /// Set if the client got no slot in this pool and will not ask another host. The client reports this once, and the broker only counts
-    /// it. A broker of release 0.2.0 sees just another WITHDRAW.
-    #[cbor(n(0), decode_with = "fields::optional_name")]
-    pub turned_away: Option<String>,
-    /// BACKLOG in the form of release 0.4.0, with the same key each time.
-    /// Needed by: all listeners that report to another host, also those of 0.6.0 and of this release, because brokers up to 0.6.0 refuse
-    /// BACKLOG from there; and a listener or broker of 0.4.0 on this host.
-    #[n(1)]
-    pub backlog: Option<Box<BacklogReport>>,
+}
+
+/// The client got no slot and will not ask another host. It reports this once, and the broker only counts it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TurnedAway {
+    /// Key of the Hit.
+    pub hit: HitKey,
+    /// The newest attempt.
+    pub attempt: Attempt,
+    /// The pool that had no slot.
+    pub pool: String,
+}
+
+/// BACKLOG in the form of release 0.4.0.
+/// Needed by: all listeners that report to another host, also those of 0.6.0 and of this release, because brokers up to 0.6.0 refuse
+/// BACKLOG from there; and a listener or broker of 0.4.0 on this host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PortableBacklog {
+    /// A key that identifies the listener, and belongs to no Hit.
+    pub hit: HitKey,
+    /// The waiting callers.
+    pub report: BacklogReport,
 }
 
 /// BACKLOG: the callers that are waiting in a listener (rule O7). The broker only counts them.

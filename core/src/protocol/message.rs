@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::codec::{self, Payload, messages};
 use super::head::{Encoded, Head, MessageError};
 use super::mesh::{Greeting, News, Relay, Room, Want};
+use super::overloads::{self, Overload};
 
 pub use super::broadcast::*;
 pub use super::hit::*;
@@ -31,8 +32,6 @@ messages! {
     Open(Open) = 0x10 { hit, attach, attempt } + packet;
     /// Broker to client: the OPEN has a slot, waits in the queue, or is refused.
     Placement(Placement) = 0x11 { hit, attempt };
-    /// Client to broker: cancels the OPEN, or reports that the client did not get a slot.
-    Withdraw(Withdraw) = 0x13 { hit, attempt };
     /// Slot to broker: refuses a lease.
     Declined(Declined) = 0x21 { hit, attempt };
     /// Broker to slot: confirms CLOSED.
@@ -53,14 +52,9 @@ messages! {
     Close(Close) = 0x37 { hit, attach };
     /// Slot to client: the Hit has ended. If the worker has died, its broker sends this.
     Closed(Closed) = 0x38 { hit, attach };
-    /// Any process to a broker: checks that the broker is responsive.
-    Ping(Ping) = 0x50;
-    /// Broker to that process: describes the broker and its workers.
+    /// Broker to any process: answers PING, describing the broker and its workers.
     Pong(Pong) = 0x51;
-    /// Any process to a broker, and from there to a slot: asks what the slot is doing. The broker itself answers the question of who is
-    /// using its slots.
-    Probe(Probe) = 0x52;
-    /// Slot to broker, and from there to that process: answers PROBE.
+    /// Slot to broker, and from there to the asking process: answers PROBE.
     State(State) = 0x53;
     /// Broker to any process: lists the busy slots and the waiting clients.
     Usage(Usage) = 0x54;
@@ -78,12 +72,8 @@ messages! {
     Managed(Managed) = 0x5a;
     /// Listener to the broker of its host: a heartbeat, with the state of its layout.
     Listens(Listens) = 0x5b;
-    /// Issuer to broker: asks for the workers of a pool.
-    Roll(Roll) = 0x60;
-    /// Broker to issuer: lists these workers.
+    /// Broker to issuer: answers ROLL with a list of workers.
     Roster(Roster) = 0x61;
-    /// Issuer to broker, and from there to workers: tells them to run a request once, or confirms their answers.
-    Ask(Ask) = 0x62 + body;
     /// Worker to issuer: the result of the request. Until there is one, it is sent every interval to report that the request arrived and is
     /// unfinished.
     Answer(Answer) = 0x65 + body;
@@ -93,7 +83,7 @@ messages! {
     Condition(Condition) = 0x68;
     /// Broker to broker: introduces the sender. From the broker that made the connection, it also requests NEWS.
     Greet(Greeting) = 0x70;
-    /// Broker to broker: a heartbeat, with the pools and idle slots of the host. Broker to listener: answers [`Ping::WATCH`].
+    /// Broker to broker: a heartbeat, with the pools and idle slots of the host. Broker to listener: answers [`Watch`].
     News(News) = 0x72;
     /// Any process to a broker, and broker to broker: carries a message to the broker of another host, or that broker's
     /// answer.
@@ -102,4 +92,44 @@ messages! {
     Want(Want) = 0x74;
     /// Broker to that broker: slots of this pool are idle.
     Room(Room) = 0x75;
+
+    @overloaded
+    Withdraw = 0x13, overloads::read_withdraw {
+        /// Client to broker: cancels the OPEN.
+        Withdraw { hit, attempt };
+        /// Client to broker: reports that the client did not get a slot.
+        TurnedAway { hit, attempt };
+        /// Listener to broker: BACKLOG in a form that older brokers accept.
+        PortableBacklog { hit };
+    }
+    Ping = 0x50, overloads::read_ping {
+        /// Any process to a broker: checks that the broker is responsive.
+        Ping;
+        /// Listener on another machine to broker: subscribes to NEWS.
+        Watch;
+        /// Any process to a broker: asks for the hosts in its layout.
+        ListHosts;
+    }
+    Probe = 0x52, overloads::read_probe {
+        /// Any process to a broker, and from there to a slot: asks what the slot is doing.
+        Probe;
+        /// Any process to a broker: asks who is using its slots.
+        ListUsage;
+    }
+    Roll = 0x60, overloads::read_roll {
+        /// Issuer to broker: asks for the workers of a pool.
+        Roll;
+        /// Any process to a broker: asks for the running and queued broadcasts.
+        ListBroadcasts;
+    }
+    Ask = 0x62, overloads::read_ask {
+        /// Issuer to broker, and from there to workers: tells them to run a request once.
+        Ask;
+        /// Issuer to broker, and from there to a worker: asks for more streamed output.
+        PullOutput;
+        /// Issuer to broker, and from there to workers: confirms their answers.
+        Confirm;
+        /// Any issuer to a broker, and from there to workers: cancels a broadcast.
+        Cancel;
+    }
 }

@@ -23,20 +23,13 @@ pub struct Ping {
     pub nonce: u64,
 }
 
-impl Ping {
-    /// From a listener on another machine: asks for NEWS with the pools that take new Hits, now and whenever one begins or ends. Brokers up
-    /// to release 0.5.0 would log a new kind of message as unknown; they answer this one with PONG.
-    /// Needed by: all listeners without a broker, also today's.
-    pub const WATCH: Self = Self {
-        nonce: u64::from_be_bytes(*b"watching"),
-    };
+/// Asks for NEWS with the pools that take new Hits, now and whenever one begins or ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watch;
 
-    /// Asks for a PONG with only the [hosts](Pong::hosts) of the broker's layout. Brokers up to release 0.6.0 send their usual PONG.
-    /// Needed by: today's `zhit ping` and `zhit broadcast`.
-    pub const HOSTS: Self = Self {
-        nonce: u64::from_be_bytes(*b"allhosts"),
-    };
-}
+/// Asks for a PONG with only the [hosts](Pong::hosts) of the broker's layout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListHosts;
 
 /// PONG: describes a broker and its workers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
@@ -85,7 +78,7 @@ pub struct Pong {
         decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>"
     )]
     pub queues: Vec<PoolQueue>,
-    /// Only in the answer to [`Ping::HOSTS`]: the other hosts whose address the broker knows.
+    /// Only in the answer to [`ListHosts`]: the other hosts whose address the broker knows.
     #[cbor(
         n(12),
         skip_if = "fields::is_default",
@@ -269,8 +262,7 @@ impl Work {
     }
 }
 
-/// PROBE: asks what a slot is doing. The broker adds the return path and forwards the message. A probe for slot 0 of worker 0 is answered
-/// by the broker itself, with USAGE.
+/// PROBE: asks what a slot is doing. The broker adds the return path and forwards the message.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Probe {
     /// Any number; the answer repeats it.
@@ -282,6 +274,13 @@ pub struct Probe {
     /// The return path to the asking process.
     #[n(2)]
     pub path: ReturnPath,
+}
+
+/// Asks a broker for USAGE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListUsage {
+    /// Any number; the answer repeats it.
+    pub nonce: u64,
 }
 
 /// STATE: reports what a slot is doing.

@@ -3,7 +3,7 @@
 use super::phase::{Phase, Sent, Step};
 use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
 use crate::protocol::message::{
-    CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, Withdraw,
+    CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, TurnedAway, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::Route;
@@ -182,7 +182,6 @@ impl Session {
             Message::Withdraw(Withdraw {
                 hit: self.key,
                 attempt: self.attempt,
-                ..Withdraw::default()
             }),
         )
     }
@@ -199,11 +198,10 @@ impl Session {
             _ => return None,
         };
         (self.is_opener() && *why != NoSlot::Refused(RefusalReason::Forbidden)).then(|| {
-            Message::Withdraw(Withdraw {
+            Message::TurnedAway(TurnedAway {
                 hit: self.key,
                 attempt: self.attempt,
-                turned_away: Some(self.config.pool.clone()),
-                ..Withdraw::default()
+                pool: self.config.pool.clone(),
             })
         })
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::ids::BroadcastId;
-use zhit_core::protocol::message::Roll;
+use zhit_core::protocol::message::ListBroadcasts;
 use zhit_core::text::human::span;
 
 use crate::inspect::PingOptions;
@@ -36,7 +36,7 @@ pub(super) fn ask(
     let until = clock::now() + options.wait;
     let refusals = prober.brokers.refusals().len();
     for host in &hosts {
-        let _ = prober.brokers.send(host, &Message::Roll(Roll::UNFINISHED))?;
+        let _ = prober.brokers.send(host, &Message::ListBroadcasts(ListBroadcasts))?;
     }
     let worker = options.target.as_ref().and_then(|target| target.worker);
     let mut all: BTreeMap<BroadcastId, Broadcast> = BTreeMap::new();

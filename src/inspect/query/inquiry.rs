@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use zhit_core::protocol::Message;
 use zhit_core::protocol::ids::{HitId, ReturnPath, SlotId};
-use zhit_core::protocol::message::{EndHit, EndResult, Manage, Managed, Ping, Pong, Probe, State, Usage, WorkState};
+use zhit_core::protocol::message::{
+    EndHit, EndResult, ListUsage, Manage, Managed, Ping, Pong, Probe, State, Usage, WorkState,
+};
 use zhit_core::text::human::span;
 
 use super::hosts::problem;
@@ -135,10 +137,6 @@ impl Inquiry {
         }
         let is_open = |answer: &Option<Answer>| answer.as_ref().is_none_or(Answer::is_early);
         let unanswered = self.all.iter().filter(|(_, answer)| is_open(answer));
-        let probe = |slot| {
-            let path = ReturnPath::default();
-            Message::Probe(Probe { nonce, slot, path })
-        };
         let message = |question: Question| {
             Some(match question {
                 Question::End(hit, id) => Message::EndHit(EndHit {
@@ -152,9 +150,13 @@ impl Inquiry {
                     nonce,
                     ..self.order.clone()?
                 }),
-                Question::Usage => probe(SlotId::default()),
+                Question::Usage => Message::ListUsage(ListUsage { nonce }),
                 Question::Broker => Message::Ping(Ping { nonce }),
-                Question::Slot(slot) => probe(slot),
+                Question::Slot(slot) => Message::Probe(Probe {
+                    nonce,
+                    slot,
+                    path: ReturnPath::default(),
+                }),
             })
         };
         unanswered

@@ -220,7 +220,11 @@ impl Host {
 
     fn on_local(&mut self, from: u64, message: Message, context: &mut BrokerContext<'_>) {
         let now = context.clock.now;
-        if matches!(message, Message::Ask(_) | Message::Check(_)) && now.since(self.checked_at) >= CHECK_AGAIN_AFTER {
+        let is_from_issuer = matches!(
+            message,
+            Message::Ask(_) | Message::PullOutput(_) | Message::Confirm(_) | Message::Cancel(_) | Message::Check(_)
+        );
+        if is_from_issuer && now.since(self.checked_at) >= CHECK_AGAIN_AFTER {
             // The issuer will judge workers by the answer, so check them now.
             self.check_workers(now);
         }

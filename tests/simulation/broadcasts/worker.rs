@@ -6,7 +6,7 @@ use support::rng::Rng;
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::ids::{Member, SlotId};
-use zhit_core::protocol::message::{Answer, Ask, Channel, Register, WorkState};
+use zhit_core::protocol::message::{Answer, Ask, Channel, PullOutput, Register, WorkState};
 use zhit_core::protocol::{Message, Moment, Status, Term};
 use zhit_core::state::WorkerState;
 
@@ -179,16 +179,23 @@ impl Worker {
                     is_new.then(|| self.send(net, SLOT, &self.register(1)));
                 }
                 Message::Disconnect(_) => self.known = None,
-                Message::Ask(ask) => {
-                    self.is_cancelled |= ask.cancels && ask.members.contains(&self.member);
-                    if let Some(pull) = ask.pull
-                        && ask.members.contains(&self.member)
-                    {
-                        self.stdout.on_pull(now, pull);
+                message => {
+                    match &message {
+                        Message::Cancel(cancel) => self.is_cancelled |= cancel.members.contains(&self.member),
+                        Message::Ask(Ask {
+                            pull: Some(pull),
+                            members,
+                            ..
+                        })
+                        | Message::PullOutput(PullOutput { pull, members, .. })
+                            if members.contains(&self.member) =>
+                        {
+                            self.stdout.on_pull(now, *pull);
+                        }
+                        _ => {}
                     }
-                    self.machine.on_ask(now, ask, &mut out);
+                    self.machine.on_message(now, message, &mut out);
                 }
-                _ => {}
             }
         }
         self.write(now, &mut out);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use support::rng::Rng;
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::broadcast::{Batch, Targets};
-use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId};
-use zhit_core::protocol::message::Ask;
+use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, ReturnPath, WorkerId};
+use zhit_core::protocol::message::Cancel;
 use zhit_core::protocol::{Message, Moment};
 
 use super::checker::Checker;
@@ -176,12 +176,10 @@ impl World {
     fn maybe_cancel(&mut self) {
         if self.issuer.user.cancel_at.take_if(|at| *at <= self.clock.now).is_some() {
             for worker in self.hosts.iter_mut().flat_map(|host| host.workers.values_mut()) {
-                worker.inbox.push(Message::Ask(Ask {
+                worker.inbox.push(Message::Cancel(Cancel {
                     id: self.issuer.coordinator.config().id,
                     members: vec![worker.member],
-                    is_confirmation: true,
-                    cancels: true,
-                    ..Ask::default()
+                    path: ReturnPath::default(),
                 }));
             }
         }

@@ -102,7 +102,7 @@ pub(crate) fn kind(message: &Message) -> &'static str {
     match carried.as_ref().unwrap_or(message) {
         Message::Roll(_) => "ROLL",
         Message::Roster(_) => "ROSTER",
-        Message::Ask(ask) if ask.is_confirmation => "thanks",
+        Message::Confirm(_) => "thanks",
         Message::Ask(_) => "ASK",
         Message::Answer(_) => "ANSWER",
         Message::Check(_) => "CHECK",

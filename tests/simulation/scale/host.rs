@@ -220,7 +220,7 @@ impl OtherHosts {
         hops: u32,
         sum: &mut Totals,
     ) -> Vec<(Delivery, u32)> {
-        let ends = matches!(&message, Message::Ask(ask) if ask.is_confirmation);
+        let ends = matches!(&message, Message::Confirm(_));
         let machine = host
             .busy_workers
             .entry(number)

@@ -125,8 +125,8 @@ pub(crate) fn register_slots(broker: &mut Machine, now: Moment, workers: u32) {
 pub(crate) fn worker_replies(worker: &mut Broadcasts, at: Moment, message: Message) -> Vec<(Moment, Message)> {
     let now = at + RECEIVE;
     let mut out = Vec::new();
-    if let Message::Ask(ask) = message {
-        worker.on_ask(now, ask, &mut out);
+    if let Message::Ask(_) | Message::Confirm(_) = message {
+        worker.on_message(now, message, &mut out);
         worker.on_tick(now, None, &mut out);
     }
     let mut replies = Vec::new();

@@ -329,32 +329,23 @@ fn answers() -> Vec<Sample> {
                 ..placement.clone()
             }),
         ),
-        sample(
-            "WITHDRAW",
-            Message::Withdraw(Withdraw {
-                hit: HIT,
-                attempt,
-                ..Withdraw::default()
-            }),
-        ),
+        sample("WITHDRAW", Message::Withdraw(Withdraw { hit: HIT, attempt })),
         sample(
             "WITHDRAW.turned-away",
-            Message::Withdraw(Withdraw {
+            Message::TurnedAway(TurnedAway {
                 hit: HIT,
                 attempt,
-                turned_away: Some("cad".into()),
-                ..Withdraw::default()
+                pool: "cad".into(),
             }),
         ),
         sample(
             "WITHDRAW.backlog",
-            Message::Withdraw(Withdraw {
+            Message::PortableBacklog(PortableBacklog {
                 hit: HIT,
-                backlog: Some(Box::new(BacklogReport {
+                report: BacklogReport {
                     full: vec!["cad".into()],
                     ..BacklogReport::default()
-                })),
-                ..Withdraw::default()
+                },
             }),
         ),
         sample(

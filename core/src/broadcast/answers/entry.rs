@@ -6,7 +6,7 @@ use super::{Action, refusal};
 use crate::broadcast::stream::{Limits, Sender};
 use crate::protocol::ids::Member;
 use crate::protocol::limits::ANSWER_KEPT_FOR;
-use crate::protocol::message::{Answer, Ask, Part, Standing};
+use crate::protocol::message::{Answer, Ask, Cancel, Part, Standing};
 use crate::protocol::{Moment, Status};
 
 /// The answer to a reader that comes back too long after the command finished.
@@ -42,7 +42,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(now: Moment, member: Member, ask: Ask, limits: Limits) -> Self {
-        let limits = (ask.reply_max == Ask::UNLIMITED).then_some(limits);
+        let limits = ask.reply_max.is_none().then_some(limits);
         Self {
             answer: Answer {
                 id: ask.id,
@@ -51,10 +51,27 @@ impl Entry {
                 ..Answer::default()
             },
             due_at: now,
-            received_at: (!ask.cancels).then_some(now),
+            received_at: Some(now),
             has_started: false,
             stream: ask.pull.map(|pull| Box::new(Sender::new(now, pull, limits))),
             state: State::Waiting(ask),
+        }
+    }
+
+    /// The record of a broadcast that was cancelled before its request arrived. A late request receives `answer`.
+    pub(super) fn cancelled(now: Moment, member: Member, cancel: &Cancel, answer: Answer) -> Self {
+        Self {
+            state: State::Answered,
+            answer: Answer {
+                id: cancel.id,
+                member,
+                path: cancel.path.clone(),
+                ..answer
+            },
+            due_at: now + ANSWER_KEPT_FOR,
+            received_at: None,
+            has_started: false,
+            stream: None,
         }
     }
 
@@ -80,7 +97,7 @@ impl Entry {
     pub(super) fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         self.answer.path = ask.path;
         if let (Some(stream), Some(pull)) = (&mut self.stream, ask.pull) {
-            if ask.reply_max != Ask::UNLIMITED {
+            if ask.reply_max.is_some() {
                 stream.limit_like_a_reply();
             }
             let part = stream.on_pull(now, pull);

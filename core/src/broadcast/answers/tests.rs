@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::*;
 use crate::protocol::ids::ReturnPath;
 use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCAST_BYTES_MAX};
-use crate::protocol::message::Pull;
+use crate::protocol::message::{Confirm, Pull};
 use crate::protocol::{Incarnation, WorkerId};
 
 const ME: Member = Member {
@@ -24,7 +24,7 @@ fn ask(number: u8, path: u8) -> Ask {
     Ask {
         id: id(number),
         timeout_ms: 500,
-        reply_max: 10,
+        reply_max: Some(10),
         path: ReturnPath(vec![path]),
         members: vec![ME],
         body: Bytes::from_static(b"reload"),
@@ -80,11 +80,12 @@ fn a_repeated_question_does_not_run_a_broadcast_again() {
     // The issuer's broker died, and the next one asks for the answer.
     all.on_ask(at(1200), ask(1, 3), &mut out);
     assert_eq!(actions(&mut out), ["answer 3 ok"]);
-    let thanks = Ask {
-        is_confirmation: true,
-        ..ask(1, 3)
-    };
-    all.on_ask(at(1250), thanks, &mut out);
+    let thanks = Message::Confirm(Confirm {
+        id: id(1),
+        path: ReturnPath(vec![3]),
+        members: vec![ME],
+    });
+    all.on_message(at(1250), thanks, &mut out);
     all.on_ask(at(1300), ask(1, 4), &mut out);
     assert_eq!(
         actions(&mut out),
@@ -218,12 +219,12 @@ fn a_private_worker_runs_only_the_broadcasts_of_its_host() {
     assert_eq!(actions(&mut out), [refused(1), refused(2), "run 500".to_owned()]);
 }
 
-fn cancel(number: u8) -> Ask {
-    Ask {
-        cancels: true,
-        is_confirmation: true,
-        ..ask(number, 9)
-    }
+fn cancel(number: u8) -> Message {
+    Message::Cancel(Cancel {
+        id: id(number),
+        path: ReturnPath(vec![9]),
+        members: vec![ME],
+    })
 }
 
 fn pull(number: u32, received: [u32; 2], room: u32) -> Ask {
@@ -236,14 +237,14 @@ fn pull(number: u32, received: [u32; 2], room: u32) -> Ask {
 #[test]
 fn a_cancellation_has_its_own_answer_and_the_issuer_gets_the_usual_one() {
     let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false), Vec::new());
-    for message in [ask(1, 1), ask(2, 2), cancel(1)] {
-        all.on_ask(at(0), message, &mut out);
+    for message in [Message::Ask(ask(1, 1)), Message::Ask(ask(2, 2)), cancel(1)] {
+        all.on_message(at(0), message, &mut out);
     }
     assert_eq!(
         actions(&mut out),
         ["answer 1 cancelled", "outcome: dropped before it started", "run 500"]
     );
-    all.on_ask(at(1), cancel(2), &mut out);
+    all.on_message(at(1), cancel(2), &mut out);
     all.on_done(
         at(2),
         Answer {
@@ -252,12 +253,12 @@ fn a_cancellation_has_its_own_answer_and_the_issuer_gets_the_usual_one() {
         },
         &mut out,
     );
-    all.on_ask(at(3), cancel(2), &mut out);
+    all.on_message(at(3), cancel(2), &mut out);
     assert_eq!(
         actions(&mut out),
         ["stop", "outcome: ", "answer 2 cancelled", "outcome: stopped"]
     );
-    all.on_ask(at(4), cancel(3), &mut out);
+    all.on_message(at(4), cancel(3), &mut out);
     all.on_tick(at(4) + ANSWER_KEPT_FOR, None, &mut out);
     all.on_ask(at(5) + ANSWER_KEPT_FOR, ask(3, 3), &mut out);
     assert_eq!(
@@ -270,7 +271,7 @@ fn a_cancellation_has_its_own_answer_and_the_issuer_gets_the_usual_one() {
 fn a_server_is_not_stopped_to_cancel_a_broadcast() {
     let (mut all, mut out) = (Broadcasts::new(ME, INTERVAL, false).asking_servers(true), Vec::new());
     all.on_ask(at(0), ask(1, 1), &mut Vec::new());
-    all.on_ask(at(1), cancel(1), &mut out);
+    all.on_message(at(1), cancel(1), &mut out);
     assert_eq!(
         actions(&mut out),
         ["outcome: still running in the worker's server, which zhit does not kill to cancel a broadcast"]

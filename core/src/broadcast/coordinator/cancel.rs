@@ -2,7 +2,7 @@
 
 use super::{Action, Coordinator, Phase};
 use crate::broadcast::member::BroadcastVerdict;
-use crate::protocol::message::Ask;
+use crate::protocol::message::Cancel;
 use crate::protocol::{Message, Moment, Status, ids};
 
 const TOO_OLD: &str =
@@ -48,13 +48,11 @@ impl Coordinator {
     }
 
     pub(super) fn cancellation(&self, host: usize, members: Vec<ids::Member>) -> Action {
-        let ask = Ask {
+        let cancel = Cancel {
             id: self.config.id,
             members,
-            is_confirmation: true,
-            cancels: true,
-            ..Ask::default()
+            path: ids::ReturnPath::default(),
         };
-        Action::Send(host, Message::Ask(ask))
+        Action::Send(host, Message::Cancel(cancel))
     }
 }

@@ -4,8 +4,8 @@ use super::{Action, Coordinator};
 use crate::broadcast::Mode;
 use crate::broadcast::stream::{Lines, share};
 use crate::protocol::limits::BROADCAST_BYTES_MAX;
-use crate::protocol::message::{Answer, Ask, Pull};
-use crate::protocol::{Message, Moment};
+use crate::protocol::message::{Answer, Pull, PullOutput};
+use crate::protocol::{Message, Moment, ids};
 
 impl Coordinator {
     /// Pauses or resumes output, depending on whether the reader is falling behind. While paused, each worker sends at most one more part
@@ -69,24 +69,23 @@ impl Coordinator {
             None => pull.room = share(self.under_way),
         }
         member.last_asked_at = now;
-        let ask = Ask {
+        let pull = PullOutput {
             id: self.config.id,
             members: vec![member.id],
             reply_max,
-            pull: Some(pull),
-            // This message does not contain the request, so it must never start the command.
-            start_within_ms: Some(0),
-            ..Ask::default()
+            pull,
+            forwarded_at: None,
+            path: ids::ReturnPath::default(),
         };
-        out.push(Action::Send(member.host_index, Message::Ask(ask)));
+        out.push(Action::Send(member.host_index, Message::PullOutput(pull)));
     }
 
     /// The reply size limit to send with the request and with every pull.
-    pub(super) fn reply_max(&self) -> u32 {
+    pub(super) fn reply_max(&self) -> Option<u32> {
         if self.config.mode == Mode::Stream && !self.is_output_closed {
-            Ask::UNLIMITED
+            None
         } else {
-            BROADCAST_BYTES_MAX as u32
+            Some(BROADCAST_BYTES_MAX as u32)
         }
     }
 

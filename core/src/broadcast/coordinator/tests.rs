@@ -53,7 +53,7 @@ impl Bench {
     fn asked(&mut self) -> Vec<u32> {
         let out = std::mem::take(&mut self.out);
         let asks = out.into_iter().filter_map(|action| match action {
-            Action::Send(_, Message::Ask(ask)) if !ask.is_confirmation => Some(ask.members),
+            Action::Send(_, Message::Ask(ask)) => Some(ask.members),
             _ => None,
         });
         asks.flatten().map(|member| member.worker.0).collect()
@@ -106,10 +106,9 @@ fn a_broadcast_ends_with_the_last_answer() {
     bench.out.clear();
     bench.coordinator.confirm_answers(&mut bench.out);
     bench.coordinator.confirm_answers(&mut bench.out);
-    let [Action::Send(0, Message::Ask(confirmation))] = &bench.out[..] else {
+    let [Action::Send(0, Message::Confirm(confirmation))] = &bench.out[..] else {
         panic!("{:?}", bench.out);
     };
-    assert!(confirmation.is_confirmation);
     assert_eq!(confirmation.members, [member(1), member(2), member(3)]);
 }
 

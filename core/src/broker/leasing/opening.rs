@@ -172,7 +172,7 @@ impl Leasing {
     }
 
     pub(in crate::broker) fn on_withdraw(&mut self, shared: &mut Shared, from: Peer, withdraw: &Withdraw) {
-        let Withdraw { hit, attempt, .. } = *withdraw;
+        let Withdraw { hit, attempt } = *withdraw;
         if let Some(lease) = self.leases.get_mut(hit) {
             lease.withdraw(from, attempt);
             let placement = shared.leased_placement(lease.slot(), hit, attempt);

@@ -266,11 +266,7 @@ fn declined(attempt: u32, reason: DeclineReason, serving: Option<HitKey>) -> Mes
 
 fn withdraw(attempt: u32) -> Message {
     let (hit, attempt) = (key(1), Attempt(attempt));
-    Message::Withdraw(Withdraw {
-        hit,
-        attempt,
-        ..Withdraw::default()
-    })
+    Message::Withdraw(Withdraw { hit, attempt })
 }
 
 const STATES: [&str; 9] = [
@@ -1344,7 +1340,7 @@ fn renaming_a_guest_does_not_refuse_its_waiting_clients() {
     bench.open("local", open(2, 1));
     bench.receive_open("waiting", web_key, open(1, 1));
     bench.sent();
-    let mut access = bench.machine.access.clone();
+    let mut access = bench.machine.guests.access_mut().clone();
     access.get_mut(&web_key).unwrap().name = "shop".to_owned();
     bench.machine.set_access(access, &mut bench.out);
     let sent = bench.sent();
@@ -1409,7 +1405,7 @@ fn the_wait_of_a_guest_counts_from_its_first_open() {
 fn hosts_with_a_shared_key_take_turns() {
     let mut bench = Bench::new();
     let shared = bench.admit("zhit", AccessRole::Host, None);
-    let owners = bench.machine.access.values_mut();
+    let owners = bench.machine.guests.access_mut().values_mut();
     owners.for_each(|owner| owner.is_shared = true);
     for (hit, host) in [(1, "zhit-0"), (2, "zhit-0"), (3, "zhit-0"), (4, "zhit-1"), (5, "")] {
         let host = host.to_owned();
@@ -1490,7 +1486,7 @@ fn a_postponed_open_of_a_guest_keeps_its_place() {
 
 #[test]
 fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
-    use crate::protocol::message::{BacklogReport, PoolQueue, Withdraw};
+    use crate::protocol::message::{BacklogReport, PoolQueue};
     let mut report = BacklogReport {
         listener: 7,
         ..BacklogReport::default()
@@ -1500,11 +1496,8 @@ fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
         waiting: 3,
     };
     report.usage.queues = vec![queue("default"), queue("forbidden")];
-    let withdraw = Withdraw {
-        backlog: Some(Box::new(report.clone())),
-        ..Withdraw::default()
-    };
-    for message in [Message::Backlog(report), Message::Withdraw(withdraw)] {
+    let portable = Message::PortableBacklog(report.clone().into());
+    for message in [Message::Backlog(report), portable] {
         let mut bench = Bench::new();
         let from = (peer("web").public(), Some(bench.admit("web", AccessRole::Client, None)));
         bench

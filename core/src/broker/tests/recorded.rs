@@ -52,9 +52,7 @@ fn hex(bytes: &[u8]) -> String {
 fn effect_on_worker(message: &Message) -> String {
     let mut worker = Broadcasts::new(WORKER, INTERVAL, false);
     let mut out = Vec::new();
-    if let Message::Ask(ask) = decode(&message.encode()) {
-        worker.on_ask(NOW, ask, &mut out);
-    }
+    worker.on_message(NOW, decode(&message.encode()), &mut out);
     let actions = out.iter().map(|action| match action {
         answers::Action::Run(ask) => format!("runs {:?}", ask.body),
         answers::Action::Send(answer) => format!("answers {:?} {:?}", answer.status, answer.body),
@@ -158,5 +156,29 @@ fn each_meaning_keeps_its_permissions_and_effects() {
 fn each_meaning_keeps_its_bytes() {
     for case in cases().filter(|case| !case.name.starts_with("odd")) {
         assert_eq!(decode(&case.frames).encode(), case.frames, "{}", case.name);
+    }
+}
+
+#[test]
+fn each_meaning_has_its_own_variant() {
+    for case in cases().filter(|case| !case.name.starts_with("odd")) {
+        let meaning = match decode(&case.frames) {
+            Message::Ping(_) => "ping",
+            Message::Watch(_) => "watch",
+            Message::ListHosts(_) => "list hosts",
+            Message::Probe(_) => "probe",
+            Message::ListUsage(_) => "list usage",
+            Message::Roll(_) => "roll",
+            Message::ListBroadcasts(_) => "list broadcasts",
+            Message::Withdraw(_) => "withdraw",
+            Message::TurnedAway(_) => "turned away",
+            Message::PortableBacklog(_) => "backlog",
+            Message::Ask(_) => "ask",
+            Message::PullOutput(_) => "pull",
+            Message::Confirm(_) => "confirm",
+            Message::Cancel(_) => "cancel",
+            other => panic!("{other:?}"),
+        };
+        assert!(case.name.starts_with(meaning), "{} decodes as {meaning}", case.name);
     }
 }

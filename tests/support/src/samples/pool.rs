@@ -139,11 +139,10 @@ fn ask(body: Bytes) -> Ask {
     Ask {
         id: ID,
         timeout_ms: 5000,
-        reply_max: 1_048_576,
+        reply_max: Some(1_048_576),
         path: path(),
         members: vec![MEMBER],
         body,
-        is_confirmation: false,
         start_within_ms: Some(4000),
         start_before: Some(9_000_000),
         pull: Some(Pull {
@@ -151,7 +150,6 @@ fn ask(body: Bytes) -> Ask {
             received: [10, 3],
             room: 512,
         }),
-        cancels: false,
     }
 }
 
@@ -253,16 +251,37 @@ fn broadcasts() -> Vec<Sample> {
             "ANSWER.second-frame",
             answer(Status::Ok, "", blob(vec![b'r'; INLINE_BYTES_MAX + 1])),
         ),
-        sample(
-            "ASK.thanks",
-            Message::Ask(Ask {
-                id,
-                members: vec![member],
-                is_confirmation: true,
-                cancels: true,
-                ..Ask::default()
-            }),
-        ),
+    ]
+}
+
+/// The messages that are encoded as special cases of PING, PROBE, ROLL and ASK.
+fn overloads() -> Vec<Sample> {
+    let pull = PullOutput {
+        id: ID,
+        path: path(),
+        members: vec![MEMBER],
+        reply_max: None,
+        forwarded_at: Some(9_000_000),
+        pull: Pull::default(),
+    };
+    let confirm = Confirm {
+        id: ID,
+        path: path(),
+        members: vec![MEMBER],
+    };
+    let cancel = Cancel {
+        id: ID,
+        path: path(),
+        members: vec![MEMBER],
+    };
+    vec![
+        sample("PING.watch", Message::Watch(Watch)),
+        sample("PING.list-hosts", Message::ListHosts(ListHosts)),
+        sample("PROBE.list-usage", Message::ListUsage(ListUsage { nonce: 7 })),
+        sample("ROLL.list-broadcasts", Message::ListBroadcasts(ListBroadcasts)),
+        sample("ASK.pull", Message::PullOutput(pull)),
+        sample("ASK.confirm", Message::Confirm(confirm)),
+        sample("ASK.cancel", Message::Cancel(cancel)),
     ]
 }
 
@@ -388,7 +407,7 @@ fn mesh() -> Vec<Sample> {
 }
 
 pub(super) fn all() -> Vec<Sample> {
-    [probes(), broadcasts(), broadcast_checks(), mesh()]
+    [probes(), broadcasts(), broadcast_checks(), overloads(), mesh()]
         .into_iter()
         .flatten()
         .collect()

@@ -34,7 +34,7 @@ fn no_worker_is_asked_before_all_hosts_have_listed_theirs() {
     let asks = bench
         .out
         .iter()
-        .filter(|action| matches!(action, Action::Send(_, Message::Ask(ask)) if !ask.is_confirmation));
+        .filter(|action| matches!(action, Action::Send(_, Message::Ask(_))));
     assert_eq!(asks.count(), 2, "one ASK for each host");
     // Workers with the same number and incarnation on two hosts are two workers.
     for host in [0, 1] {
