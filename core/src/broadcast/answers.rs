@@ -193,7 +193,7 @@ impl Broadcasts {
             }
             State::Running => {
                 if let Some(stream) = &mut entry.stream {
-                    stream.on_cancel();
+                    stream.on_stop();
                 }
                 out.push(Action::Stop(id));
                 Answer::default()
@@ -273,6 +273,13 @@ impl Broadcasts {
 
     /// Handles the timers that are due. `state` identifies the running broadcast and what its handler is doing.
     pub fn on_tick(&mut self, now: Moment, state: Option<(BroadcastId, WorkState)>, out: &mut Vec<Action>) {
+        // The handler enforces the deadline itself, so only its state shows that the command was told to stop.
+        if let Some((id, WorkState::Ending)) = state
+            && let Some(entry) = self.find(id)
+            && let Some(stream) = &mut entry.stream
+        {
+            stream.on_stop();
+        }
         // A broadcast can only be waiting while another one is running.
         if state.is_some() {
             self.expire(now, out);

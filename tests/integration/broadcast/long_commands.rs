@@ -195,3 +195,15 @@ fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
     end(all);
     host.stop();
 }
+
+#[test(wide("real time"))]
+fn a_verbose_command_can_clean_up_at_its_timeout_without_a_reader() {
+    let host = Host::serving(1, &["--grace", "10s", "--on-broadcast", SHELL]);
+    let script = "trap 'seq 50000; echo yes >cleaned; exit 1' TERM; seq 100000000 & wait";
+    let issuer = patient_broadcast(&host, &["--stream", "--timeout", "3s", script])
+        .leave_stdout_unread()
+        .start();
+    host.wait_for_file("cleaned");
+    issuer.end_by(Signal::KILL);
+    host.stop();
+}

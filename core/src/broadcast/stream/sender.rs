@@ -11,8 +11,8 @@ use crate::protocol::limits::{BROADCAST_BYTES_MAX, STREAM_READER_ABSENCE_MAX, ST
 use crate::protocol::message::{Channel, Part, Pull};
 use crate::protocol::mutation::{Rule, is_off};
 
-/// A cancelled command may buffer this many times the usual amount, so that it can drain its pipe and exit without a reader.
-const CANCELLED_FACTOR: usize = 3;
+/// A command that was told to stop may buffer this many times the usual amount, so that it can drain its pipe and exit without a reader.
+const STOPPING_FACTOR: usize = 3;
 
 /// Limits that decide when a command's output blocks, and for how long. The simulator uses smaller values.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub(in crate::broadcast) struct Sender {
     pull: Pull,
     pulled_at: Moment,
     is_served: bool,
-    is_cancelled: bool,
+    is_stopping: bool,
     /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total, because it runs 0.9.0 or its pipe was closed.
     limits: Option<Limits>,
 }
@@ -51,7 +51,7 @@ impl Sender {
             pull,
             pulled_at: now,
             is_served: false,
-            is_cancelled: false,
+            is_stopping: false,
             limits,
         }
     }
@@ -69,7 +69,7 @@ impl Sender {
         let Some(limits) = self.limits else {
             return room_in_reply(&self.stdout);
         };
-        let factor = if self.is_cancelled { CANCELLED_FACTOR } else { 1 };
+        let factor = if self.is_stopping { STOPPING_FACTOR } else { 1 };
         (limits.unread_stdout_bytes * factor).saturating_sub(self.stdout.unread().len())
     }
 
@@ -85,8 +85,8 @@ impl Sender {
         }
     }
 
-    pub(in crate::broadcast) const fn on_cancel(&mut self) {
-        self.is_cancelled = true;
+    pub(in crate::broadcast) const fn on_stop(&mut self) {
+        self.is_stopping = true;
     }
 
     pub(in crate::broadcast) const fn limit_like_a_reply(&mut self) {
