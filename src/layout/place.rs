@@ -1,5 +1,6 @@
 //! The host and cluster of a process, and its heartbeats.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -118,10 +119,11 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
         let is_chosen = |recorded: &Identity| recorded.host == host || recorded.dir == host;
         return recorded.filter(is_chosen).unwrap_or_else(|| Identity::new(host));
     }
-    let by_address = layout.host_here();
+    // This probes the address of every host, which takes milliseconds in a large layout.
+    let by_address = LazyCell::new(|| layout.host_here());
     if let Some(recorded) = &recorded
         && let Some(host) = layout.hosts.get(&recorded.host)
-        && (by_address.is_none() || !host.is_elsewhere())
+        && (!host.is_elsewhere() || by_address.is_none())
     {
         return recorded.clone();
     }
