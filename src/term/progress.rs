@@ -34,6 +34,7 @@ const HIDDEN: &str = "";
 const WAITING: &str = "{prefix}  {wide_msg}";
 const SENDING: &str = "{prefix}  {binary_bytes_per_sec}  {elapsed}  {wide_msg}";
 const COUNTING: &str = "{prefix}  [{bar:20}] {wide_msg}";
+const STARTING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {elapsed}  {wide_msg}";
 const WORKING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {eta} left  {elapsed}  {wide_msg}";
 
 /// When to show a progress bar on stderr.
@@ -262,7 +263,9 @@ impl Bar {
             (Some(reason), _) => (WAITING, reason.clone()),
             _ if self.extent.is_idle && self.progress == Progress::Auto => (HIDDEN, String::new()),
             (None, Some((done, total, text))) if *total > 0 => {
-                (WORKING, format!("{}{done} of {total}  {text}", self.extent.count()))
+                // The time left cannot be estimated until something is done.
+                let template = if *done == 0 { STARTING } else { WORKING };
+                (template, format!("{}{done} of {total}  {text}", self.extent.count()))
             }
             (None, work) => {
                 let (sent, received) = (bytes(self.sent), bytes(self.received));
