@@ -10,6 +10,7 @@ use zhit_core::broadcast::target::{Glob, Targets};
 use zhit_core::broadcast::{Batch, Mode, coordinator};
 use zhit_core::protocol::Timing;
 use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::text::{one_line, quoted};
 
 use super::flags::{JsonArgs, TimingArgs};
 use super::hosts::{is_guest, is_outside, other_hosts, unknown_host};
@@ -18,7 +19,7 @@ use super::texts;
 use super::values::{batch, choice};
 use crate::broadcast::{BroadcastOptions, ReportFormat};
 use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, Name, Place, Span, names};
-use crate::term::Progress;
+use crate::term::{Progress, shell};
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -28,7 +29,7 @@ pub(super) struct BroadcastArgs {
     ///
     /// If the workers' command uses the shell's read, which needs that newline, start them with --add-newline.
     #[arg(value_name = "REQUEST")]
-    request: Option<OsString>,
+    pub(super) request: Option<OsString>,
     /// Pool whose workers to ask [default: the layout's, or default]
     #[arg(long, value_name = "NAME", value_parser = Name::read, conflicts_with = "all")]
     pool: Option<String>,
@@ -152,6 +153,7 @@ pub(super) fn options(
         let listed = names(&layout.pools);
         format!("the layout has no pool {pool}, and no worker of this pool matches; there are: {listed}")
     });
+    refuse_negations(&args.to)?;
     let except = targets(None, &args.except, &place.host, layout)?;
     let targets = Targets {
         except: except.globs,
@@ -195,6 +197,23 @@ pub(super) fn options(
         progress: args.progress,
         joblog: if args.dry_run { None } else { args.joblog },
     })
+}
+
+/// Refuses the exclusions of Ansible (`!db*`) and pdsh (`-db1`) in `--to`. They match no host, so they would exclude nothing.
+fn refuse_negations(to: &[String]) -> Result<(), String> {
+    for list in to {
+        // `targets` reports invalid patterns.
+        for glob in Glob::parse_list(list).unwrap_or_default() {
+            if let Some(excluded) = glob.text().trim_start().strip_prefix(['!', '-']) {
+                return Err(format!(
+                    "cannot use the pattern {}: --to does not exclude workers; use --except {}",
+                    quoted(glob.text()),
+                    shell::quote(&*one_line(excluded))
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Resolves the workers that a broadcast addresses. Any hosts and tags must be in the layout.
