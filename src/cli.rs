@@ -254,7 +254,7 @@ enum CommandArgs {
     Resume(orders::ResumeArgs),
     /// Check a layout file and show what it would change
     ///
-    /// zhit compares FILE with the current layout. The exit code is 0 if FILE is valid, and 2 otherwise.
+    /// zhit checks every cluster in FILE, and compares FILE with the current layout. The exit code is 0 if FILE is valid, and 2 otherwise.
     Check(check::CheckArgs),
     /// Create a key for this host or user, and print its public half
     ///

@@ -52,8 +52,13 @@ pub(super) fn options(
     }
     let is_choice = layouts.len() > 1 && place.layout.is_some();
     let cluster = cluster.or_else(|| is_choice.then(|| place.cluster.clone()));
+    let next = if cluster.is_none() && layouts.len() > 1 {
+        layouts.into_values().collect()
+    } else {
+        vec![layout::choose(&name, layouts, cluster.as_deref())?]
+    };
     Ok(CheckOptions {
-        next: layout::choose(&name, layouts, cluster.as_deref())?,
+        next,
         file: name,
         format: json.choose(Format::Json, *format),
         place,
@@ -70,9 +75,12 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         next,
         format,
     } = options;
-    let [hosts, pools, guests] = [next.entries().len(), next.pools.len(), next.access.len()].map(|all| all as u64);
+    let total = |of: fn(&Layout) -> usize| next.iter().map(of).sum::<usize>() as u64;
+    let hosts = total(|layout| layout.entries().len());
+    let pools = total(|layout| layout.pools.len());
+    let guests = total(|layout| layout.access.len());
     let current = place.layout.as_deref().map(layout::name_of);
-    let changes = layout::changes(now, next);
+    let changes: Vec<_> = next.iter().flat_map(|next| layout::changes(now, next)).collect();
     if *format == Format::Json {
         let object = json!({
             "kind": "check", "file": file, "hosts": hosts, "pools": pools, "guests": guests, "current": current,
@@ -83,6 +91,10 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
     }
     let contents = [count(hosts, "host"), count(pools, "pool"), count(guests, "guest")];
     let mut lines = vec![format!("{file} is valid: {}", contents.join(", "))];
+    if next.len() > 1 {
+        let clusters: Vec<&str> = next.iter().map(|layout| layout.cluster.as_str()).collect();
+        lines.push(format!("it has {} clusters: {}", clusters.len(), clusters.join(", ")));
+    }
     match &current {
         None => lines.push("there is no current layout to compare it with".to_owned()),
         Some(current) if changes.is_empty() => lines.push(format!("it is equivalent to {current}")),

@@ -48,8 +48,8 @@ pub struct CheckOptions {
     pub now: Layout,
     /// The name of the checked file, for messages.
     pub file: String,
-    /// The valid layout in this file.
-    pub next: Layout,
+    /// The valid layouts in this file. There are several only if neither `--cluster` nor a current layout selects one.
+    pub next: Vec<Layout>,
     /// The output format.
     pub format: Format,
 }
