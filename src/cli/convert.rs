@@ -7,7 +7,7 @@ use clap::FromArgMatches as _;
 
 use super::find::Location;
 use super::ignored::{self, Typed};
-use super::mistakes::{long_dash, usage_error, with_short_values, with_tip, without_keys};
+use super::mistakes::{empty_layout, long_dash, usage_error, with_short_values, with_tip, without_keys};
 use super::{
     Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, keygen, listen, metrics, orders,
     ping, serve, settings, spellings, top, worker,
@@ -60,6 +60,10 @@ fn parse_words(
     let mut zhit = super::command();
     let matches = zhit.try_get_matches_from_mut(&words);
     let mut matches = matches.map_err(|error| with_tip(with_short_values(error), &words))?;
+    // Print this immediately, because it may explain an error below.
+    if !is_reload && let Some(warning) = empty_layout(&matches) {
+        crate::term::note(&warning);
+    }
     let typed = Typed::new(&zhit, &matches);
     let cli = Cli::from_arg_matches_mut(&mut matches)?;
     let lacks_program = match &cli.role {

@@ -1,9 +1,11 @@
 //! Explains mistakes in a command line better than clap does.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
 use zhit_core::text;
 
 use super::{Cli, CommandArgs};
@@ -42,6 +44,15 @@ pub(super) fn long_dash(words: &[OsString]) -> Option<String> {
     })
 }
 
+/// Warns about `--layout "$UNSET"`, which may select the wrong cluster. An empty `$ZHIT_LAYOUT` is the usual way to unset it.
+pub(super) fn empty_layout(matches: &clap::ArgMatches) -> Option<String> {
+    let command = matches.subcommand_name()?;
+    let is_empty = matches.get_raw("layout")?.next_back()?.is_empty();
+    let is_typed = matches.value_source("layout") == Some(ValueSource::CommandLine);
+    (is_empty && is_typed)
+        .then(|| format!("{command}: --layout is empty, so zhit uses the default layout, if there is one; name a file, or omit the flag"))
+}
+
 /// Removes secret keys from the error's text.
 pub(super) fn without_keys(error: clap::Error) -> clap::Error {
     let text = error.to_string();
@@ -72,23 +83,53 @@ pub(super) fn with_short_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Replaces clap's advice on unknown arguments. Clap suggests putting them after `--`, which helps only if they are a worker's program:
-/// `zhit client -- --misspelt` would send the flag as a request.
+/// Replaces clap's advice on unknown arguments. Clap always suggests putting them after `--`, but `zhit client -- --misspelt` would send
+/// the flag as a request.
 pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     error.remove(ContextKind::Suggested);
     if error.kind() == ErrorKind::UnknownArgument
-        && let Some(corrected) = with_dashes(words)
+        && let Some(tip) = tip(words)
     {
-        let tip = format!("put -- before the program: {}", join(&corrected));
+        error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
 }
 
-/// The command line with `--` inserted before its first unknown word, or `None` if that would not start a program.
-fn with_dashes(words: &[OsString]) -> Option<Vec<OsString>> {
+/// Advice about the first unknown word, if it is a familiar mistake.
+fn tip(words: &[OsString]) -> Option<String> {
     let is_unknown = |error: clap::Error| error.kind() == ErrorKind::UnknownArgument;
     let at = (1..words.len()).find(|at| Cli::try_parse_from(&words[..=*at]).is_err_and(is_unknown))?;
+    let before = &words[..at];
+    let word = words[at].to_string_lossy();
+    let name = word.split('=').next().unwrap_or_default();
+    let is_long_flag = name.starts_with("--") && !name.contains(char::is_whitespace) && !before.contains(&"--".into());
+    let is_yaml = Path::new(&words[at])
+        .extension()
+        .is_some_and(|extension| extension == "yaml" || extension == "yml");
+    let tip = match Cli::try_parse_from(before).ok().map(|cli| cli.role) {
+        _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
+        _ if is_long_flag => return None,
+        None if words[at - 1] == "--to" => "--to does not exclude workers; use --except",
+        Some(CommandArgs::Broadcast(args)) if args.request.is_some() => {
+            "a broadcast has only one REQUEST; quote a request of several words, as in 'restart nginx'"
+        }
+        Some(CommandArgs::Client(_) | CommandArgs::Broadcast(_)) => {
+            "to send a request that begins with a dash, put it last, after --"
+        }
+        role if is_yaml && !matches!(role, Some(CommandArgs::Check(_))) => {
+            return Some(format!(
+                "to use this file as the layout, write --layout {}",
+                quote(&words[at])
+            ));
+        }
+        _ => return Some(format!("put -- before the program: {}", join(&with_dashes(words, at)?))),
+    };
+    Some(tip.to_owned())
+}
+
+/// The command line with `--` inserted before the word at this index, or `None` if that would not start a program.
+fn with_dashes(words: &[OsString], at: usize) -> Option<Vec<OsString>> {
     // If `--` follows, the program comes after it, and the unknown word is a different mistake.
     if words[at].as_encoded_bytes().starts_with(b"-") || words[at..].iter().any(|word| word == "--") {
         return None;

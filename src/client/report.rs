@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::thread;
 
 use zhit_core::Exit;
+use zhit_core::frame::Busy;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Left, Ping, RefusalReason};
 use zhit_core::session::{NoSlot, Outcome, Session, describe};
@@ -76,6 +77,12 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
         .filter(|line| !line.is_empty())
     {
         print_error(line);
+    }
+    if describe::busy(session) == Some(Busy::Full) {
+        style::note(&format_args!(
+            "client: to see who holds the slots, run {} ping --hits",
+            shell::zhit()
+        ));
     }
     Some(exit)
 }

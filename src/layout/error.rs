@@ -5,6 +5,8 @@ use std::net::SocketAddrV6;
 use zhit_core::text::choice::nearest;
 use zhit_core::text::{end_of, misleading, misleading_in_name, quoted, shortened};
 
+use super::settings::{Key, Setting};
+
 /// The text of a layout, and the name of its file in messages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source<'a> {
@@ -266,6 +268,16 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
     }
     if known.contains(&"limits") && matches!(key, "timeout" | "frame_max") {
         return format!("unknown key \"{key}\": it belongs under \"limits\"; write limits: {{{key}: VALUE}}");
+    }
+    if known.contains(&"handler") && Setting::all().any(|setting| setting.name == key && setting.key == Key::Server) {
+        let instead = if key == "processes" {
+            ", or use \"slots\" for an ordinary program"
+        } else {
+            ""
+        };
+        return format!(
+            "unknown key \"{key}\": it belongs under \"handler\"; write handler: {{server: [CMD], {key}: VALUE}}{instead}"
+        );
     }
     if key.starts_with('.') || key == "extends" {
         return format!(

@@ -66,6 +66,19 @@ impl Marks {
         Err(format!("cannot find the end of a reply: {cause}"))
     }
 
+    /// Points out a `\n` that may have been meant as a newline. Many programs interpret it themselves, so it is not an error.
+    pub fn escape_hint(&self) -> Option<&'static str> {
+        if self.reply_end.contains(r"\n") {
+            return Some(
+                r"--reply-end (reply_end in the layout) contains a literal \n; write only the last line, without its newline",
+            );
+        }
+        self.request_end.as_ref()?.contains(r"\n").then_some(
+            "--request-end (request_end in the layout) contains a literal \\n; if you meant a newline, use double quotes in YAML, \
+             or $'...' in bash",
+        )
+    }
+
     /// Whether replies end with a random number, rather than with a fixed line.
     pub fn has_mark(&self) -> bool {
         self.reply_end.contains(Self::MARK)

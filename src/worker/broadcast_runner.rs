@@ -241,6 +241,10 @@ impl Running {
         // The handler already received all its input, so only the reader can hold it up.
         let is_blocked = read >= readable;
         let state = self.handler.state();
+        let has_just_stopped = state == WorkState::Stopped && self.state != WorkState::Stopped;
+        if has_just_stopped && let Some(hint) = self.handler.terminal_hint() {
+            tracing::warn!(broadcast = %self.id, "{hint}");
+        }
         let progress = self.handler.progress();
         self.state = self.stall.update(now, state, progress, is_blocked);
         None

@@ -27,6 +27,7 @@ mod faults;
 mod first_steps;
 mod handlers;
 mod handovers;
+mod hints;
 mod hits;
 mod hops;
 mod interactive;

@@ -273,6 +273,13 @@ impl Leader {
         Stat::of(self.pid()).is_some_and(|stat| matches!(stat.state, 'T' | 't'))
     }
 
+    /// Whether the kernel has stopped it because its group, which is never in the foreground, tried to use the terminal.
+    pub(super) fn wants_terminal(&self) -> bool {
+        let status = self.wait(WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT);
+        let signal = status.ok().flatten().and_then(|status| status.stopping_signal());
+        signal.is_some_and(|signal| signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw())
+    }
+
     fn wait(&self, options: WaitIdOptions) -> rustix::io::Result<Option<WaitIdStatus>> {
         retry_on_intr(|| rustix::process::waitid(WaitId::Pid(self.pid), options))
     }

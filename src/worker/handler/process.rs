@@ -453,6 +453,16 @@ impl RunningHandler for HandlerProcess {
         }
     }
 
+    fn terminal_hint(&self) -> Option<String> {
+        (self.is_running() && self.leader.wants_terminal()).then(|| {
+            format!(
+                "{} was stopped because it wants the worker's terminal, perhaps for a password; kill -CONT will not help, so make it \
+                 run without prompts, as with sudo -n or ssh -o BatchMode=yes",
+                self.name
+            )
+        })
+    }
+
     fn progress(&self) -> Option<&Progress> {
         self.reported.progress.as_ref()
     }

@@ -162,6 +162,11 @@ pub trait RunningHandler: Send {
         self.process().map_or(WorkState::Running, RunningHandler::state)
     }
 
+    /// If the handler is stopped because it wants the terminal, explains this.
+    fn terminal_hint(&self) -> Option<String> {
+        self.process()?.terminal_hint()
+    }
+
     /// The latest progress that the handler reported for the request.
     fn progress(&self) -> Option<&Progress> {
         self.process()?.progress()

@@ -16,6 +16,8 @@ pub(super) struct HangCheck {
     stall: Stall,
     /// The last request over a lent connection.
     lent_request: Option<u64>,
+    /// Whether the running request has already received [advice](Self::advice).
+    has_advised: bool,
 }
 
 impl HangCheck {
@@ -25,6 +27,7 @@ impl HangCheck {
             timing,
             due_at: Moment::ZERO,
             lent_request: None,
+            has_advised: false,
         }
     }
 
@@ -36,6 +39,17 @@ impl HangCheck {
     /// Resets the stall timer, so that the next request has the full patience period.
     pub(super) fn on_request_end(&mut self, now: Moment) {
         self.stall = Stall::new(now, self.timing.patience);
+        self.has_advised = false;
+    }
+
+    /// Explains why the handler hangs, once per request, if the cause is known and the line fits into `room`.
+    pub(super) fn advice(&mut self, handler: &dyn RunningHandler, room: usize) -> Option<String> {
+        if self.has_advised {
+            return None;
+        }
+        let line = format!("zhit: {}\n", handler.terminal_hint()?);
+        self.has_advised = line.len() <= room;
+        self.has_advised.then_some(line)
     }
 
     /// Checks the handler of a running request, and reports its state to the Hit. Returns whether it is hung.

@@ -559,7 +559,11 @@ impl Runner {
         } else if let Some(handler) = self.handler.get()
             && hit.is_running()
         {
-            self.file.set_hung(self.hang_check.of_handler(now, handler, hit, out));
+            let is_hung = self.hang_check.of_handler(now, handler, hit, out);
+            self.file.set_hung(is_hung);
+            if is_hung && let Some(advice) = self.hang_check.advice(handler, hit.output_room()) {
+                self.pass_on_advice(hit, advice);
+            }
         }
     }
 

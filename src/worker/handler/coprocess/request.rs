@@ -6,6 +6,7 @@ use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Reply;
 
+use super::hidden::Purpose;
 use super::{Coprocess, Phase, Reason};
 use crate::layout::{Ends, Framing, has_several_lines};
 use crate::worker::handler::framing::Decoded;
@@ -207,6 +208,14 @@ impl Coprocess {
         } else {
             self.hidden.hint(&self.process)
         };
+        // If the program has answered the end command at start-up, the marks are not the cause.
+        if hint.is_some()
+            && let Ends::Marked(marks) = &self.framing
+            && (self.hidden.has(Purpose::Greeting) || !marks.has_mark())
+            && let Some(advice) = marks.escape_hint()
+        {
+            self.remarks.push_advice(advice);
+        }
         match hint {
             // The program may only be slow to start, for example behind ssh.
             Some(hint) if !sent.is_written() && !self.process.waits_for_input() => self.remarks.push_advice(&hint),

@@ -1,0 +1,154 @@
+//! Hints name the real cause of a mistake.
+
+use rustix::process::Signal;
+use support::host::{Host, eventually, signal};
+
+/// What zhit says about an invalid command line.
+fn usage_error(host: &Host, words: &[&str]) -> String {
+    host.zhit(words).run().code(2).stderr_without_slow_notes()
+}
+
+#[test]
+fn an_unexpected_word_gets_the_tip_that_fits() {
+    let host = Host::new();
+    for (words, tip) in [
+        (&["client", "-json\nphoto.jpg"][..], "put it last, after --"),
+        (&["client", "first", "-5"], "put it last, after --"),
+        (&["broadcast", "-- a comment"], "put it last, after --"),
+        (&["broadcast", "systemctl", "restart", "nginx"], "quote a request"),
+        (&["broadcast", "ls", "-l"], "quote a request"),
+        (&["broadcast", "--", "ls", "--all"], "quote a request"),
+        (&["broadcast", "--to", "-db1", "x"], "use --except"),
+        (&["worker", "shop.yaml"], "write --layout shop.yaml"),
+        (&["serve", "shop.yml", "--pool", "a"], "write --layout shop.yml"),
+        (&["worker", "yq", "shop.yaml"], "worker -- yq shop.yaml"),
+        (&["worker", "--config", "shop.yaml"], "use --layout FILE"),
+        (&["--config=shop.yaml", "ping"], "use --layout FILE"),
+        (&["client", "--pol", "a"], "'--pool'"),
+        (&["broadcast", "x", "--pol", "a"], "'--pool'"),
+    ] {
+        let error = usage_error(&host, words);
+        assert!(
+            error.contains(tip) && error.matches("tip:").count() == 1,
+            "{words:?}: {error}"
+        );
+    }
+    let error = usage_error(&host, &["client", "--timeout", "-5s"]);
+    assert!(!error.contains("tip:"), "{error}");
+}
+
+#[test]
+fn a_negated_pattern_is_refused() {
+    let host = Host::new();
+    for (to, except) in [
+        ("--to=*,!db*", "'db*'"),
+        ("--to=*, !db*", "'db*'"),
+        ("--to=*,-db[1,2]", "'db[1,2]'"),
+        ("--to=!alpha", "alpha"),
+    ] {
+        let error = usage_error(&host, &["broadcast", to, "restart"]);
+        assert!(error.contains(&format!("use --except {except}\n")), "{error}");
+    }
+}
+
+#[test]
+fn an_empty_layout_flag_gets_a_warning_but_an_empty_variable_does_not() {
+    let host = Host::new();
+    for words in [["--layout", "", "check", "-"], ["check", "-", "--layout", ""]] {
+        let check = host.zhit(&words).env("ZHIT_LAYOUT", "").stdin("cluster: a");
+        check.run().code(0).says("check: --layout is empty");
+    }
+    let check = host.zhit(&["check", "-"]).env("ZHIT_LAYOUT", "");
+    check.stdin("cluster: a").run().code(0).quiet();
+}
+
+#[test]
+fn a_key_of_a_server_belongs_under_handler() {
+    let host = Host::new();
+    for key in ["processes", "min_processes"] {
+        let layout = format!("cluster: a\npools:\n  p:\n    handler: [cat]\n    {key}: 2\n");
+        let check = host.zhit(&["check", "-"]).stdin(layout).run().code(2);
+        check.says(&format!("write handler: {{server: [CMD], {key}: VALUE}}"));
+    }
+}
+
+#[test]
+fn check_covers_every_cluster() {
+    let host = Host::new();
+    let check = |text: &str| host.zhit(&["check", "-"]).stdin(text).run();
+    let two = "cluster: a\npools: {p: {handler: [cat]}}\n---\ncluster: b\npools: {q: {handler: [cat]}}\n";
+    let text = check(two).code(0).text();
+    assert!(text.contains("2 pools, 0 guests\nit has 2 clusters: a, b\n"), "{text}");
+    check(&format!("{two}colour: red\n")).code(2).says(":6:1: unknown key");
+}
+
+#[test(wide("real time"))]
+fn a_full_pool_points_to_its_hits() {
+    let host = Host::serving(1, &["--builtin", "echo"]);
+    let key = host.client(&["--open"]).run().code(0).text();
+    host.zhit(&["client", "--wait", "0s", "x"])
+        .run()
+        .code(5)
+        .says("ping --hits\n");
+    host.zhit(&["client", "--close", key.trim()]).run().code(0);
+    host.stop();
+}
+
+#[test]
+fn a_literal_newline_is_pointed_out_when_the_mark_is_overdue() {
+    let host = Host::serving(1, &["--request-end", r"true\necho {mark}", "--", "sh"]);
+    let mut client = host.patient_client(&["true"]).start();
+    client.wait_for_stderr(r"contains a literal \n; if you meant a newline");
+    client.end_by(Signal::TERM);
+    host.stop();
+}
+
+#[test(wide("needs a terminal"))]
+fn a_program_that_wants_the_terminal_is_explained() {
+    const HINT: &str = "was stopped because it wants the worker's terminal";
+    let host = Host::new();
+    let worker = format!(
+        "cd $ROOM; echo $$ >pid; exec {} worker --slots 1 --access-log access --on-broadcast sh -- sh 2>log",
+        env!("CARGO_BIN_EXE_zhit")
+    );
+    let terminal = host
+        .run_program("script", &["-qec", &worker, "/dev/null"])
+        .hold_stdin()
+        .start();
+    host.wait_for_slots(1);
+    for request in ["read word </dev/tty", "stty -echo </dev/tty"] {
+        let mut client = host.patient_client(&[request]).start();
+        client.wait_for_stderr(HINT);
+        client.end_by(Signal::TERM);
+    }
+    let read = |name| std::fs::read_to_string(host.room().join(name)).unwrap();
+    let broadcast = host.zhit(&["broadcast", "--stream", "read word </dev/tty"]).start();
+    eventually("the hint in the log", || read("log").contains(HINT).then_some(()));
+    broadcast.end_by(Signal::TERM);
+    signal(host.wait_for_file("pid").parse().unwrap(), Signal::TERM);
+    terminal.wait().code(0);
+    assert!(!read("access").contains("terminal"));
+    host.stop();
+}
+
+#[test(wide("needs a terminal"))]
+fn the_bar_makes_no_estimate_before_the_first_answer() {
+    let host = Host::serving(
+        1,
+        &[
+            "--on-broadcast",
+            "until grep -q '0 of 1' $ROOM/screen; do sleep 0.02; done",
+        ],
+    );
+    let command = format!(
+        "stty cols 100 rows 24; {} broadcast --progress always x",
+        env!("CARGO_BIN_EXE_zhit")
+    );
+    let terminal = host
+        .run_program("script", &["-qfec", &command])
+        .arg(host.room().join("screen"));
+    let screen = terminal.env("TERM", "xterm").stdin("").run().code(0).text();
+    let (start, _) = screen.split_once("0 of 1").unwrap();
+    assert!(start.contains(" 0%") && !start.contains("left"), "{screen}");
+    host.stop();
+}
