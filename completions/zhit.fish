@@ -166,21 +166,28 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Make
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l call -d 'Call a method with name=TEXT, name:=JSON or name@FILE' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l new -d 'Pass an argument to a Python class\'s constructor, in a Hit\'s first command; repeatable' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l object -d 'Call the handle with this number, which an earlier call in the same Hit printed' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l into -d 'Write the bytes that the method streams or returns to FILE' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hit -d 'Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the Hit with this KEY, or with the ID that zhit ping --hits shows' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the Hit with this KEY, or an ID from zhit ping --hits' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request, without its newline'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-status -d 'Exit with the program\'s code from the first failed request, and with 255 if zhit itself fails'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wide-pipes -d 'Enlarge the pipes on stdin and stdout to 1 MiB if a body is large'
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command, for this Hit only'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l local -d 'Run a worker and a broker inside this command'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interrupt -d 'At a deadline or a cancel, send SIGINT and keep the Hit if the program recovers'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l add-newline -d 'End each request with a newline if it lacks one, for scripts that use read'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l sandbox -d 'Run the program without your files, variables and network'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'Let the sandbox use IPv4 and IPv6, including connections to this host'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l methods -d 'List the methods of a C, C++ or Python server'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l last -d 'Close the instance of a shared Hit after this call'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hold -d 'Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l open -d 'Open a Hit for other commands, and print its KEY'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s h -l help -d 'Print help (see more with \'--help\')'

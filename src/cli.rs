@@ -5,6 +5,7 @@
 
 mod broadcast;
 mod broker;
+mod call;
 mod check;
 mod client;
 mod complete;
@@ -95,7 +96,17 @@ pub fn parse() -> Command {
         std::process::exit(0);
     }
     crate::term::shell::remember_place(&words);
-    convert::parse(words, std::io::stdin().is_terminal(), false).unwrap_or_else(|error| error.exit())
+    let passes_status = words
+        .iter()
+        .take_while(|word| *word != "--")
+        .any(|word| word == "--exit-status");
+    convert::parse(words, std::io::stdin().is_terminal(), false).unwrap_or_else(|error| {
+        if passes_status && error.use_stderr() {
+            let _ = error.print();
+            std::process::exit(crate::client::exit_status::OWN_FAILURE.code().into());
+        }
+        error.exit()
+    })
 }
 
 /// Parses the same command line again after SIGHUP, because the layout may have changed.

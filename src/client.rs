@@ -1,6 +1,8 @@
 //! `zhit client`: obtains a slot for a Hit, sends the requests, and prints the replies.
 
+pub mod call;
 mod comparison;
+pub mod exit_status;
 mod input;
 mod meter;
 mod mode;
@@ -10,6 +12,7 @@ mod printer;
 mod replay;
 mod report;
 mod run;
+mod wire;
 
-pub use options::{ClientOptions, Expected, HitToClose, HitUse, Input};
+pub use options::{ClientOptions, Expected, HitToClose, HitUse, Input, PoolSocket};
 pub use run::run;

@@ -1,5 +1,6 @@
 //! `zhit serve`: a worker with a server or a program, and its listener, as threads of one process. They use the host's ordinary broker.
 
+mod lookup;
 mod options;
 mod private;
 
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use tracing::info;
 
+pub use self::lookup::find_private_pool;
 pub use self::options::ServeOptions;
 pub use self::private::private_pool;
 use crate::layout::{Handler, Place};

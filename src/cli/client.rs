@@ -10,19 +10,21 @@ use std::time::Duration;
 use clap::Args;
 use zhit_core::protocol::route::Routing;
 use zhit_core::protocol::{Timing, limits};
-use zhit_core::session::HitName;
+use zhit_core::session::{Config, HitName};
 use zhit_core::text;
 
+use super::call::CallArgs;
 use super::flags::{HasSettings, HitArgs, JsonArgs, SettingArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, resolve, texts};
-use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input};
+use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input, PoolSocket};
 use crate::inspect::{PingOptions, Target};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role, ServerAddress};
 use crate::manage::Operation;
 use crate::net::{Others, Remote};
 use crate::os::memory;
+use crate::serve::private_pool;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
 
@@ -41,13 +43,16 @@ const NOT_LOCAL: [&str; 4] = ["hold", "open", "hit", "close"];
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("client"), after_long_help = texts::after_long_help("client"))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct ClientArgs {
     /// Literal requests, not file names; each is sent without a final newline [default: all of stdin, as one request]
     ///
     /// If the pool's script uses the shell's read, which needs that newline, start its workers with --add-newline.
     #[arg(value_name = "REQUEST")]
     requests: Vec<OsString>,
-    /// Send each line of stdin as a request, without its newline
+    /// Send each line of stdin as a request
+    ///
+    /// The newline is not part of the request.
     #[arg(long, conflicts_with = "requests")]
     lines: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
@@ -58,8 +63,10 @@ pub(super) struct ClientArgs {
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
     ///
+    /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
+    ///
     /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code is 2.
-    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    #[arg(long, value_name = "NAME", value_parser = pool_or_socket)]
     pool: Option<String>,
     /// Run the Hit on this host [default: any host with a free slot]
     ///
@@ -77,6 +84,11 @@ pub(super) struct ClientArgs {
     format: Format,
     #[command(flatten)]
     json: JsonArgs,
+    /// Exit with the program's code from the first failed request, and with 255 if zhit itself fails
+    ///
+    /// A program that signal n killed gives 128+n. Usage errors and missed deadlines give 255.
+    #[arg(hide_short_help = true, long, conflicts_with_all = ["replay", "close"])]
+    exit_status: bool,
     /// When to show a progress bar on stderr [default: auto]
     ///
     /// The bar counts the answered requests, or shows the percentage and remaining time for a file on stdin. With auto, there is no bar
@@ -89,7 +101,7 @@ pub(super) struct ClientArgs {
     /// user's other programs get very small pipes.
     #[arg(hide_short_help = true, long)]
     wide_pipes: bool,
-    /// Run a worker and a broker inside this command, for this Hit only
+    /// Run a worker and a broker inside this command
     #[arg(long, help_heading = LOCAL)]
     local: bool,
     /// With --local: the builtin that serves the requests [default: hello]
@@ -108,6 +120,8 @@ pub(super) struct ClientArgs {
     kill_memory: Option<u64>,
     #[command(flatten)]
     settings: SettingArgs<Self>,
+    #[command(flatten)]
+    calls: CallArgs,
     #[command(flatten)]
     hit_use: HitUseArgs,
     #[command(flatten)]
@@ -135,7 +149,7 @@ struct HitUseArgs {
     #[arg(help = "Use the Hit with this KEY, and leave it open [default: $ZHIT_HIT]")]
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitName>, conflicts_with_all = ["local", "close"])]
     hit: Option<HitName>,
-    /// End the Hit with this KEY, or with the ID that zhit ping --hits shows
+    /// End the Hit with this KEY, or an ID from zhit ping --hits
     ///
     /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster with keys,
     /// a guest can end only its own Hits, while an operator can end any.
@@ -231,9 +245,14 @@ pub(super) fn options(
     if hit_use == HitUse::Open {
         hit.ttl = args.hits.ttl.unwrap_or(OPEN_TTL);
     }
+    let mut socket = pool_socket(&args, &hit)?;
+    if let Some(socket) = &socket {
+        hit.pool.clone_from(&socket.pool);
+    }
     let expected = match hit_use {
         HitUse::Use(_) | HitUse::Close(_) => Expected {
             pool: args.pool,
+            socket: socket.take(),
             ttl: args.hits.ttl,
         },
         _ => Expected::default(),
@@ -242,16 +261,10 @@ pub(super) fn options(
         Input::Arguments(Vec::new())
     } else if let Some(record) = record {
         Input::Replay(record)
-    } else if args.lines {
-        Input::Lines
-    } else if !args.requests.is_empty() {
-        Input::Arguments(args.requests.into_iter().map(OsString::into_vec).collect())
-    } else if stdin_is_terminal {
-        return Err("there is no REQUEST, and stdin is a terminal: \
-                    add a REQUEST, redirect stdin from a file or a pipe, or type requests with --lines"
-            .to_owned());
+    } else if let Some(call) = args.calls.into_call(&args.requests, &hit_use)? {
+        Input::Call(Box::new(call))
     } else {
-        Input::Stdin
+        plain_input(args.requests, args.lines, stdin_is_terminal)?
     };
     let mut handler = match (args.builtin, args.handler) {
         (Some(builtin), _) => Handler::Builtin(builtin),
@@ -265,6 +278,8 @@ pub(super) fn options(
     let options = ClientOptions {
         timing,
         hit,
+        socket,
+        passes_status: args.exit_status,
         input,
         sandbox: resolve::sandbox(&settings, &handler)?,
         local: args.local.then_some(handler),
@@ -278,6 +293,44 @@ pub(super) fn options(
         place,
     };
     Ok(Command::Client(Box::new(options), Box::new(settings)))
+}
+
+fn plain_input(requests: Vec<OsString>, has_lines: bool, stdin_is_terminal: bool) -> Result<Input, &'static str> {
+    if has_lines {
+        Ok(Input::Lines)
+    } else if !requests.is_empty() {
+        Ok(Input::Arguments(requests.into_iter().map(OsString::into_vec).collect()))
+    } else if stdin_is_terminal {
+        Err("there is no REQUEST, and stdin is a terminal: \
+             add a REQUEST, redirect stdin from a file or a pipe, or type requests with --lines")
+    } else {
+        Ok(Input::Stdin)
+    }
+}
+
+fn pool_or_socket(text: &str) -> Result<String, String> {
+    if text.contains('/') {
+        Ok(text.to_owned())
+    } else {
+        Name::read(text)
+    }
+}
+
+/// The socket that `--pool` names, if it has a slash.
+fn pool_socket(args: &ClientArgs, hit: &Config) -> Result<Option<PoolSocket>, String> {
+    let Some(text) = args.pool.as_ref().filter(|pool| pool.contains('/')) else {
+        return Ok(None);
+    };
+    if args.local || hit.hosts.only.as_ref().is_some_and(|host| *host != hit.hosts.here) {
+        let flag = if args.local { "--local" } else { "--on" };
+        return Err(format!(
+            "cannot use --pool {text} with {flag}: a socket belongs to a zhit serve on this host; omit {flag}"
+        ));
+    }
+    let path = PathBuf::from(text);
+    let target = path.canonicalize().unwrap_or_else(|_| path.clone());
+    let pool = private_pool(&ServerAddress::Path(target));
+    Ok(Some(PoolSocket { path, pool }))
 }
 
 /// Returns the host named by `--on`, if the client can run its Hit there.

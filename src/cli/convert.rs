@@ -12,7 +12,6 @@ use super::{
     Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, keygen, listen, metrics, orders,
     ping, serve, settings, spellings, top, worker,
 };
-use crate::client::Input;
 use crate::layout::{self, Layout};
 use crate::runtime::announce_start;
 use crate::term::shell::join;
@@ -127,7 +126,7 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
         CommandArgs::Keygen(_) | CommandArgs::Completions(_) => Err("this command does not use a layout".to_owned()),
     }?;
     let reads_stdin = match &command {
-        Command::Client(options, _) => matches!(options.input, Input::Stdin | Input::Lines),
+        Command::Client(options, _) => options.input.reads_stdin(),
         Command::Broadcast(options) => options.request.is_none() && options.config.mode.sends_request(),
         _ => false,
     };

@@ -18,7 +18,8 @@ use super::find::{APART, DEFAULT};
 use super::roles::KeygenOptions;
 use super::settings::{configured_timing, default_pool};
 use crate::broadcast::BroadcastOptions;
-use crate::client::{ClientOptions, HitUse};
+use crate::client::call::Download;
+use crate::client::{ClientOptions, HitUse, Input};
 use crate::inspect::{PingOptions, Task};
 use crate::layout::{self, Handler, Layout, Place};
 use crate::manage::Operation;
@@ -179,6 +180,12 @@ impl Rules<'_> {
             }
         }
         self.place(&options.place);
+        if matches!(&options.input, Input::Call(call) if call.download == Some(Download::Stdout)) {
+            self.ignore(
+                &["format", "json"],
+                "with --into -, which prints only the method's bytes",
+            );
+        }
         let why = match options.hit_use {
             HitUse::Own | HitUse::Use(_) => return,
             HitUse::Hold(_) => "with --hold, which sends no requests; give it to each zhit client of the command",

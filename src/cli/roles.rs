@@ -80,6 +80,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         // This saves time in clients that run for about a millisecond. It must happen before the first thread starts.
         net::share_one_heap();
     }
+    let passes_status = matches!(&command, Command::Client(options, _) if options.passes_status);
     run_role(role, hangup, move |stop| {
         let result = match command {
             Command::Serve(options) => serve(*options, &stop),
@@ -96,7 +97,12 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Check(options) => check(&options),
             Command::Completions(script) => term::print(&mut Output::Stdout, script).map(|()| Exit::Success),
         };
-        result.unwrap_or_else(|failure| report(role, &failure))
+        let exit = result.unwrap_or_else(|failure| report(role, &failure));
+        if passes_status {
+            client::exit_status::of_client(exit)
+        } else {
+            exit
+        }
     })
 }
 
@@ -166,6 +172,9 @@ fn client(mut options: ClientOptions, settings: Settings, stop: &Arc<Stop>) -> R
     }
     let dealer = Dealer::new(&Context::small()?.with_key(key_of(&options.place)))?;
     let home = runtime_path(&options.place)?;
+    if let Some(socket) = &options.socket {
+        crate::serve::find_private_pool(socket, &mut options.hit, &home, stop)?;
+    }
     client::run(options, dealer, &home, stop)
 }
 

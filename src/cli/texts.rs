@@ -121,6 +121,14 @@ Wait up to a minute for a slot, and ten seconds for each reply
 zhit client --wait 1m --timeout 10s < report.txt
 Try a shell command without starting a worker
 zhit client --local --handler 'tr a-z A-Z' hello
+List the methods of the library that zhit serve offers on a socket
+zhit client --pool ./app.sock --methods
+Call a method with a text and a number
+zhit client --pool ./app.sock --call repeat text=ho times:=3
+Stream a file through a method
+zhit client --pool ./app.sock --call upper source@- --into out.txt < in.txt
+Exit with the program's own code
+zhit client --exit-status < names.txt || echo failed with $?
 Try one host, even if it is drained
 zhit client --on beta hello
 Send a request that begins with a dash

@@ -82,8 +82,9 @@ impl Comparison {
         let mut workers = self.pong.iter().flat_map(|pong| &pong.workers);
         let worker = workers.find(|worker| worker.worker == opened.slot.worker);
         let (first, last) = self.asked_at.unzip();
+        let socket = self.expected.socket.as_ref();
         match worker.map(|worker| &worker.pool) {
-            Some(pool) if pool == typed => {}
+            Some(pool) if pool == typed || socket.is_some_and(|socket| socket.has_pool(pool)) => {}
             Some(pool) if session.config.leave == Leave::Close => {
                 note(&format_args!(
                     "client: --pool has no effect with --close; the Hit belongs to pool {pool}"

@@ -28,6 +28,8 @@ enum Stdin {
     Lines,
     /// The whole input is one request.
     Whole,
+    /// The whole input is the rest of a request, and further requests may follow.
+    Stream,
     /// Stdin is not used, and [`Source::push`] adds further requests.
     Replaced,
     /// Stdin has ended, or is not used.
@@ -56,7 +58,7 @@ impl Source {
             Input::Arguments(requests) => (std::mem::take(requests), Stdin::Done),
             Input::Lines => (Vec::new(), Stdin::Lines),
             Input::Stdin => (Vec::new(), Stdin::Whole),
-            Input::Replay(_) => (Vec::new(), Stdin::Replaced),
+            Input::Replay(_) | Input::Call(_) => (Vec::new(), Stdin::Replaced),
         };
         Self {
             parts: arguments.into_iter().map(|request| (request.into(), true)).collect(),
@@ -73,6 +75,32 @@ impl Source {
         self.parts.push_back((request.into(), true));
         if is_last {
             self.stdin = Stdin::Done;
+        }
+    }
+
+    /// Queues a request of a call, once the previous one is answered. With `has_stream`, stdin follows the parts.
+    pub(super) fn push_parts(&mut self, parts: Vec<Bytes>, has_stream: bool) {
+        self.end_stream();
+        let count = parts.len();
+        let parts = parts.into_iter().zip(1..);
+        self.parts
+            .extend(parts.map(|(part, number)| (part, number == count && !has_stream)));
+        if has_stream {
+            self.stdin = Stdin::Stream;
+        }
+    }
+
+    /// Declares that no further request will be queued.
+    pub(super) fn finish(&mut self) {
+        self.end_stream();
+        self.stdin = Stdin::Done;
+    }
+
+    /// Ends the request with a stream, because stdin has ended or the method has returned without reading it all.
+    fn end_stream(&mut self) {
+        if self.stdin == Stdin::Stream {
+            self.stdin = Stdin::Replaced;
+            self.parts.push_back((Bytes::new(), true));
         }
     }
 
@@ -103,7 +131,7 @@ impl Source {
     /// Whether to read stdin now.
     pub(super) fn should_read_stdin(&self, session: &Session) -> bool {
         let has_room = || session.room().is_some_and(|room| room >= READ_ROOM_MIN);
-        matches!(self.stdin, Stdin::Lines | Stdin::Whole) && self.parts.is_empty() && has_room()
+        matches!(self.stdin, Stdin::Lines | Stdin::Whole | Stdin::Stream) && self.parts.is_empty() && has_room()
     }
 
     /// Reads from stdin once. Call this when stdin is readable. Returns a warning about the encoding of lines, at most once.
@@ -121,6 +149,10 @@ impl Source {
         } else {
             Bytes::from(buffer)
         };
+        if block.is_empty() && self.stdin == Stdin::Stream {
+            self.end_stream();
+            return Ok(None);
+        }
         if block.is_empty() {
             self.stdin = Stdin::Done;
             self.parts.extend(self.is_mid_request.then(|| (Bytes::new(), true)));

@@ -3,11 +3,12 @@
 use std::ffi::OsString;
 
 use zhit_core::Exit;
-use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::{EndHit, Message};
 use zhit_core::protocol::stream::Piece;
+use zhit_core::protocol::{Moment, Status};
 use zhit_core::session::Session;
 
+use super::call::Caller;
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
@@ -16,6 +17,7 @@ use super::report::explain_end;
 use super::{HitUse, Input};
 use crate::net::broker_client::BrokerClient;
 use crate::os::command::Command;
+use crate::os::signals::Stop;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Format, Output, Screen, print};
 
@@ -24,6 +26,8 @@ pub(super) enum Mode {
     Requests(Printer),
     /// Sends recorded requests, and compares the replies with the recorded ones.
     Replay(Box<Replay>, Printer),
+    /// Calls a method, or lists the methods.
+    Call(Box<Caller>, Printer),
     /// Opens a Hit for other clients, and prints its name.
     Open,
     /// Keeps a Hit open while a command runs.
@@ -40,15 +44,19 @@ pub(super) enum Hold {
 }
 
 impl Mode {
-    pub(super) fn new(hit_use: &HitUse, input: Input, format: Format) -> Self {
+    pub(super) fn new(hit_use: &HitUse, input: Input, format: Format, stop: &Stop) -> Result<Self, Failure> {
         let is_exact = input == Input::Stdin;
         let printer = || Printer::new(format, is_exact, Screen::stderr().is_terminal());
-        match (hit_use, input) {
+        Ok(match (hit_use, input) {
             (HitUse::Open, _) => Self::Open,
             (HitUse::Hold(words), _) => Self::Hold(Hold::Waiting(words.clone())),
             (_, Input::Replay(record)) => Self::Replay(Box::new(Replay::new(record)), printer()),
             (_, Input::Arguments(_) | Input::Lines | Input::Stdin) => Self::Requests(printer()),
-        }
+            (_, Input::Call(call)) => {
+                let printer = Printer::new(Format::Text, true, Screen::stderr().is_terminal());
+                Self::Call(Box::new(Caller::new(*call, format, stop)?), printer)
+            }
+        })
     }
 
     /// Writes as many requests as fit into the session. Returns the number of bytes written.
@@ -57,6 +65,9 @@ impl Mode {
             && let Some((request, is_last)) = replay.next_request()
         {
             source.push(request, is_last);
+        }
+        if let Self::Call(caller, _) = self {
+            caller.send(source, session);
         }
         let from = session.seq();
         let written = source.pump(now, session);
@@ -67,7 +78,13 @@ impl Mode {
     }
 
     /// Handles a part of a reply.
-    pub(super) fn on_piece(&mut self, now: Moment, piece: Piece, session: &Session, sink: &mut Sink) {
+    pub(super) fn on_piece(
+        &mut self,
+        now: Moment,
+        piece: Piece,
+        session: &Session,
+        sink: &mut Sink,
+    ) -> Result<(), Failure> {
         match self {
             Self::Requests(printer) => printer.on_piece(now, piece, session, sink),
             Self::Replay(replay, printer) => {
@@ -80,9 +97,11 @@ impl Mode {
                     sink.write(Output::Stderr, format!("zhit: client: {text}\n").into());
                 }
             }
+            Self::Call(caller, printer) => caller.on_piece(now, piece, session, printer, sink)?,
             // These modes send no requests.
             Self::Open | Self::Hold(_) | Self::Refused(_) => {}
         }
+        Ok(())
     }
 
     /// Passes buffered output to the sink.
@@ -93,7 +112,7 @@ impl Mode {
     }
 
     /// Prints the result once the session is over, and returns the exit code.
-    pub(super) fn finish(&self, session: &Session, broker: &mut BrokerClient) -> Result<Exit, Failure> {
+    pub(super) fn finish(&mut self, session: &Session, broker: &mut BrokerClient) -> Result<Exit, Failure> {
         match self {
             Self::Requests(printer) => Ok(explain_end(session, broker).unwrap_or(printer.exit)),
             Self::Replay(replay, _) => {
@@ -106,6 +125,7 @@ impl Mode {
                     exit
                 }))
             }
+            Self::Call(caller, printer) => caller.finish(explain_end(session, broker).unwrap_or(printer.exit)),
             Self::Open => {
                 let exit = explain_end(session, broker).unwrap_or(Exit::Success);
                 if exit == Exit::Success {
@@ -118,9 +138,14 @@ impl Mode {
         }
     }
 
+    /// The status of the first request that failed.
+    pub(super) fn first_failure(&mut self) -> Option<Status> {
+        self.printer()?.first_failure
+    }
+
     const fn printer(&mut self) -> Option<&mut Printer> {
         match self {
-            Self::Requests(printer) | Self::Replay(_, printer) => Some(printer),
+            Self::Requests(printer) | Self::Replay(_, printer) | Self::Call(_, printer) => Some(printer),
             Self::Open | Self::Hold(_) | Self::Refused(_) => None,
         }
     }

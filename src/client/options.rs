@@ -1,6 +1,7 @@
 //! The options of `zhit client` and `zhit ping --hops`, without clap.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use zhit_core::protocol::ids::is_name;
 use zhit_core::protocol::{HitId, Timing};
 use zhit_core::session::{Config, HitName};
 
+use super::call::Call;
 use crate::layout::{Allowed, Handler, Place};
 use crate::net::Others;
 use crate::sockets::recording::RecordedHit;
@@ -24,6 +26,38 @@ pub enum Input {
     Stdin,
     /// The requests of a recorded Hit. Its replies are compared with the new ones.
     Replay(RecordedHit),
+    /// The requests that call a method, or list the methods.
+    Call(Box<Call>),
+}
+
+impl Input {
+    /// Whether any request comes from stdin.
+    pub fn reads_stdin(&self) -> bool {
+        match self {
+            Self::Lines | Self::Stdin => true,
+            Self::Call(call) => {
+                call.arguments.reads_stdin || call.constructor.as_ref().is_some_and(|new| new.reads_stdin)
+            }
+            Self::Arguments(_) | Self::Replay(_) => false,
+        }
+    }
+}
+
+/// A `--pool` with a slash: the socket of a `zhit serve`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PoolSocket {
+    /// The path as the user wrote it.
+    pub path: PathBuf,
+    /// The name of the socket's private pool, without the number that an overlapping restart adds.
+    pub pool: String,
+}
+
+impl PoolSocket {
+    /// Whether this private pool was created for the socket.
+    pub fn has_pool(&self, pool: &str) -> bool {
+        let numbered = pool.rsplit_once('-');
+        pool == self.pool || numbered.is_some_and(|(name, number)| name == self.pool && number.parse::<u32>().is_ok())
+    }
 }
 
 /// The Hit for `--close`.
@@ -74,6 +108,8 @@ pub enum HitUse {
 pub struct Expected {
     /// The value of `--pool`.
     pub pool: Option<String>,
+    /// The socket, if `--pool` names one. The Hit may belong to a `zhit serve` that has since been replaced.
+    pub socket: Option<PoolSocket>,
     /// The value of `--ttl`.
     pub ttl: Option<Duration>,
 }
@@ -87,6 +123,10 @@ pub struct ClientOptions {
     pub timing: Timing,
     /// Settings of the Hit.
     pub hit: Config,
+    /// The socket whose private pool must be looked up before the Hit opens.
+    pub socket: Option<PoolSocket>,
+    /// Whether to exit with the program's code (`--exit-status`).
+    pub passes_status: bool,
     /// The requests.
     pub input: Input,
     /// Which Hit the client uses.

@@ -1,14 +1,18 @@
-//! Writes replies to stdout and stderr without blocking the loop, which must send heartbeats.
+//! Writes replies to stdout, stderr or a file without blocking the loop, which must send heartbeats.
 //!
 //! Short output that fits into the pipe is written immediately, and a separate thread writes everything else. While that thread has a large
 //! backlog, the client stops accepting replies, so the slot cannot outrun the reader.
 
+use std::fs::File;
 use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use bytes::Bytes;
 
 use crate::os::{PipeWidener, Waker, signals};
+use crate::term::exit::{Ended, Failure};
 use crate::term::log::{AT_ONCE_BYTES_MAX, takes_at_once};
 use crate::term::{Bar, Output};
 
@@ -16,17 +20,46 @@ use crate::term::{Bar, Output};
 const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 
 /// Output for the writer thread.
-type Job = (Output, Bytes);
+type Job = (Target, Bytes);
+
+/// The number of bytes that a job wrote.
+type Written = Result<usize, Failure>;
+
+enum Target {
+    Standard(Output),
+    File(Arc<NamedFile>),
+}
+
+/// An open file, with its path for error messages.
+pub(super) struct NamedFile {
+    pub(super) path: PathBuf,
+    pub(super) file: File,
+}
+
+impl Target {
+    fn write(self, bytes: &[u8]) -> Result<(), Failure> {
+        match self {
+            Self::Standard(mut output) => output.write_all(bytes).map_err(|error| Ended::unwritten(&error)),
+            Self::File(named) => (&named.file)
+                .write_all(bytes)
+                .map_err(|error| cannot_write(&named.path, &error)),
+        }
+    }
+}
+
+pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    format!("cannot write to {}: {error}", path.display()).into()
+}
 
 /// Both output streams, and the progress bar, which is hidden while they are written.
 pub(super) struct Sink {
     pub(super) bar: Bar,
     waker: Waker,
     /// The channels to the writer thread, which returns a byte count or an error for each job. The thread starts on first use.
-    thread: Option<(Sender<Job>, Receiver<io::Result<usize>>)>,
+    thread: Option<(Sender<Job>, Receiver<Written>)>,
     /// Bytes that the thread has not written yet.
     unwritten: usize,
-    error: Option<io::Error>,
+    error: Option<Failure>,
     widens_pipe: bool,
 }
 
@@ -44,24 +77,33 @@ impl Sink {
     }
 
     /// Writes these bytes, either immediately or through the writer thread.
-    pub(super) fn write(&mut self, mut output: Output, bytes: Bytes) {
+    pub(super) fn write(&mut self, output: Output, bytes: Bytes) {
         if bytes.is_empty() {
             return;
         }
         self.bar.with_hidden(output, &bytes, || {});
         let is_short = self.unwritten == 0 && bytes.len() <= AT_ONCE_BYTES_MAX;
         let written = if is_short && takes_at_once(output) {
-            output.write_all(&bytes)
+            Target::Standard(output).write(&bytes)
         } else {
-            self.hand_over((output, bytes))
+            self.hand_over((Target::Standard(output), bytes))
         };
         self.error = self.error.take().or(written.err());
     }
 
-    fn hand_over(&mut self, job: Job) -> io::Result<()> {
+    /// Writes these bytes through the writer thread, because any file may block.
+    pub(super) fn write_file(&mut self, file: Arc<NamedFile>, bytes: Bytes) {
+        if !bytes.is_empty() {
+            let queued = self.hand_over((Target::File(file), bytes));
+            self.error = self.error.take().or(queued.err());
+        }
+    }
+
+    fn hand_over(&mut self, job: Job) -> Result<(), Failure> {
+        let new_thread = || start(self.waker.clone(), self.widens_pipe).map_err(|error| Ended::unwritten(&error));
         let (jobs, _) = match &self.thread {
             Some(thread) => thread,
-            None => self.thread.insert(start(self.waker.clone(), self.widens_pipe)?),
+            None => self.thread.insert(new_thread()?),
         };
         self.unwritten += job.1.len();
         // If the thread has ended, it has reported an error, which `check_written` returns.
@@ -73,7 +115,7 @@ impl Sink {
     ///
     /// # Errors
     /// The first error of a stream. After it, nothing more is written.
-    pub(super) fn check_written(&mut self) -> io::Result<()> {
+    pub(super) fn check_written(&mut self) -> Result<(), Failure> {
         for result in self.thread.iter().flat_map(|(_, results)| results.try_iter()) {
             self.unwritten -= result?;
         }
@@ -91,16 +133,16 @@ impl Sink {
     }
 }
 
-fn start(waker: Waker, widens_pipe: bool) -> io::Result<(Sender<Job>, Receiver<io::Result<usize>>)> {
+fn start(waker: Waker, widens_pipe: bool) -> io::Result<(Sender<Job>, Receiver<Written>)> {
     let (jobs, queue) = channel::<Job>();
     let (report, results) = channel();
     signals::spawn("writer", move || {
         let mut widener = PipeWidener::new(widens_pipe);
-        for (mut output, bytes) in queue {
-            if matches!(output, Output::Stdout) {
+        for (target, bytes) in queue {
+            if matches!(target, Target::Standard(Output::Stdout)) {
                 widener.on_transfer(rustix::stdio::stdout(), bytes.len());
             }
-            let result = output.write_all(&bytes).map(|()| bytes.len());
+            let result = target.write(&bytes).map(|()| bytes.len());
             let has_failed = result.is_err();
             // This fails if the client has ended.
             let _ = report.send(result);

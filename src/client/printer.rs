@@ -56,8 +56,10 @@ enum Style {
 pub(super) struct Printer {
     style: Style,
     stderr: Escaper,
-    /// Whether a hint about a successful request may still be printed. Hints are shown only on a terminal, and only once.
-    shows_hint: bool,
+    /// A successful request gets the hint about newlines only on a terminal.
+    stderr_is_terminal: bool,
+    /// The hint appears once per command.
+    has_hinted: bool,
     gathered: BytesMut,
     /// The last byte of the current reply.
     last: Option<u8>,
@@ -68,6 +70,7 @@ pub(super) struct Printer {
     request_sent_at: HashMap<u64, Moment>,
     /// The exit code for the worst reply so far.
     pub(super) exit: Exit,
+    pub(super) first_failure: Option<Status>,
 }
 
 impl Printer {
@@ -80,7 +83,7 @@ impl Printer {
         Self {
             style,
             stderr: Escaper::new(stderr_is_terminal),
-            shows_hint: stderr_is_terminal,
+            stderr_is_terminal,
             ..Self::default()
         }
     }
@@ -96,14 +99,7 @@ impl Printer {
     pub(super) fn on_piece(&mut self, now: Moment, piece: Piece, session: &Session, sink: &mut Sink) {
         match piece.channel {
             Channel::Body => self.on_body(piece.bytes, sink),
-            Channel::Stderr => {
-                self.flush(sink);
-                let text = match self.stderr.feed(&piece.bytes) {
-                    Cow::Borrowed(_) => piece.bytes.clone(),
-                    Cow::Owned(text) => text.into(),
-                };
-                sink.write(Output::Stderr, text);
-            }
+            Channel::Stderr => self.on_stderr(&piece.bytes, sink),
             Channel::Note => self.note.extend_from_slice(&piece.bytes),
         }
         if let Some(status) = piece.end {
@@ -115,6 +111,16 @@ impl Printer {
                 self.flush(sink);
             }
         }
+    }
+
+    /// Prints untrusted text on stderr, after all earlier output.
+    pub(super) fn on_stderr(&mut self, bytes: &Bytes, sink: &mut Sink) {
+        self.flush(sink);
+        let text = match self.stderr.feed(bytes) {
+            Cow::Borrowed(_) => bytes.clone(),
+            Cow::Owned(text) => text.into(),
+        };
+        sink.write(Output::Stderr, text);
     }
 
     fn on_body(&mut self, bytes: Bytes, sink: &mut Sink) {
@@ -146,6 +152,9 @@ impl Printer {
         } else if !status.is_ok() && self.exit == Exit::Success {
             self.exit = Exit::HandlerFailed;
         }
+        if !status.is_ok() {
+            self.first_failure.get_or_insert(status);
+        }
         self.last = None;
         self.bytes = 0;
         self.body.clear();
@@ -153,14 +162,15 @@ impl Printer {
 
     /// Says why a request failed, and mentions a missing newline if that may be why the program printed nothing.
     fn explain(&mut self, seq: u64, status: Status, note: String, may_have_missed_request: bool, sink: &mut Sink) {
+        let hints = may_have_missed_request && !self.has_hinted && (self.stderr_is_terminal || !status.is_ok());
+        self.has_hinted |= hints;
         if !status.is_ok() {
             let mut why = if note.is_empty() { status.to_string() } else { note };
-            if may_have_missed_request {
+            if hints {
                 why.extend(["; ", NEWLINE_HINT]);
             }
             self.say(seq, &why, sink);
-        } else if may_have_missed_request && self.shows_hint {
-            self.shows_hint = false;
+        } else if hints {
             self.say(seq, NEWLINE_HINT, sink);
         }
     }

@@ -15,7 +15,7 @@ use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
 use super::mode::{Hold, Mode};
 use super::output::Sink;
-use super::report;
+use super::{exit_status, report};
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
 use crate::net::broker_client::BrokerClient;
@@ -24,7 +24,7 @@ use crate::os::command::Command;
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, random_key, this_process};
 use crate::runtime;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::Failure;
 use crate::term::{Bar, Output};
 
 /// The maximum time between two turns of the loop, which keeps the progress bar moving and ensures that a silent slot is noticed.
@@ -51,13 +51,18 @@ struct Client {
 pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
-    let mut client = Client::new(options, dealer, home, &waker)?;
+    let passes_status = options.passes_status;
+    let mut client = Client::new(options, dealer, home, &waker, stop)?;
     let exit = client.run(stop, &waker);
     if client.driver.session.outcome() == Some(&Outcome::Abandoned) {
         // If this fails, the slot ends the Hit after its ttl.
         let _ = client.broker.wait_until_read(CLOSE_READ_WITHIN);
     }
-    exit
+    let exit = exit?;
+    Ok(match client.mode.first_failure() {
+        Some(status) if passes_status && !matches!(exit, Exit::Signal(_)) => exit_status::of_request(status),
+        _ => exit,
+    })
 }
 
 /// Waits until the broker accepts the connection, or a signal arrives. On a busy machine, that can take longer than [`WAIT_MIN`], and a
@@ -81,7 +86,11 @@ impl Client {
         dealer: Dealer,
         home: &runtime::RuntimePath,
         waker: &Waker,
+        stop: &Stop,
     ) -> Result<Self, Failure> {
+        let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
+        let source = Source::new(&mut options.input, options.widens_pipes);
+        let mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;
         let mut started_at = clock::now();
         let place = options.place;
         let timing = options.timing;
@@ -96,9 +105,6 @@ impl Client {
             wait_for_connection(&mut broker, waker, started_at + silence_max)?;
             started_at = clock::now();
         }
-        let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
-        let source = Source::new(&mut options.input, options.widens_pipes);
-        let mode = Mode::new(&options.hit_use, options.input, options.format);
         hit.wait = hit.wait.map(|wait| wait.max(WAIT_MIN));
         let owns_hit = matches!(options.hit_use, HitUse::Own | HitUse::Hold(_));
         hit.process = if owns_hit { this_process() } else { None };
@@ -165,7 +171,7 @@ impl Client {
         self.compare_flags()?;
         if let Err(error) = self.print_replies() {
             self.driver.abandon(&mut self.broker)?;
-            return Err(Ended::unwritten(&error));
+            return Err(error);
         }
         self.pump();
         self.draw();
@@ -238,7 +244,7 @@ impl Client {
     }
 
     /// Passes replies to the writer for as long as it has room.
-    fn print_replies(&mut self) -> io::Result<()> {
+    fn print_replies(&mut self) -> Result<(), Failure> {
         let now = clock::now();
         let session = &mut self.driver.session;
         self.sink.check_written()?;
@@ -251,7 +257,7 @@ impl Client {
             if piece.end.is_some() {
                 self.source.meter.on_answer();
             }
-            self.mode.on_piece(now, piece, session, &mut self.sink);
+            self.mode.on_piece(now, piece, session, &mut self.sink)?;
         }
         self.mode.flush(&mut self.sink);
         self.sink.check_written()

@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
+use zhit_core::state::WorkerState;
 
 use super::ServeOptions;
 use crate::layout::ServerAddress;
@@ -55,10 +56,7 @@ pub fn private_pool(address: &ServerAddress) -> String {
 /// Returns `pool`, with a number appended if a worker on this host already uses that name. That worker may be an earlier `zhit serve` that
 /// is finishing its Hits, one whose socket was deleted, or one with the same path in another container.
 pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
-    let workers = Workers::with_file(dir).unwrap_or_default().into_iter();
-    let living = workers.filter(|worker| life_of_worker(dir, *worker) != Life::Ended);
-    let pool_of = |worker| Some(WorkerFile::open(dir, worker).ok()??.state(worker)?.pool);
-    let used: BTreeSet<String> = living.filter_map(pool_of).collect();
+    let used: BTreeSet<String> = living_workers(dir).map(|(_, state)| state.pool).collect();
     let mut name = pool.to_owned();
     let mut number = 1;
     while used.contains(&name) {
@@ -66,6 +64,16 @@ pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
         name = format!("{pool}-{number}");
     }
     name
+}
+
+pub(super) fn living_workers(dir: &RuntimeDir) -> impl Iterator<Item = (WorkerFile, WorkerState)> {
+    let workers = Workers::with_file(dir).unwrap_or_default().into_iter();
+    let living = workers.filter(|worker| life_of_worker(dir, *worker) != Life::Ended);
+    living.filter_map(|worker| {
+        let file = WorkerFile::open(dir, worker).ok()??;
+        let state = file.state(worker)?;
+        Some((file, state))
+    })
 }
 
 /// Assigns this pool to the worker and the listener, and isolates both from other hosts.

@@ -35,7 +35,7 @@ impl Keys {
                 let keys = entries.flat_map(|(keys, meaning)| keys.split(", ").map(move |key| (key, meaning)));
                 let keys: BTreeMap<_, _> = keys.collect();
                 let kind = keys.get("kind").map(|kind| (*kind).to_owned());
-                all.documented.insert((command, kind), keys);
+                all.documented.entry((command, kind)).or_default().extend(keys);
             }
         }
         all
@@ -117,6 +117,14 @@ impl Keys {
     }
 }
 
+fn add_keys_of_calls(keys: &mut Keys) {
+    let host = Host::serving(1, &["--server", "--", &crate::calls::server()]);
+    for method in ["create", "numbers", "fail"] {
+        keys.add("client", &host.client(&["--json", "--call", method]).run());
+    }
+    host.stop();
+}
+
 /// Adds the keys that `zhit ping` prints after the workers have replaced a hung broker.
 fn add_keys_of_incident(keys: &mut Keys) {
     let mut host = Host::new();
@@ -156,6 +164,7 @@ fn add_keys_of_running_broadcast(keys: &mut Keys) {
 #[test]
 fn man_pages_document_all_keys_of_json_output() {
     let mut keys = Keys::documented();
+    add_keys_of_calls(&mut keys);
     add_keys_of_incident(&mut keys);
     add_keys_of_running_broadcast(&mut keys);
 

@@ -12,6 +12,7 @@ mod binary;
 mod broadcast;
 mod broadcast_warnings;
 mod bytes;
+mod calls;
 mod choosing_workers;
 mod clients;
 mod codes;

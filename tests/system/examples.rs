@@ -90,6 +90,13 @@ const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp ex
 const CALL_APP: &str = "until [ -S app.sock ]; do :; done; python3 web.py";
 const CALL_PDF: &str = "until [ -S pdf.sock ]; do :; done; python3 web.py pdf.sock";
 
+/// Serves a Python class on app.sock.
+const LIBRARY: &str = "echo 'class Words:
+    def repeat(self, text, times): return text * times
+    def upper(self, source): yield from map(bytes.upper, source)' > words.py; echo tea > in.txt
+    PYTHONPATH=$(realpath examples/../python) zhit serve --listen app.sock -- python3 -m zhit.host words:Words &
+    zhit client --pool ./app.sock --wait 1m --methods >/dev/null";
+
 /// Two hosts, of which only alpha runs.
 const GAMMA_IS_DOWN: &str =
     "echo '{cluster: default, insecure: true, hosts: {alpha: \"ADDRESS_1\", gamma: \"ADDRESS_2\"}}' > two.yaml
@@ -184,6 +191,29 @@ const CASES: &[Case] = &[
         "sums\n",
     ),
     ends("zhit client --local --handler 'tr a-z A-Z' hello", "", "HELLO\n"),
+    ends(
+        "zhit client --pool ./app.sock --methods",
+        LIBRARY,
+        "repeat(text, times)\n",
+    ),
+    ends(
+        "zhit client --pool ./app.sock --call repeat text=ho times:=3",
+        LIBRARY,
+        "hohoho\n",
+    ),
+    Case {
+        then: "cat out.txt",
+        ..ends(
+            "zhit client --pool ./app.sock --call upper source@- --into out.txt < in.txt",
+            LIBRARY,
+            "TEA\n",
+        )
+    },
+    ends(
+        "zhit client --exit-status < names.txt || echo failed with $?",
+        "zhit worker -- sh -c 'exit 9' & zhit ping --wait-ready 20s > names.txt",
+        "failed with 9\n",
+    ),
     ends("zhit client -- --version", ECHO, "--version\n"),
     ends(
         "zhit client --hold -- bash -c 'zhit client begin; zhit client commit'",
@@ -326,7 +356,7 @@ pub(crate) fn trials() -> Vec<Test> {
 
 /// The programs in an example that may be missing.
 fn needs(line: &str) -> Vec<&'static str> {
-    let has_listener = line.starts_with("zhit serve") || line.starts_with("zhit listen");
+    let has_listener = line.starts_with("zhit serve") || line.starts_with("zhit listen") || line.contains(".sock");
     ["python3", "jq", "sqlite3"]
         .into_iter()
         .filter(|program| line.contains(program) || (has_listener && *program == "python3"))

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zhit_core::text::{one_line, shortened};
 
 use super::scalars::{Scalar, replaced, scalars};
+use crate::client::wire::{line_of, without_module};
 use crate::sockets::recording::{Body, RecordedHit, Reply};
 
 /// A handle or generator in a reply.
@@ -170,14 +171,6 @@ fn is_whole_message(bytes: &[u8]) -> bool {
     sizes.fold(line.len(), usize::saturating_add) == bytes.len()
 }
 
-/// The first line, with its line feed.
-fn line_of(message: &[u8]) -> &[u8] {
-    message
-        .split_inclusive(|byte| *byte == b'\n')
-        .next()
-        .unwrap_or_default()
-}
-
 fn value_of<'a>(line: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     scalars(line)
         .find(|scalar| scalar.object == 0 && scalar.key == key)
@@ -190,9 +183,8 @@ fn markers_of(line: &[u8]) -> BTreeSet<usize> {
     kinds.map(|scalar| scalar.object).collect()
 }
 
-/// Strips the prefix from a class name, turning `native:Doc` into `Doc`.
 fn class_name(value: &[u8]) -> String {
-    text(value.rsplit(|byte| *byte == b':').next().unwrap_or_default())
+    text(without_module(value))
 }
 
 fn text(value: &[u8]) -> String {

@@ -1,0 +1,102 @@
+//! The flags of `zhit client` that call a library's methods.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::client::HitUse;
+use crate::client::call::{Arguments, Call, Download};
+use crate::os::read_limited;
+
+/// The flags that rule out a call.
+const NO_CALL: [&str; 8] = [
+    "lines", "replay", "local", "builtin", "handler", "hold", "open", "close",
+];
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Call a library's methods")]
+pub(super) struct CallArgs {
+    /// List the methods of a C, C++ or Python server
+    ///
+    /// Like streams, this needs a server from zhit 0.4.0 or later.
+    #[arg(long, conflicts_with_all = ["requests", "call", "object", "into"], conflicts_with_all = NO_CALL)]
+    methods: bool,
+    /// Call a method with name=TEXT, name:=JSON or name@FILE
+    ///
+    /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, and one name@- streams stdin. Omit the
+    /// name for a positional argument, as in :=6.
+    ///
+    /// Text prints with a final newline, bytes print exactly, null prints nothing, and other values print as one line of JSON. A generator
+    /// prints each item. An exception goes to stderr, and the exit code is 1.
+    #[arg(long, value_name = "METHOD", conflicts_with_all = NO_CALL)]
+    call: Option<String>,
+    /// Pass an argument to a Python class's constructor, in a Hit's first command; repeatable
+    #[arg(hide_short_help = true, long, value_name = "ARG", conflicts_with = "object", conflicts_with_all = NO_CALL)]
+    new: Vec<OsString>,
+    /// Call the handle with this number, which an earlier call in the same Hit printed
+    #[arg(hide_short_help = true, long, value_name = "N", requires = "call", conflicts_with_all = NO_CALL)]
+    object: Option<u64>,
+    /// Close the instance of a shared Hit after this call
+    ///
+    /// Otherwise, a Python context manager sees Lost when the Hit ends, and may roll back. A client with its own Hit always closes the
+    /// instance.
+    #[arg(hide_short_help = true, long, conflicts_with_all = NO_CALL)]
+    last: bool,
+    /// Write the bytes that the method streams or returns to FILE
+    ///
+    /// A regular file is replaced only on success. If the method produces text or a collection instead of bytes, the exit code is 1.
+    /// With -, the bytes go to stdout and no other value is printed.
+    #[arg(hide_short_help = true, long, value_name = "FILE", requires = "call", conflicts_with_all = NO_CALL)]
+    into: Option<PathBuf>,
+}
+
+impl CallArgs {
+    /// Returns the call with `words` as its arguments, or `None` for plain requests.
+    pub(super) fn into_call(self, words: &[OsString], hit_use: &HitUse) -> Result<Option<Call>, String> {
+        if !self.methods && self.call.is_none() {
+            if self.last || !self.new.is_empty() {
+                return Err("--new and --last need --call or --methods".to_owned());
+            }
+            return Ok(None);
+        }
+        let owns_hit = *hit_use == HitUse::Own;
+        if owns_hit && self.object.is_some() {
+            return Err("cannot use --object in a new Hit: a handle ends with its Hit; \
+                        run both calls under zhit client --hold, or with the same --hit"
+                .to_owned());
+        }
+        let constructor = Arguments::parse(&self.new, &read)?;
+        if constructor.has_stream {
+            return Err("cannot stream stdin to a constructor: only methods take streams; send it as bytes with name@/dev/stdin".to_owned());
+        }
+        let arguments = Arguments::parse(words, &read)?;
+        if constructor.reads_stdin && arguments.reads_stdin {
+            return Err("cannot read stdin for both --new and the method: pass one of them as name@FILE".to_owned());
+        }
+        let download = |path: PathBuf| {
+            if path.as_os_str() == "-" {
+                Download::Stdout
+            } else {
+                Download::File(path)
+            }
+        };
+        Ok(Some(Call {
+            constructor: (!self.new.is_empty()).then_some(constructor),
+            method: self.call,
+            arguments,
+            object: self.object,
+            download: self.into.map(download),
+            closes: owns_hit || self.last,
+        }))
+    }
+}
+
+fn read(path: &Path, mib_max: usize) -> io::Result<Vec<u8>> {
+    // Refuse a huge file before it fills the memory.
+    if path.metadata()?.len() > (mib_max as u64) << 20 {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    read_limited(path, mib_max, "an argument")
+}

@@ -1,0 +1,132 @@
+//! Writes a numeric `ndarray` as nested JSON arrays.
+
+use std::io::Write as _;
+
+use super::json::{Json, separate};
+
+/// numpy's own limit.
+const DIMENSIONS_MAX: usize = 64;
+
+/// The longest JSON for a value with arrays. With many dimensions, each byte of an array can need over a hundred brackets.
+const JSON_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Bool,
+    Signed,
+    Unsigned,
+    Float,
+    Complex,
+}
+
+/// The type of an array's items.
+#[derive(Clone, Copy)]
+pub(super) struct Numbers {
+    kind: Kind,
+    size: usize,
+    is_big_endian: bool,
+}
+
+impl Numbers {
+    /// Parses a dtype such as `<f8`. `None`: JSON has no numbers for it.
+    pub(super) fn of(dtype: &[u8]) -> Option<Self> {
+        let [order @ (b'<' | b'>' | b'|'), kind, size @ ..] = dtype else {
+            return None;
+        };
+        let size = str::from_utf8(size).ok()?.parse().ok()?;
+        let kind = match (kind, size) {
+            (b'b', 1) => Kind::Bool,
+            (b'i', 1 | 2 | 4 | 8) => Kind::Signed,
+            (b'u', 1 | 2 | 4 | 8) => Kind::Unsigned,
+            (b'f', 2 | 4 | 8) => Kind::Float,
+            (b'c', 8 | 16) => Kind::Complex,
+            _ => return None,
+        };
+        let is_big_endian = *order == b'>';
+        Some(Self {
+            kind,
+            size,
+            is_big_endian,
+        })
+    }
+
+    pub(super) fn write(self, shape: &Json, data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+        let shape = shape.as_array().filter(|shape| shape.len() <= DIMENSIONS_MAX);
+        let shape: Option<Vec<usize>> = shape.and_then(|shape| shape.iter().map(Json::as_number).collect());
+        let shape = shape.filter(|shape| shape.iter().copied().fold(self.size, usize::saturating_mul) == data.len());
+        let shape = shape.ok_or("an array's shape does not match its buffer")?;
+        if data.is_empty() {
+            // The shape may claim any number of empty rows.
+            out.extend(b"[]");
+            return Ok(());
+        }
+        self.rows(&shape, data, out)
+    }
+
+    fn rows(self, shape: &[usize], data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+        if out.len() > JSON_BYTES_MAX {
+            return Err(format!("its arrays need more than {JSON_BYTES_MAX} bytes of JSON"));
+        }
+        let [count, inner @ ..] = shape else {
+            self.item(data, out);
+            return Ok(());
+        };
+        out.push(b'[');
+        for row in data.chunks(data.len() / count) {
+            separate(out);
+            self.rows(inner, row, out)?;
+        }
+        out.push(b']');
+        Ok(())
+    }
+
+    fn item(self, data: &[u8], out: &mut Vec<u8>) {
+        let _ = match self.kind {
+            Kind::Bool => write!(out, "{}", self.bits(data) != 0),
+            Kind::Unsigned => write!(out, "{}", self.bits(data)),
+            Kind::Signed => {
+                let unused = 64 - 8 * self.size;
+                write!(out, "{}", (self.bits(data) << unused).cast_signed() >> unused)
+            }
+            Kind::Float => write!(out, "{}", self.float(data)),
+            Kind::Complex => {
+                let (real, imaginary) = data.split_at(self.size / 2);
+                write!(out, "[{},{}]", self.float(real), self.float(imaginary))
+            }
+        };
+    }
+
+    fn bits(self, data: &[u8]) -> u64 {
+        let append = |bits: u64, byte: &u8| bits << 8 | u64::from(*byte);
+        if self.is_big_endian {
+            data.iter().fold(0, append)
+        } else {
+            data.iter().rfold(0, append)
+        }
+    }
+
+    fn float(self, data: &[u8]) -> String {
+        let bits = self.bits(data);
+        let number = match data.len() {
+            2 => half_precision(bits as u16),
+            4 => f32::from_bits(bits as u32).into(),
+            _ => f64::from_bits(bits),
+        };
+        if number.is_finite() {
+            format!("{number:?}")
+        } else {
+            format!("\"{number}\"").to_lowercase()
+        }
+    }
+}
+
+/// Decodes IEEE 754's binary16: a sign, five bits of exponent and ten bits of fraction.
+fn half_precision(bits: u16) -> f64 {
+    let magnitude = match (bits >> 10 & 0x1f, bits & 0x3ff) {
+        (0, fraction) => f64::from(fraction) * 2f64.powi(-24),
+        (0x1f, 0) => f64::INFINITY,
+        (0x1f, _) => f64::NAN,
+        (exponent, fraction) => f64::from(0x400 | fraction) * 2f64.powi(i32::from(exponent) - 25),
+    };
+    if bits >> 15 == 0 { magnitude } else { -magnitude }
+}

@@ -1,0 +1,97 @@
+//! Finds the private pool that serves a socket, for `zhit client --pool ./app.sock`.
+
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
+
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
+use zhit_core::Exit;
+use zhit_core::protocol::limits::WAIT;
+use zhit_core::session::Config;
+
+use super::private::living_workers;
+use crate::client::PoolSocket;
+use crate::os::clock;
+use crate::os::signals::Stop;
+use crate::runtime::{RuntimeDir, RuntimePath};
+use crate::term::exit::{Ended, Failure};
+
+/// Who listens on a socket.
+enum Listener {
+    Nobody,
+    Process(u32),
+    /// The socket belongs to a service manager or another container, or this process cannot connect to it.
+    Unknown,
+}
+
+/// Directs the Hit to the private pool that serves the socket now. The search counts towards the Hit's wait.
+pub fn find_private_pool(
+    socket: &PoolSocket,
+    hit: &mut Config,
+    home: &RuntimePath,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    let started_at = clock::now();
+    let mut waited = Duration::ZERO;
+    while stop.stage() == 0 {
+        if let Some(pool) = RuntimeDir::open_existing(home)?.and_then(|dir| serving_pool(socket, &dir)) {
+            hit.pool = pool;
+            hit.wait = hit.wait.map(|wait| wait.saturating_sub(waited));
+            hit.hosts.others.clear();
+            hit.hosts.may_join = false;
+            return Ok(());
+        }
+        if waited >= hit.wait.unwrap_or(WAIT) {
+            let path = socket.path.display();
+            let why = format!(
+                "cannot use --pool {path}: no private pool serves this socket; start zhit serve --listen {path}, \
+                 or name a pool that zhit ping shows"
+            );
+            return Err(Ended::with(Exit::NoSlot, why));
+        }
+        clock::pause();
+        waited = Duration::from_millis(clock::now().since(started_at).as_millis() as u64);
+    }
+    Err(Ended::with(Exit::of_signal(stop.signal()), ""))
+}
+
+fn serving_pool(socket: &PoolSocket, dir: &RuntimeDir) -> Option<String> {
+    let mut workers: Vec<_> = living_workers(dir)
+        .filter(|(_, state)| socket.has_pool(&state.pool))
+        .collect();
+    if workers.is_empty() {
+        return None;
+    }
+    match listener_of(&socket.path) {
+        Listener::Nobody => return None,
+        Listener::Process(pid) => workers.retain(|(file, state)| state.pid == pid || !file.is_in_this_container()),
+        Listener::Unknown => {}
+    }
+    // A later `zhit serve` gets the socket only after the earlier one has given it up.
+    let newest = workers
+        .into_iter()
+        .max_by_key(|(file, state)| (file.is_in_this_container(), state.start_ticks));
+    newest.map(|(_, state)| state.pool)
+}
+
+fn listener_of(path: &Path) -> Listener {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let connection = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None).and_then(|socket| {
+        connect(&socket, &SocketAddrUnix::new(path)?)?;
+        Ok(UnixStream::from(socket))
+    });
+    let connection = match connection {
+        Ok(connection) => connection,
+        Err(Errno::NOENT | Errno::CONNREFUSED) => return Listener::Nobody,
+        Err(_) => return Listener::Unknown,
+    };
+    // The kernel reports the socket's creator. Unlike a service manager, zhit binds its sockets through /proc (`sockets/listen.rs`).
+    let address = connection.peer_addr();
+    let is_from_zhit = address.is_ok_and(|address| address.as_pathname().is_some_and(|path| path.starts_with("/proc")));
+    match getsockopt(&connection, PeerCredentials) {
+        Ok(peer) if is_from_zhit && peer.pid() > 0 => Listener::Process(peer.pid().cast_unsigned()),
+        _ => Listener::Unknown,
+    }
+}
