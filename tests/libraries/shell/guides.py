@@ -1,0 +1,42 @@
+"""The `console` blocks of the guides print what they show, given the server that precedes them."""
+# needs: bash cc c++ /usr/include/glpk.h
+
+import re
+import shutil
+
+import fixtures
+from support import LIBRARIES, ROOT, Site, equal, eventually
+
+
+def block(document: str, kind: str) -> str:
+    """Returns the first block with these words after its fence."""
+    return (ROOT / document).read_text().split(f"```{kind}\n")[1].partition("```")[0]
+
+
+def check_session(site: Site, serve: str, session: str) -> None:
+    site.start("bash", "-euc", serve, log="serve")
+    eventually("the server is ready", lambda: "ready on" in site.log("serve"))
+    steps = re.findall(r"^\$ (.*\n(?: .*\n)*)((?:[^$].*\n)*)", session, re.MULTILINE)  # Indented lines continue a command.
+    assert steps, session
+    for command, output in steps:
+        equal(site.run("bash", "-euc", command), output)
+
+
+for document, name in ("docs/start.md", "dice"), ("docs/c.md", "notes"):
+    with Site() as site:
+        compiles, _, serves = block(document, "sh").partition("\n")
+        # example/manual.py compiles the same files, so the two tests share one build.
+        headers = [] if "-I" in compiles else ["zhit.h", "zhit_methods.h", "zhit.hpp"]
+        files = {f"{name}.cpp": block(document, "cpp"), **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
+        shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
+        check_session(site, serves, block(document, "console c++"))
+
+with Site() as site:
+    site.env["PYTHONPATH"] = str(ROOT / "python")
+    site.run("bash", "-euc", block("docs/python.md", "sh python3").removesuffix("python3 shop.py\n"))
+    check_session(site, block("docs/python.md", "sh"), block("docs/python.md", "console python3"))
+
+with Site() as site:
+    shutil.copy(ROOT / "examples/glpk/bakery.lp", site.folder)
+    shutil.copy(fixtures.c(ROOT / "examples/glpk/server.c", "-Wall", "-Wextra", "-Werror", "-lglpk", "-pthread"), site.folder)
+    check_session(site, "zhit serve --listen glpk.sock -- ./server", block("examples/glpk/README.md", "console cc"))
