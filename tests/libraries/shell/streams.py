@@ -19,6 +19,7 @@ def check_regular_files(client: Client) -> None:
     target = client.site.write("out/file", "old")
     for name in "out/file", "out/new":
         client.fails("--call", "half", "--into", name, says=("no second half",))
+    client.run("--call", "say", "=not bytes", "--into", "out/file", code=1)
     equal(target.read_bytes(), b"old")
     equal(client.call("copy", "source@-", "--into", "out/file", stdin=DATA), b"%d\n" % len(DATA))
     assert target.read_bytes() == DATA
