@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::thread;
+use std::os::unix::fs::FileTypeExt as _;
+use std::{fs, thread};
 
 use zhit_core::Exit;
 use zhit_core::frame::Busy;
@@ -67,6 +68,7 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
         } else {
             let pools: Vec<&str> = pools.iter().map(String::as_str).collect();
             text += &other_pools(&session.config.pool, &pools);
+            text.extend(socket_hint(&session.config.pool));
         }
     }
     // The causes come first, then the consequence.
@@ -114,6 +116,12 @@ fn other_pools(asked: &str, known: &[&str]) -> String {
         Some(nearest) => format!("; there are: {named}{more}; did you mean {nearest}?"),
         None => format!("; there are: {named}{more}"),
     }
+}
+
+/// Points out the missing slash if the pool `asked` is a socket in the current directory.
+fn socket_hint(asked: &str) -> Option<String> {
+    let is_socket = fs::metadata(asked).ok()?.file_type().is_socket();
+    is_socket.then(|| format!("; if you meant the socket, write --pool ./{asked}"))
 }
 
 /// Why the brokers of other hosts cannot be reached. Asks the first few hosts at the same time.

@@ -59,6 +59,21 @@ fn a_download_replaces_its_file_only_on_success() {
 }
 
 #[test]
+fn only_a_result_that_fits_an_empty_stream_empties_the_file() {
+    let host = Host::serving(1, &["--", "sh", "-c", "cat \"$ROOM/reply\""]);
+    let file = host.room().join("out").display().to_string();
+    for (values, code, content) in [(["false", "-1", "42"], 1, "old"), (["null", "true", "0"], 0, "")] {
+        for value in values {
+            fs::write(&file, "old").unwrap();
+            fs::write(host.room().join("reply"), format!("{{\"value\":{value}}}\n")).unwrap();
+            host.client(&["--call", "export", "--into", &file]).run().code(code);
+            assert_eq!(fs::read_to_string(&file).unwrap(), content, "{value}");
+        }
+    }
+    host.stop();
+}
+
+#[test]
 fn an_endless_reply_of_a_plain_program_is_refused() {
     let host = Host::serving(1, &["--", "yes"]);
     host.client(&["--methods"])
@@ -85,6 +100,9 @@ fn a_socket_names_the_pool_that_serves_it_now() {
     };
     let old = serve("old", &[]);
     let hit = host.patient_client(&["--pool", &socket, "--open"]).run().code(0).text();
+    shell(&host, "zhit client --pool app.sock --wait 0s --methods")
+        .code(5)
+        .says("write --pool ./app.sock");
     fs::remove_file(&socket).expect("a socket");
     let new = serve("new", &[]);
     ask(&["--wait", "1m"]).code(0).wrote("new\n");

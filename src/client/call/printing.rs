@@ -86,8 +86,10 @@ impl Printing {
             if is_bytes(value) {
                 return self.piece(decoder.buffer(value)?);
             }
-            // A method that streams an empty file sends no piece, and may return a count or a flag.
-            if !matches!(value, Json::Null | Json::Number(_) | Json::Bool(_)) {
+            // A method that streams an empty file sends no piece, and may report success or a count of 0. Any other result, such as
+            // false or -1, must not empty the file.
+            let is_empty_stream = matches!(value, Json::Null | Json::Bool(true)) || value.as_number() == Some(0_u8);
+            if !is_empty_stream {
                 self.arrival = Arrival::OtherValues;
             }
         }
