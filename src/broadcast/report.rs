@@ -81,9 +81,7 @@ impl Report<'_> {
         if self.folded || self.format != ReportFormat::Text {
             text.err += &folded_warnings(members, self.folder);
         }
-        if self.err.is_terminal() {
-            text.err += &self.newline_hint(members);
-        }
+        text.err += &self.newline_hint(members);
         let waiting = members.iter().filter(|member| member.verdict.is_none());
         let waiting: Vec<String> = waiting.map(Member::name).collect();
         if !waiting.is_empty() {
@@ -130,18 +128,18 @@ impl Report<'_> {
         let (word, evidence) = describe(member.verdict.as_ref());
         let colon = if evidence.is_empty() { "" } else { ": " };
         let word = self.err.paint(Paint::Bad, word);
-        let mut line = format!("{word}{colon}{}", one_line(&evidence));
-        if member.may_have_missed_request {
-            line.extend(["; ", NEWLINE_HINT]);
-        }
-        Some(line)
+        Some(format!("{word}{colon}{}", one_line(&evidence)))
     }
 
-    /// Formats a single hint about all workers that succeeded but may not have seen the request.
+    /// Formats a single hint about all workers that may not have seen the request. Those that succeeded count only on a terminal.
     fn newline_hint(&self, members: &[Member]) -> String {
-        let is_silent =
-            |member: &&Member| member.may_have_missed_request && member.verdict == Some(BroadcastVerdict::Ok);
-        let names: Vec<String> = members.iter().filter(is_silent).map(Member::name).collect();
+        let needs_hint = |member: &&Member| match member.verdict {
+            None => false,
+            Some(BroadcastVerdict::Ok) => self.err.is_terminal(),
+            Some(_) => self.format == ReportFormat::Text,
+        };
+        let silent = members.iter().filter(|member| member.may_have_missed_request);
+        let names: Vec<String> = silent.filter(needs_hint).map(Member::name).collect();
         if names.is_empty() {
             return String::new();
         }

@@ -83,6 +83,8 @@ pub(super) fn with_short_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
+const CALL_TIP: &str = "write a method's arguments as name=TEXT or name:=JSON, or without a name, as in :=-5";
+
 /// Replaces clap's advice on unknown arguments. Clap always suggests putting them after `--`, but `zhit client -- --misspelt` would send
 /// the flag as a request.
 pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
@@ -90,7 +92,10 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
     if error.kind() == ErrorKind::UnknownArgument
         && let Some(tip) = tip(words)
     {
-        error.remove(ContextKind::SuggestedArg);
+        // In a call, the word may just as well be a misspelt flag.
+        if tip != CALL_TIP {
+            error.remove(ContextKind::SuggestedArg);
+        }
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
@@ -107,7 +112,11 @@ fn tip(words: &[OsString]) -> Option<String> {
     let is_yaml = Path::new(&words[at])
         .extension()
         .is_some_and(|extension| extension == "yaml" || extension == "yml");
+    let is_call = before
+        .iter()
+        .any(|word| word == "--call" || word.as_encoded_bytes().starts_with(b"--call="));
     let tip = match Cli::try_parse_from(before).ok().map(|cli| cli.role) {
+        Some(CommandArgs::Client(_)) if is_call => CALL_TIP,
         _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
         _ if is_long_flag => return None,
         None if words[at - 1] == "--to" => "--to does not exclude workers; use --except",

@@ -321,7 +321,9 @@ impl Client {
                     let patience = humantime::format_duration(self.patience);
                     format!("the handler on {slot} has reported no progress for {patience}")
                 }
-                (None, _) => format!("the handler on {slot} was stopped by a signal (to continue it: kill -CONT)"),
+                (None, _) => format!(
+                    "the handler on {slot} was stopped by a signal (unless it wants the terminal, kill -CONT resumes it)"
+                ),
             };
             self.say(&format!("{what}; still waiting (Ctrl-C gives up)"));
         }

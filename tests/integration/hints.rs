@@ -2,6 +2,7 @@
 
 use rustix::process::Signal;
 use support::host::{Host, eventually, signal};
+use zhit_core::text::NEWLINE_HINT;
 
 /// What zhit says about an invalid command line.
 fn usage_error(host: &Host, words: &[&str]) -> String {
@@ -35,6 +36,31 @@ fn an_unexpected_word_gets_the_tip_that_fits() {
     }
     let error = usage_error(&host, &["client", "--timeout", "-5s"]);
     assert!(!error.contains("tip:"), "{error}");
+}
+
+#[test]
+fn a_flag_in_a_call_shows_how_to_write_arguments() {
+    let host = Host::new();
+    for (word, tip) in [("-5", ":=-5"), ("--sides=6", "name:=JSON"), ("--pol", "'--pool'")] {
+        let error = usage_error(&host, &["client", "--call", "roll", word]);
+        assert!(error.contains(tip), "{error}");
+    }
+}
+
+#[test]
+fn a_broadcast_mentions_the_newline_once() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    for script in ["exit 1", "exit 2"] {
+        host.start_worker(&["--slots", "1", "--on-broadcast", script]);
+    }
+    host.wait_for_slots(2);
+    for (flags, count) in [(&[][..], 1), (&["--stream"], 1), (&["--json"], 0)] {
+        let ended = host.zhit(&[&["broadcast", "x"], flags].concat()).run().code(1);
+        assert!(!ended.text().contains("newline"));
+        assert_eq!(ended.stderr.matches(NEWLINE_HINT).count(), count, "{}", ended.stderr);
+    }
+    host.stop();
 }
 
 #[test]
@@ -119,6 +145,7 @@ fn a_program_that_wants_the_terminal_is_explained() {
     for request in ["read word </dev/tty", "stty -echo </dev/tty"] {
         let mut client = host.patient_client(&[request]).start();
         client.wait_for_stderr(HINT);
+        client.wait_for_stderr("unless it wants the terminal, kill -CONT");
         client.end_by(Signal::TERM);
     }
     let read = |name| std::fs::read_to_string(host.room().join(name)).unwrap();
