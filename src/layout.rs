@@ -33,6 +33,7 @@ mod place;
 mod pools;
 mod position;
 mod read;
+mod restart;
 mod scalars;
 mod settings;
 mod tracker;
@@ -58,12 +59,13 @@ pub use listen::{Listen, ListenAddress, Mode};
 pub use marks::Marks;
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
+pub use restart::{Difference, WorkerStart};
 pub use scalars::{
     AtLeastOne, Count, Liveness, MemoryBytes, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration,
 };
 pub use settings::{
-    Allowed, Change, Kept, Key, Listing, ProgramSettings, RecordSettings, Recording, Role, Setting, Settings, Shape,
-    Source, Syntax, Upkeep, WorkerSettings,
+    Allowed, Change, FixedSettings, Kept, Key, Listing, OnBroadcast, ProgramSettings, RecordSettings, Recording, Role,
+    Setting, Settings, Shape, Source, Syntax, Upkeep, WorkerSettings,
 };
 pub use tracker::Tracker;
 

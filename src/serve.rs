@@ -38,7 +38,7 @@ pub fn run(
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
     // A worker would wait for a missing program, but here a user is waiting for "ready".
-    if let Some(cause) = cannot_start_handler(&options.worker) {
+    if let Some(cause) = cannot_start_handler(&options.worker.fixed, &options.worker.reloadable.handler) {
         return Err(cause.into());
     }
     let dir = open(&options.listen.place)?;
@@ -53,7 +53,9 @@ pub fn run(
     let address = socket
         .port()
         .map_or_else(|| options.listen.address.to_string(), |port| port.to_string());
-    let private_pool = options.is_private.then(|| private::unused(&options.worker.pool, &dir));
+    let private_pool = options
+        .is_private
+        .then(|| private::unused(&options.worker.fixed.pool, &dir));
     if let Some(pool) = &private_pool {
         private::confine(&mut options, pool);
     }
@@ -62,7 +64,7 @@ pub fn run(
         if let Some(pool) = &private_pool {
             private::confine(&mut options, pool);
         }
-        let what = match options.worker.handler {
+        let what = match options.worker.reloadable.handler {
             Handler::Server(_) => "server",
             _ => "program",
         };
@@ -77,7 +79,6 @@ pub fn run(
         is_private,
         ..
     } = options;
-    let grace = listen.grace;
     let of_worker = Arc::clone(&foreground);
     let read: Option<listener::ReadOptions> = if is_private {
         None
@@ -101,7 +102,7 @@ pub fn run(
         return result.and(listener.cut());
     }
     // Callers that have already connected still need the worker.
-    foreground.end_within(grace);
+    foreground.begin_shutdown();
     worker.wake();
     let result = listener.end();
     worker.end().and(result)
@@ -117,16 +118,15 @@ fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String>
         stop.finish();
     })?;
     let hit = &options.listen.hit;
-    let cluster = &options.worker.place.cluster;
+    let cluster = &options.worker.fixed.place.cluster;
     let [wait, timeout] = [hit.wait, hit.timeout].map(|limit| limit.unwrap_or_default().as_secs_f64());
     Ok(format!("X_ZHIT_SERVES={cluster} {} {wait} {timeout}\n", hit.pool))
 }
 
 /// Takes the initial snapshot of the files that `--reload` watches.
 fn watch(options: &ServeOptions, dir: &RuntimeDir) -> Result<Option<WatchedFiles>, String> {
-    let worker = &options.worker;
-    let records = worker.record.as_ref().map(|record| &record.dir);
-    let outputs = [records, worker.access_log.as_ref(), worker.crashes.as_ref()]
+    let files = options.worker.fixed.settings.records();
+    let outputs = [&files.record, &files.record_failed, &files.access_log, &files.crashes]
         .into_iter()
         .flatten();
     let outputs = outputs.cloned().chain([dir.base().to_owned()]).collect();

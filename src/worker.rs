@@ -23,5 +23,5 @@ mod stats;
 
 pub use foreground::Foreground;
 pub use handler::exit_wait_warning;
-pub use options::{OnBroadcast, WorkerOptions, slots_max};
+pub use options::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 pub use serve::serve;

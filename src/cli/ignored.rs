@@ -154,8 +154,8 @@ impl Rules<'_> {
     }
 
     fn worker(&mut self, options: &WorkerOptions) {
-        self.place(&options.place);
-        match &options.handler {
+        self.place(&options.fixed.place);
+        match &options.reloadable.handler {
             Handler::Server(server) if server.framing == SocketFraming::Raw => {
                 self.ignore(&["record-raised"], "with --framing raw, which has no methods");
             }

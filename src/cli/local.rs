@@ -9,14 +9,14 @@ use zhit_core::Exit;
 
 use crate::broker::{self, BrokerOptions, Origin, Takeover};
 use crate::client::{self, ClientOptions};
-use crate::layout::{Handler, Layout, Settings};
+use crate::layout::{FixedSettings, Handler, Layout, Settings};
 use crate::net::{Context, Dealer};
 use crate::os::RoleThread;
 use crate::os::signals::Stop;
 use crate::runtime;
 use crate::runtime::RuntimeDir;
 use crate::term::exit::Failure;
-use crate::worker::{self, OnBroadcast, WorkerOptions};
+use crate::worker::{self, FixedOptions, ReloadableOptions, WorkerOptions};
 
 /// Time for the handler to exit if the client is interrupted.
 const GRACE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const GRACE: Duration = Duration::from_secs(1);
 pub(super) fn run(
     options: ClientOptions,
     handler: Handler,
-    settings: Settings,
+    settings: &Settings,
     stop: &Arc<Stop>,
 ) -> Result<Exit, Failure> {
     let parent = std::env::temp_dir();
@@ -45,7 +45,7 @@ fn run_in(
     base: &Path,
     mut options: ClientOptions,
     handler: Handler,
-    settings: Settings,
+    settings: &Settings,
     stop: &Arc<Stop>,
 ) -> Result<Exit, Failure> {
     let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
@@ -62,27 +62,25 @@ fn run_in(
         layout: Layout::default(),
     };
     let worker_options = WorkerOptions {
-        timeout_max: None,
-        client_wait: None,
-        kill_memory: options.kill_memory,
-        record: None,
-        access_log: None,
-        crashes: None,
-        on_broadcast: OnBroadcast::Stats,
-        place: options.place.clone(),
-        timing: options.timing,
-        pool: options.hit.pool.clone(),
-        slots: 1,
-        unused_slots: 0,
-        // The worker exits right after the Hit, and must not cut `--exit-wait` short.
-        grace: GRACE + settings.program.exit_wait.unwrap_or_default(),
-        has_no_deadlines: false,
-        handler,
-        lacks_handler: false,
-        sandbox: options.sandbox.take(),
-        settings,
-        elects: false,
-        direct: None,
+        fixed: FixedOptions {
+            place: options.place.clone(),
+            timing: options.timing,
+            pool: options.hit.pool.clone(),
+            settings: FixedSettings::of(settings),
+            slots: 1,
+            client_wait: None,
+            elects: false,
+            direct: None,
+        },
+        reloadable: ReloadableOptions {
+            handler,
+            lacks_handler: false,
+            // The worker exits right after the Hit, and must not cut `--exit-wait` short.
+            grace: GRACE + settings.program.exit_wait.unwrap_or_default(),
+            timeout_max: None,
+            kill_memory: options.kill_memory,
+            adds_newline: settings.worker.adds_newline,
+        },
         guests: BTreeSet::new(),
     };
     // The directory must exist before the client looks for the broker's socket in it.

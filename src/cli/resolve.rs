@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use zhit_core::protocol::{Timing, limits};
 
-use crate::layout::{Allowed, Handler, Key, Layout, Place, Pool, Settings, Source};
+use crate::layout::{Allowed, FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source};
 use crate::os::{descriptors_max, memory};
-use crate::worker::{OnBroadcast, WorkerOptions, slots_max};
+use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 
 /// The pool's keys that apply to a worker. `names_handler` is set if the command line replaces the pool's handler.
 pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handler: bool, place: &Place) -> Settings {
@@ -55,7 +55,6 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     if settings.worker.has_no_deadlines && !matches!(handler, Handler::Server(_)) {
         return Err("--no-deadlines needs --server or --connect".to_owned());
     }
-    settings.worker.grace.get_or_insert(limits::GRACE);
     for path in settings.records.paths_mut() {
         *path = absolute(path)?;
     }
@@ -78,7 +77,7 @@ fn merge(flags: &Settings, mut keys: Settings) -> Settings {
 
 /// The options of a worker in the pool `name`, with these [`settings`].
 pub(super) fn worker_options(
-    settings: Settings,
+    mut settings: Settings,
     place: Place,
     name: String,
     handler: Handler,
@@ -92,28 +91,28 @@ pub(super) fn worker_options(
     let here = layout.hosts.get(&place.host);
     let mut guests = layout.principals();
     guests.retain(|_, guest| guest.may_use(&name));
+    sandbox(&settings, &handler)?;
+    settings.records.crashes = settings.records.crashes.or_else(crashes_of_service);
     Ok(WorkerOptions {
-        direct: here.and_then(|host| Some((host.remote_here(&place.host)?, host.direct_ports.clone()?))),
         guests: guests.into_keys().collect(),
-        place,
-        timing,
-        pool: name,
-        slots: used_slots,
-        unused_slots: slots - used_slots,
-        grace: settings.worker.grace.unwrap_or(limits::GRACE),
-        has_no_deadlines: settings.worker.has_no_deadlines,
-        sandbox: sandbox(&settings, &handler)?,
-        handler,
-        lacks_handler: false,
-        timeout_max: pool.and_then(|pool| pool.timeout),
-        client_wait: pool.and_then(|pool| pool.listen.as_ref()?.wait).or(layout.client.wait),
-        kill_memory: settings.upkeep.kill_memory,
-        record: settings.records.recording(),
-        access_log: settings.records.access_log.clone(),
-        crashes: settings.records.crashes.clone().or_else(crashes_of_service),
-        on_broadcast: on_broadcast(&settings),
-        elects: true,
-        settings,
+        fixed: FixedOptions {
+            direct: here.and_then(|host| Some((host.remote_here(&place.host)?, host.direct_ports.clone()?))),
+            place,
+            timing,
+            pool: name,
+            settings: FixedSettings::of(&settings),
+            slots: used_slots,
+            client_wait: pool.and_then(|pool| pool.listen.as_ref()?.wait).or(layout.client.wait),
+            elects: true,
+        },
+        reloadable: ReloadableOptions {
+            handler,
+            lacks_handler: false,
+            grace: settings.worker.grace.unwrap_or(limits::GRACE),
+            timeout_max: pool.and_then(|pool| pool.timeout),
+            kill_memory: settings.upkeep.kill_memory,
+            adds_newline: settings.worker.adds_newline,
+        },
     })
 }
 
@@ -126,14 +125,6 @@ pub(super) fn sandbox(settings: &Settings, handler: &Handler) -> Result<Option<A
     handler.check_sandbox()?;
     allowed.check_here()?;
     Ok(Some(allowed.clone()))
-}
-
-fn on_broadcast(settings: &Settings) -> OnBroadcast {
-    match &settings.worker.on_broadcast {
-        Some(command) => OnBroadcast::Command(command.clone()),
-        None if settings.worker.broadcast_to_server => OnBroadcast::Servers,
-        None => OnBroadcast::Stats,
-    }
 }
 
 /// Makes a path absolute, so that messages make sense to a reader in another directory.

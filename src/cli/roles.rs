@@ -87,7 +87,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Broker(options) => broker(&options, &stop),
             Command::StopBroker(place) => stop_broker(&place, &stop),
             Command::Worker(options) => worker(&options, &stop),
-            Command::Client(options, settings) => client(*options, *settings, &stop),
+            Command::Client(options, settings) => client(*options, &settings, &stop),
             Command::Listen(options) => listen(&options, &stop),
             Command::Broadcast(options) => broadcast(&options, &stop),
             Command::Inspect(task, options) => inspect(&task, &options, &stop),
@@ -108,14 +108,14 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
 
 fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     net::return_free_memory();
-    term::log::mark_own_lines(options.worker.handler.upkeep().has_plain_output);
+    term::log::mark_own_lines(options.worker.reloadable.handler.upkeep().has_plain_output);
     log_quietly();
-    info!("{}", layout_in_force(&options.worker.place));
+    info!("{}", layout_in_force(&options.worker.fixed.place));
     let reread = || match parse_again()? {
         Command::Serve(options) => Ok(*options),
         _ => Err("the command line does not start zhit serve".to_owned()),
     };
-    let context = Context::new()?.with_key(key_of(&options.worker.place));
+    let context = Context::new()?.with_key(key_of(&options.worker.fixed.place));
     crate::serve::run(options, open, reread, &context, stop)?;
     Ok(exit_of(stop))
 }
@@ -154,19 +154,19 @@ fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
 
 fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
     net::return_free_memory();
-    term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
+    term::log::mark_own_lines(options.reloadable.handler.upkeep().has_plain_output);
     log();
-    info!("{}", layout_in_force(&options.place));
+    info!("{}", layout_in_force(&options.fixed.place));
     let reread = || match parse_again()? {
         Command::Worker(options) => Ok(*options),
         _ => Err("the command line does not start a worker".to_owned()),
     };
-    let context = Context::new()?.with_key(key_of(&options.place));
+    let context = Context::new()?.with_key(key_of(&options.fixed.place));
     worker::serve(options, None, open, reread, &context, stop)?;
     Ok(exit_of(stop))
 }
 
-fn client(mut options: ClientOptions, settings: Settings, stop: &Arc<Stop>) -> Result<Exit, Failure> {
+fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     if let Some(handler) = options.local.take() {
         return local::run(options, handler, settings, stop);
     }

@@ -153,15 +153,18 @@ pub(super) fn options(
     }
     let settings = resolve::settings(&args.settings.values, keys, &mut handler)?;
     let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
-    listen.hit.timeout.get_or_insert(worker.timeout_max.unwrap_or(TIMEOUT));
-    worker.client_wait = if args.start_wait.is_some() {
+    listen
+        .hit
+        .timeout
+        .get_or_insert(worker.reloadable.timeout_max.unwrap_or(TIMEOUT));
+    worker.fixed.client_wait = if args.start_wait.is_some() {
         None
     } else {
         listen.hit.wait
     };
-    listen.grace = worker.grace;
+    listen.grace = worker.reloadable.grace;
     let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
-    listen.clients_max = (files / FILES_PER_CALLER).max(worker.slots as usize + 1);
+    listen.clients_max = (files / FILES_PER_CALLER).max(worker.fixed.slots as usize + 1);
     Ok(ServeOptions {
         worker,
         listen,

@@ -175,11 +175,14 @@ fn defaults_match_the_protocol() {
     assert_eq!(options.timing, Timing::default());
     let hit = options.hit;
     assert_eq!((hit.wait, hit.ttl, hit.timeout), (None, limits::TTL, None));
-    assert_eq!(worker("zhit worker").grace, limits::GRACE);
+    assert_eq!(worker("zhit worker").reloadable.grace, limits::GRACE);
     let read = |line| read(line).expect(line);
     assert!(matches!(read("zhit broker"), Command::Broker(options) if options.grace == limits::GRACE));
     assert!(matches!(read("zhit ping"), Command::Inspect(_, options) if options.wait == limits::WAIT));
-    assert_eq!(worker("zhit worker").handler, Handler::Builtin(Builtin::Hello));
+    assert_eq!(
+        worker("zhit worker").reloadable.handler,
+        Handler::Builtin(Builtin::Hello)
+    );
 }
 
 #[test]
@@ -293,9 +296,9 @@ fn flags_of_servers_override_the_layout_and_need_a_server() {
     let Ok(Command::Worker(options)) = read(&line) else {
         panic!("{line}");
     };
-    let upkeep = options.handler.upkeep();
+    let upkeep = options.reloadable.handler.upkeep();
     assert_eq!(
-        (options.slots, upkeep.max_hits, upkeep.max_memory),
+        (options.fixed.slots, upkeep.max_hits, upkeep.max_memory),
         (2, Some(60), Some(1 << 30))
     );
     for flag in ["--max-hits 60", "--stop-first"] {
@@ -337,7 +340,7 @@ fn a_flag_without_its_required_flag_is_an_error() {
 
 #[test]
 fn a_worker_passes_all_words_after_the_dashes_to_its_program() {
-    let handler = worker("zhit worker --slots 4 -- sort --host x").handler;
+    let handler = worker("zhit worker --slots 4 -- sort --host x").reloadable.handler;
     assert_eq!(
         handler,
         Handler::Command(vec!["sort".into(), "--host".into(), "x".into()])
@@ -477,6 +480,7 @@ fn a_ttl_above_a_day_is_an_error() {
 fn a_liveness_of_one_counts_as_two() {
     let liveness = ["1", "2", "5"].map(|number| {
         worker(&format!("zhit worker --liveness {number} -- cat"))
+            .fixed
             .timing
             .liveness
     });

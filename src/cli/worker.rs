@@ -90,10 +90,9 @@ pub(super) fn options(
     };
     let keys = resolve::inherited_keys(layout.pools.get(&args.pool), &handler, names_handler, &place);
     let settings = resolve::settings(flags, keys, &mut handler)?;
-    Ok(WorkerOptions {
-        lacks_handler,
-        ..resolve::worker_options(settings, place, args.pool, handler, timing, layout)?
-    })
+    let mut options = resolve::worker_options(settings, place, args.pool, handler, timing, layout)?;
+    options.reloadable.lacks_handler = lacks_handler;
+    Ok(options)
 }
 
 /// The program given after `--`, or `None` if there is none.

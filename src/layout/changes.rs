@@ -8,7 +8,7 @@ use std::time::Duration;
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::SocketFraming;
 
-use super::{Change, Guest, Host, Layout, Pool};
+use super::{Change, FixedSettings, Guest, Host, Layout, Pool};
 
 /// Describes what changes if a cluster switches from the layout `now` to `next`, one line per change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
@@ -107,7 +107,7 @@ fn differences(now: Facts, next: Facts) -> Option<String> {
 
 /// Describes a pool's changes, with one line for each way of applying them.
 fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
-    let mut restarts = now.settings.restart_differences(&next.settings);
+    let mut restarts = FixedSettings::of(&now.settings).differences(&FixedSettings::of(&next.settings));
     let changes_processes = restarts.iter().any(|difference| difference.name == "processes");
     // The line about reloading already says how to change the number of slots.
     restarts.retain(|difference| difference.name != "slots");

@@ -8,10 +8,12 @@
 //! | `program`, `worker`, `server`, `records`, `sandbox` | the settings, and the rules for combining them |
 //! | `declaration` | what a declaration can say |
 //! | `field` | reads, copies and describes a value of any type |
+//! | `fixed` | the settings that a worker keeps until it restarts |
 //! | `keys` | reads settings from a layout; `cli/flags/settings.rs` reads them from flags |
 
 mod declaration;
 mod field;
+mod fixed;
 mod keys;
 mod program;
 mod records;
@@ -23,6 +25,7 @@ use std::sync::LazyLock;
 
 pub use declaration::{Change, Key, Listing, Role, Setting};
 pub use field::{Shape, Syntax};
+pub use fixed::{FixedSettings, OnBroadcast};
 pub(super) use keys::{KeyReader, SettingKeys, key_names};
 pub use program::ProgramSettings;
 pub use records::{Kept, RecordSettings, Recording};
@@ -67,17 +70,6 @@ pub enum Source {
     Layout,
 }
 
-/// A setting that has changed, with both values formatted for display.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Difference {
-    /// The name of the setting.
-    pub name: &'static str,
-    /// The current value.
-    pub now: String,
-    /// The new value.
-    pub next: String,
-}
-
 impl Setting {
     /// All settings, in the order of `--help`.
     pub fn all() -> impl Iterator<Item = &'static Self> {
@@ -112,30 +104,5 @@ impl Settings {
         if !self.has_sandbox {
             self.allowed = Allowed::default();
         }
-    }
-
-    /// Whether `next` changes a setting that a reload applies.
-    pub fn needs_reload(&self, next: &Self) -> bool {
-        let mut reloaded = Setting::all().filter(|setting| setting.change == Change::Reload);
-        reloaded.any(|setting| !setting.field.is_equal(self, next))
-    }
-
-    /// The changes in `next` that need a restart. Sandbox changes come first, because they prevent all other changes from being applied.
-    pub fn restart_differences(&self, next: &Self) -> Vec<Difference> {
-        let mut differences = Vec::new();
-        for setting in GROUPS.iter().rev().flatten() {
-            if setting.change != Change::Restart {
-                continue;
-            }
-            let difference = Difference {
-                name: setting.name,
-                now: setting.describe(self),
-                next: setting.describe(next),
-            };
-            if difference.now != difference.next {
-                differences.push(difference);
-            }
-        }
-        differences
     }
 }

@@ -79,8 +79,8 @@ pub(super) fn living_workers(dir: &RuntimeDir) -> impl Iterator<Item = (WorkerFi
 /// Assigns this pool to the worker and the listener, and isolates both from other hosts.
 pub(super) fn confine(options: &mut ServeOptions, pool: &str) {
     let ServeOptions { worker, listen, .. } = options;
-    pool.clone_into(&mut worker.pool);
-    worker.direct = None;
+    pool.clone_into(&mut worker.fixed.pool);
+    worker.fixed.direct = None;
     worker.guests = BTreeSet::new();
     pool.clone_into(&mut listen.hit.pool);
     listen.pool = Some(pool.to_owned());

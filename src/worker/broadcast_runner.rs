@@ -16,8 +16,8 @@ use super::scratch::Scratch;
 use super::server::ServerBroadcast;
 use super::shared::Worker;
 use super::stall::Stall;
-use super::{OnBroadcast, stats};
-use crate::layout::Handler;
+use super::stats;
+use crate::layout::{Handler, OnBroadcast};
 use crate::net::Poll;
 use crate::os::fault::Point;
 use crate::os::{clock, fault};
@@ -77,7 +77,7 @@ impl BroadcastRunner {
         let id = ask.id;
         let file = worker.presence.file();
         let asleep = worker.servers.asleep();
-        if worker.options.on_broadcast == OnBroadcast::Stats {
+        if worker.fixed.settings.on_broadcast() == OnBroadcast::Stats {
             let is_wanted = matches!(ask.body.trim_ascii(), b"" | b"stats");
             return Some(Answer {
                 id,
@@ -98,18 +98,18 @@ impl BroadcastRunner {
         let context = RequestContext {
             broadcast: Some(id),
             timeout: (ask.timeout_ms > 0).then(|| Duration::from_millis(ask.timeout_ms.into())),
-            kill_memory: worker.latest_options().kill_memory,
-            adds_newline: worker.latest_options().settings.worker.adds_newline,
+            kill_memory: worker.reloadable().kill_memory,
+            adds_newline: worker.reloadable().adds_newline,
             group_record: Some(file.broadcast_group()),
-            ..worker.request_context(slot, &scratch, worker.options.grace)
+            ..worker.request_context(slot, &scratch, worker.reloadable().grace)
         };
         // Rule B6: this thread may have been delayed since the decision to run.
         if let Some(answer) = expired(clock::now(), &ask) {
             file.end_broadcast();
             return Some(answer);
         }
-        let mut handler: Box<dyn RunningHandler> = match &worker.options.on_broadcast {
-            OnBroadcast::Command(program) => handler::start(&Handler::Shell(program.clone()), &context, now),
+        let mut handler: Box<dyn RunningHandler> = match worker.fixed.settings.on_broadcast() {
+            OnBroadcast::Command(program) => handler::start(&Handler::Shell(program.to_owned()), &context, now),
             _ => Box::new(ServerBroadcast::new(Arc::clone(&worker.servers), id, &context, now)),
         };
         handler.feed(ask.body, true);
@@ -117,12 +117,12 @@ impl BroadcastRunner {
             id,
             handler,
             reply: Vec::new(),
-            is_streamed: ask.pull.is_some() && matches!(worker.options.on_broadcast, OnBroadcast::Command(_)),
+            is_streamed: ask.pull.is_some() && matches!(worker.fixed.settings.on_broadcast(), OnBroadcast::Command(_)),
             reply_max: ask
                 .reply_max
                 .map_or(BROADCAST_BYTES_MAX, |max| BROADCAST_BYTES_MAX.min(max as usize)),
             stderr: BytesMut::new(),
-            stall: Stall::new(now, worker.options.timing.patience),
+            stall: Stall::new(now, worker.fixed.timing.patience),
             state: WorkState::Running,
             asleep,
         });
@@ -135,13 +135,13 @@ impl BroadcastRunner {
         let ended = self
             .running
             .as_mut()?
-            .turn(now, room, self.worker.options.grace, &mut self.output)?;
+            .turn(now, room, self.worker.reloadable().grace, &mut self.output)?;
         let mut running = self.running.take()?;
         if room.is_some() && running.is_streamed && running.reply.len() > running.reply_max {
             // The whole reply was already streamed.
             running.reply = Vec::new();
         }
-        let advice = match self.worker.options.on_broadcast {
+        let advice = match self.worker.fixed.settings.on_broadcast() {
             OnBroadcast::Command(_) if running.is_streamed => {
                 "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
             }
@@ -161,7 +161,7 @@ impl BroadcastRunner {
         self.worker.presence.file().end_broadcast();
         fault::at(Point::BroadcastOver);
         // Keep the note about a signal only if it may concern the memory limit. Other such notes merely repeat the status.
-        let has_limit = self.worker.latest_options().kill_memory.is_some();
+        let has_limit = self.worker.reloadable().kill_memory.is_some();
         let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
         let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_)) && failed_servers.is_empty();
@@ -183,7 +183,9 @@ impl BroadcastRunner {
     /// Stops this broadcast's command with SIGTERM, followed by SIGKILL after the grace period.
     pub(super) fn stop(&mut self, now: Moment, id: BroadcastId) {
         if let Some(running) = self.running.as_mut().filter(|running| running.id == id) {
-            running.handler.stop(now, Status::Cancelled, self.worker.options.grace);
+            running
+                .handler
+                .stop(now, Status::Cancelled, self.worker.reloadable().grace);
         }
     }
 

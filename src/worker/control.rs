@@ -19,12 +19,13 @@ use super::broadcast_runner::BroadcastRunner;
 use super::reload::Reloads;
 use super::server::Supervisor;
 use super::shared::{ShutdownOrder, Worker};
+use crate::layout::OnBroadcast;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
 use crate::net::{Interest, NetError, Poll, Sent};
 use crate::os::{Waker, WatchedProcess, WatchedThread, clock, flood, notify};
 use crate::term::shell;
-use crate::worker::{OnBroadcast, WorkerOptions};
+use crate::worker::FixedOptions;
 
 /// How long an exiting worker waits for the broker to confirm its deregistration. A running broker answers immediately.
 const DEREGISTER_WAIT: Duration = Duration::from_millis(250);
@@ -126,13 +127,13 @@ impl Control {
     /// Creates the control state for a worker whose slots have not started yet.
     pub(super) fn new(worker: Arc<Worker>, waker: Waker, watch: Option<BrokerWatcher>) -> Result<Self, NetError> {
         // The builtin `stats` runs no program, so it answers a broadcast immediately.
-        let is_prompt = worker.options.on_broadcast == OnBroadcast::Stats;
-        let Timing { interval, liveness, .. } = worker.options.timing;
+        let is_prompt = worker.fixed.settings.on_broadcast() == OnBroadcast::Stats;
+        let Timing { interval, liveness, .. } = worker.fixed.timing;
         Ok(Self {
             link: Link::to(&worker.context, &worker.broker_socket)?,
             broadcasts: Broadcasts::new(worker.presence.member(), interval, is_prompt)
                 .private(worker.is_private())
-                .asking_servers(!is_prompt && !matches!(worker.options.on_broadcast, OnBroadcast::Command(_))),
+                .asking_servers(!is_prompt && !matches!(worker.fixed.settings.on_broadcast(), OnBroadcast::Command(_))),
             runner: BroadcastRunner::new(Arc::clone(&worker)),
             servers: Supervisor::new(&worker.servers, worker.presence.file().clone()),
             heartbeats: Heartbeats {
@@ -190,7 +191,7 @@ impl Control {
                 foreground.report_serving();
             }
             if self.worker.servers.have_started() {
-                foreground.report_ready(&self.worker.options);
+                foreground.report_ready(&self.worker.fixed, &self.worker.reloadable().handler);
             }
         }
         self.wait(longest.min(self.heartbeats.interval / 4))
@@ -300,7 +301,7 @@ impl Control {
         if self.heartbeats.logged_term.replace(term) != Some(term) {
             let host = &registered.host;
             let worker = self.worker.presence.member().worker;
-            let WorkerOptions { pool, slots, .. } = &*self.worker.options;
+            let FixedOptions { pool, slots, .. } = &self.worker.fixed;
             let slots = count((*slots).into(), "slot");
             info!("{host}/{worker} serves pool {pool} with {slots} (broker term {term})");
             if registered.wakes.is_none() && self.report.demand.is_some() {
@@ -369,7 +370,7 @@ impl Control {
     fn heartbeat(&self) -> Register {
         let mut trouble = self.report.trouble.clone();
         if trouble.is_empty() {
-            trouble = self.worker.options.trouble();
+            trouble = self.worker.fixed.trouble().unwrap_or_default();
         }
         Register {
             server: self.report.server,

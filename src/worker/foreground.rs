@@ -2,12 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
-use std::time::Duration;
 
 use tracing::info;
 use zhit_core::protocol::Moment;
 
-use super::WorkerOptions;
+use super::FixedOptions;
 use crate::layout::Handler;
 use crate::os::watched::WatchedFiles;
 use crate::os::{clock, notify};
@@ -27,7 +26,7 @@ pub struct Foreground {
     for_keeper: Option<String>,
     is_serving: AtomicBool,
     is_ready: AtomicBool,
-    ends_at: OnceLock<Moment>,
+    shutdown_at: OnceLock<Moment>,
 }
 
 impl Foreground {
@@ -40,18 +39,18 @@ impl Foreground {
             for_keeper,
             is_serving: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
-            ends_at: OnceLock::new(),
+            shutdown_at: OnceLock::new(),
         }
     }
 
-    /// Starts the command's shutdown. Its listener and its worker share this grace period.
-    pub fn end_within(&self, grace: Duration) {
-        self.ends_at.get_or_init(|| clock::now() + grace);
+    /// Starts the command's shutdown. Its listener and its worker share one grace period, which begins now.
+    pub fn begin_shutdown(&self) {
+        self.shutdown_at.get_or_init(clock::now);
     }
 
-    /// When that grace period expires; `None` until the shutdown starts.
-    pub(super) fn ends_at(&self) -> Option<Moment> {
-        self.ends_at.get().copied()
+    /// When the shutdown started, if it has.
+    pub(super) fn shutdown_at(&self) -> Option<Moment> {
+        self.shutdown_at.get().copied()
     }
 
     pub(super) const fn is_kept(&self) -> bool {
@@ -73,19 +72,19 @@ impl Foreground {
     }
 
     /// Tells the user and the service manager that callers can connect.
-    pub(super) fn report_ready(&self, options: &WorkerOptions) {
+    pub(super) fn report_ready(&self, options: &FixedOptions, handler: &Handler) {
         self.is_ready.store(true, Ordering::Release);
         // A keeper forwards the log to an application, whose user did not choose this address.
         if !self.is_kept() {
-            info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options), options.pool);
+            info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options, handler), options.pool);
         }
         notify::ready();
     }
 }
 
 /// Describes the handlers, for example as "4 processes". Programs start on demand, so their number is only an upper limit.
-fn handlers(options: &WorkerOptions) -> String {
-    let Handler::Server(server) = &options.handler else {
+fn handlers(options: &FixedOptions, handler: &Handler) -> String {
+    let Handler::Server(server) = handler else {
         return match options.slots {
             1 => "1 program".to_owned(),
             slots => format!("up to {slots} programs"),

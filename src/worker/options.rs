@@ -1,9 +1,7 @@
 //! The options of a worker. `cli/resolve.rs` fills them from the flags and the layout.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -11,7 +9,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{Allowed, DEFAULT_POOL, Handler, Place, Recording, Settings};
+use crate::layout::{DEFAULT_POOL, FixedSettings, Handler, Place, WorkerStart};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 
@@ -54,44 +52,27 @@ pub fn slots_max(handler: &Handler, files: usize) -> u32 {
 pub struct WorkerOptions {
     /// Keys that may connect to its slots from other hosts.
     pub guests: BTreeSet<PublicKey>,
+    /// The options that only a restart changes.
+    pub fixed: FixedOptions,
+    /// The options that a reload replaces.
+    pub reloadable: ReloadableOptions,
+}
+
+/// The options that a worker keeps until it restarts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FixedOptions {
     /// Its host and cluster.
     pub place: Place,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Name of its pool.
     pub pool: String,
-    /// The worker's flags, merged with its pool's keys from the layout. Read settings from here unless a field below holds the resolved
-    /// value.
-    pub settings: Settings,
-    /// Number of slots, 1 to [`SLOTS_MAX`](crate::layout::SLOTS_MAX).
+    /// The worker's flags, merged with its pool's keys from the layout.
+    pub settings: FixedSettings,
+    /// How many of the requested slots [fit](slots_max) within the open file limit.
     pub slots: u32,
-    /// Additional slots that [do not fit](slots_max) within the open file limit.
-    pub unused_slots: u32,
-    /// How long running Hits may continue after the worker is asked to exit, and how long a handler may run after SIGTERM.
-    pub grace: Duration,
-    /// Whether its servers have unlimited time (`--no-deadlines`).
-    pub has_no_deadlines: bool,
-    /// The program, server or builtin that serves requests.
-    pub handler: Handler,
-    /// Set if neither a flag nor the layout names a handler, so the default builtin is used.
-    pub lacks_handler: bool,
-    /// What the sandbox of its programs allows; `None` if they run without one.
-    pub sandbox: Option<Allowed>,
-    /// The maximum duration of a request, even if its client allows more or sets no deadline.
-    pub timeout_max: Option<Duration>,
-    /// How long its clients wait for a sleeping server, as far as the worker knows; `None` means long enough.
+    /// How long its clients wait for a sleeping server, as far as the worker knows; `None` means long enough. Only a warning uses it.
     pub client_wait: Option<Duration>,
-    /// A server or handler that allocates more than this many bytes is killed. A server's [`Upkeep`](crate::layout::Upkeep) contains the
-    /// same value.
-    pub kill_memory: Option<u64>,
-    /// The Hits to record.
-    pub record: Option<Recording>,
-    /// The access log, with one line per request; `-` means stdout.
-    pub access_log: Option<PathBuf>,
-    /// The directory for reports about servers that crash or hang; by default they go into the runtime directory.
-    pub crashes: Option<PathBuf>,
-    /// What answers broadcasts.
-    pub on_broadcast: OnBroadcast,
     /// Whether it starts a broker if the host has none, and votes on a broker that hangs.
     pub elects: bool,
     /// This host's address, and the ports on which slots listen for clients on other hosts. With `None`, those clients reach the slots only
@@ -99,37 +80,74 @@ pub struct WorkerOptions {
     pub direct: Option<(Remote, RangeInclusive<u16>)>,
 }
 
-/// What answers the broadcasts to a worker.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub enum OnBroadcast {
-    /// The builtin `stats`.
-    #[default]
-    Stats,
-    /// A shell command (`/bin/sh -c`).
-    Command(OsString),
-    /// The server processes of the worker.
-    Servers,
+/// The options that a reload replaces. A running Hit keeps the ones that it began with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReloadableOptions {
+    /// The program, server or builtin that serves requests.
+    pub handler: Handler,
+    /// Set if neither a flag nor the layout names a handler, so the default builtin is used.
+    pub lacks_handler: bool,
+    /// How long running Hits may continue after the worker is asked to exit, and how long a handler may run after SIGTERM.
+    pub grace: Duration,
+    /// The maximum duration of a request, even if its client allows more or sets no deadline.
+    pub timeout_max: Option<Duration>,
+    /// A server or handler that allocates more than this many bytes is killed. A server's [`Upkeep`](crate::layout::Upkeep) contains the
+    /// same value.
+    pub kill_memory: Option<u64>,
+    /// Whether a newline is added to a request that lacks one (`--add-newline`).
+    pub adds_newline: bool,
 }
 
 impl WorkerOptions {
-    /// Number of server processes that serve at the same time.
-    pub fn processes(&self) -> u32 {
-        self.handler.upkeep().processes.unwrap_or(1).min(self.slots)
-    }
-
     /// How many files the worker needs.
     pub fn files(&self) -> usize {
-        WORKER_FILES + self.slots as usize * files_of_slot(&self.handler)
+        WORKER_FILES + self.fixed.slots as usize * files_of_slot(&self.reloadable.handler)
+    }
+}
+
+impl FixedOptions {
+    /// Number of server processes that serve at the same time.
+    pub fn processes(&self) -> u32 {
+        self.settings.processes().min(self.slots)
     }
 
+    /// The changes in `wanted` that need a restart, as text: "slots 4 (now 2)".
+    pub(super) fn changes_after_restart(&self, wanted: &Self) -> String {
+        let differences = self.start().differences(&wanted.start());
+        let texts = differences
+            .iter()
+            .map(|one| format!("{} {} (now {})", one.name, one.next, one.now));
+        texts.collect::<Vec<_>>().join(", ")
+    }
+
+    fn start(&self) -> WorkerStart<'_> {
+        WorkerStart {
+            settings: &self.settings,
+            cluster: &self.place.cluster,
+            timing: self.timing,
+            direct_ports: self.direct.as_ref().map(|(_, ports)| ports),
+        }
+    }
+
+    /// Explains to the user why the worker has fewer slots than requested, if it has.
+    pub fn trouble(&self) -> Option<String> {
+        let unused = self.settings.slots().saturating_sub(self.slots);
+        (unused > 0).then(|| format!(
+            "cannot use {}: the worker may open only {} files; raise the limit (LimitNOFILE= or ulimit -n), and restart the worker",
+            count(unused.into(), "slot"),
+            descriptors_max()
+        ))
+    }
+}
+
+impl ReloadableOptions {
     /// Logs a message if the builtin `hello` is the handler. In a named pool this is probably a mistake, and other workers may be serving
     /// that pool properly.
-    pub(super) fn log_default_handler(&self) {
-        if self.lacks_handler && self.pool != DEFAULT_POOL {
+    pub(super) fn log_default_handler(&self, pool: &str) {
+        if self.lacks_handler && pool != DEFAULT_POOL {
             warn!(
-                "found no program for pool {}, so this worker answers its requests with World; name the pool's layout with --layout, \
-                 or add -- CMD, or confirm it with --builtin hello",
-                self.pool
+                "found no program for pool {pool}, so this worker answers its requests with World; name the pool's layout with --layout, \
+                 or add -- CMD, or confirm it with --builtin hello"
             );
         } else if self.handler == Handler::default() {
             info!("no program given: the builtin hello answers every request with World; to use a program, add -- CMD");
@@ -154,18 +172,6 @@ impl WorkerOptions {
                 "{name} is not above --max-memory ({max}), so a server that leaks may be killed before it is replaced; raise it"
             );
         }
-    }
-
-    /// Explains to the user why the worker has fewer slots than requested; empty if it has all of them.
-    pub fn trouble(&self) -> String {
-        if self.unused_slots == 0 {
-            return String::new();
-        }
-        format!(
-            "cannot use {}: the worker may open only {} files; raise the limit (LimitNOFILE= or ulimit -n), and restart the worker",
-            count(self.unused_slots.into(), "slot"),
-            descriptors_max()
-        )
     }
 }
 

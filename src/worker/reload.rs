@@ -1,16 +1,14 @@
 //! Applies the options from a new layout to a running worker, and reports the progress.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use tracing::{error, info, warn};
 use zhit_core::protocol::message::{LayoutState, Outcome};
-use zhit_core::text::human::size;
 
 use super::handler::cannot_start_handler;
 use super::shared::Worker;
-use super::{OnBroadcast, WorkerOptions};
-use crate::layout::{Kept, Recording, Tracker};
+use super::{FixedOptions, WorkerOptions};
+use crate::layout::Tracker;
 
 /// The reloads of a worker.
 pub(super) struct Reloads {
@@ -21,27 +19,34 @@ pub(super) struct Reloads {
     /// Whether the latest servers are the first to use their settings. If so, even `--layout-only` waits for their trial; otherwise,
     /// repeating that command would spread refused settings to the next host.
     has_new_settings: bool,
+    for_next_entry: FixedOptions,
 }
 
 impl Reloads {
     pub(super) fn new(worker: Arc<Worker>) -> Self {
         Self {
-            layout: Tracker::new(&worker.options.place, worker.options.timing.interval),
+            layout: Tracker::new(&worker.fixed.place, worker.fixed.timing.interval),
             waiting: None,
             has_new_settings: false,
+            for_next_entry: worker.fixed.clone(),
             worker,
         }
+    }
+
+    /// The fixed options of the layout that was applied last. They take effect only if the worker registers anew.
+    pub(super) fn for_next_entry(&self) -> &FixedOptions {
+        &self.for_next_entry
     }
 
     /// Rereads the options for future Hits. Running Hits keep their current options.
     pub(super) fn reload(&mut self, read: impl FnOnce() -> Result<WorkerOptions, String>) {
         let is_layout_only = self.layout.take_layout_only();
-        let had_handler = !self.worker.latest_options().lacks_handler;
+        let had_handler = !self.worker.reloadable().lacks_handler;
         let read = || match read()? {
             // A truncated file can be valid, and the default builtin would answer every request with "World".
-            options if had_handler && options.lacks_handler => Err(format!(
+            options if had_handler && options.reloadable.lacks_handler => Err(format!(
                 "it has no pools, so pool {} would lose its handler; check that the file is complete",
-                options.pool
+                options.fixed.pool
             )),
             options => Ok(options),
         };
@@ -52,7 +57,7 @@ impl Reloads {
         }
         match result {
             // Otherwise the new handler would run in the old sandbox, or in none.
-            Ok(options) if options.sandbox != self.worker.options.sandbox => {
+            Ok(options) if options.fixed.settings.sandbox() != self.worker.fixed.settings.sandbox() => {
                 error!(
                     "cannot reload the layout: the sandbox has changed; restart the worker; until then, only the new keys apply"
                 );
@@ -61,7 +66,7 @@ impl Reloads {
                     .need_restart("the sandbox (until the restart, only changes to keys take effect)".to_owned());
             }
             Ok(options) => {
-                let changes = changes_after_restart(&self.worker.options, &options);
+                let changes = self.worker.fixed.changes_after_restart(&options.fixed);
                 self.offer(options, is_layout_only);
                 if !changes.is_empty() {
                     warn!("restart the worker to apply: {changes}");
@@ -80,14 +85,14 @@ impl Reloads {
         {
             self.apply(options, false);
         }
-        self.worker.check_program(&self.worker.latest_options());
+        self.worker.check_program(&self.worker.reloadable());
         self.worker.probe_resources();
     }
 
     /// If the new handler cannot start but the old one can, returns the reason. The old handler then stays in use.
     fn obstacle(&self, options: &WorkerOptions) -> Option<String> {
-        let cause = cannot_start_handler(options)?;
-        let can_start_old = cannot_start_handler(&self.worker.latest_options()).is_none();
+        let cause = cannot_start_handler(&self.worker.fixed, &options.reloadable.handler)?;
+        let can_start_old = cannot_start_handler(&self.worker.fixed, &self.worker.reloadable().handler).is_none();
         can_start_old.then_some(cause)
     }
 
@@ -105,9 +110,12 @@ impl Reloads {
     }
 
     fn apply(&mut self, options: WorkerOptions, is_layout_only: bool) {
+        let has_layout = options.fixed.place.layout.is_some();
+        self.for_next_entry = options.fixed;
+        let options = options.reloadable;
         let worker = &self.worker;
-        let before = worker.latest_options();
-        let pool = &worker.options.pool;
+        let before = worker.reloadable();
+        let pool = &worker.fixed.pool;
         let is_changed = before.handler != options.handler || before.grace != options.grace;
         self.has_new_settings = is_changed || (self.has_new_settings && worker.servers.renewal().0 != Outcome::Done);
         // The program may have changed even if its name is the same.
@@ -115,11 +123,9 @@ impl Reloads {
             worker.servers.set(&options.handler, options.grace);
         }
         options.warn_of_memory_limit();
-        let has_layout = options.place.layout.is_some();
-        let is_same = before.handler == options.handler
-            && before.timeout_max == options.timeout_max
-            && !before.settings.needs_reload(&options.settings);
-        worker.set_options(options);
+        crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
+        let is_same = *before == options;
+        worker.set_reloadable(options);
         worker.program.forget_failure();
         // A shortage that has ended since the last probe must not make this reload fail.
         worker.probe_resources();
@@ -131,7 +137,7 @@ impl Reloads {
         } else {
             info!("the layout was read again: new Hits of pool {pool} get its handler");
         }
-        worker.check_program(&worker.latest_options());
+        worker.check_program(&worker.reloadable());
     }
 
     /// Why the worker is not running the program from its layout, if it is not.
@@ -158,69 +164,4 @@ impl Reloads {
             ..state
         }
     }
-}
-
-/// The settings for which [`changes_after_restart`] compares the resolved options instead. For example, `slots` has a default that
-/// depends on `processes`.
-const COMPARED_AS_OPTIONS: [&str; 10] = [
-    "access_log",
-    "crashes",
-    "record",
-    "record_failed",
-    "record_raised",
-    "record_max",
-    "on_broadcast",
-    "broadcast_to_server",
-    "slots",
-    "processes",
-];
-
-/// The options that differ and cannot change in a running worker, as text: "slots 4 (now 2)".
-fn changes_after_restart(now: &WorkerOptions, wanted: &WorkerOptions) -> String {
-    let values = |options: &WorkerOptions| {
-        let span = |span| humantime::format_duration(span).to_string();
-        let path = |path: Option<&PathBuf>| path.map_or_else(|| "none".to_owned(), |path| path.display().to_string());
-        let record = options.record.as_ref();
-        let kept = match record.map(|record| record.kept) {
-            None | Some(Kept::All) => "",
-            Some(Kept::Failed) => " for failed Hits",
-            Some(Kept::FailedOrRaised) => " for failed Hits and raised errors",
-        };
-        let broadcasts = match &options.on_broadcast {
-            OnBroadcast::Stats => "statistics".to_owned(),
-            OnBroadcast::Command(command) => command.display().to_string(),
-            OnBroadcast::Servers => "the server".to_owned(),
-        };
-        [
-            ("access_log", path(options.access_log.as_ref())),
-            ("crashes", path(options.crashes.as_ref())),
-            ("records", path(record.map(|record| &record.dir)) + kept),
-            (
-                "record_max",
-                size(record.map_or(Recording::DOCUMENT_BYTES, |record| record.document_bytes)),
-            ),
-            ("broadcasts to", broadcasts),
-            ("slots", options.slots.to_string()),
-            ("processes", options.processes().to_string()),
-            ("cluster", options.place.cluster.clone()),
-            ("interval", span(options.timing.interval)),
-            ("liveness", options.timing.liveness.to_string()),
-            ("patience", span(options.timing.patience)),
-        ]
-    };
-    let mut texts = Vec::new();
-    for ((what, now), (_, wanted)) in values(now).into_iter().zip(values(wanted)) {
-        if now != wanted {
-            texts.push(format!("{what} {wanted} (now {now})"));
-        }
-    }
-    for difference in now.settings.restart_differences(&wanted.settings) {
-        if !COMPARED_AS_OPTIONS.contains(&difference.name) {
-            texts.push(format!(
-                "{} {} (now {})",
-                difference.name, difference.next, difference.now
-            ));
-        }
-    }
-    texts.join(", ")
 }

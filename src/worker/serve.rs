@@ -55,8 +55,8 @@ pub fn serve(
     stop: &Stop,
 ) -> Result<(), Failure> {
     raise_descriptor_limit();
-    if options.unused_slots > 0 {
-        warn!("{}", options.trouble());
+    if let Some(trouble) = options.fixed.trouble() {
+        warn!("{trouble}");
     }
     signals::keep_exit_statuses()?;
     family::adopt_orphans();
@@ -65,7 +65,7 @@ pub fn serve(
     context.admit_only(options.guests.clone());
     let waker = Waker::new()?;
     stop.register(&waker);
-    let mut options = Arc::new(options.clone());
+    let mut options = options.clone();
     // The scope waits for the Hits of earlier entries, even if this function fails.
     thread::scope(|scope| {
         let tickets = SlotTickets::default();
@@ -73,7 +73,7 @@ pub fn serve(
         let mut earlier_entries = Vec::new();
         let mut serve = || {
             loop {
-                let entered = open(&options.place).map_err(Failure::from);
+                let entered = open(&options.fixed.place).map_err(Failure::from);
                 let entered =
                     entered.and_then(|dir| Entry::new(&options, foreground, dir, context, stop, &mut brokers));
                 let mut entry = match entered {
@@ -82,7 +82,7 @@ pub fn serve(
                         error!("cannot recreate the worker's files: {error}; trying again every interval");
                         let mut poll = Poll::new();
                         poll.fd(&waker, Interest::READ);
-                        poll.wait(Some(options.timing.interval))?;
+                        poll.wait(Some(options.fixed.timing.interval))?;
                         waker.drain();
                         continue;
                     }
@@ -95,7 +95,8 @@ pub fn serve(
                     let left = entry.leave(stop, false);
                     return served.and(left).and_then(|()| entry.failure());
                 }
-                options = entry.control.worker.latest_options();
+                options.fixed = entry.control.reloads.for_next_entry().clone();
+                options.reloadable = entry.control.worker.reloadable().as_ref().clone();
                 brokers = entry.control.stop_watching_broker();
                 earlier_entries.push(scope.spawn(move || {
                     if let Err(error) = entry.leave(stop, true) {
@@ -151,38 +152,40 @@ impl Drop for Entry {
 impl Entry {
     /// Creates the entry. `started_brokers` are the brokers that the worker started under an earlier entry.
     fn new(
-        options: &Arc<WorkerOptions>,
+        options: &WorkerOptions,
         foreground: Option<&Arc<Foreground>>,
         dir: RuntimeDir,
         context: &Context,
         stop: &Stop,
         started_brokers: &mut Vec<WatchedProcess>,
     ) -> Result<Self, Failure> {
-        if let Some((remote, _)) = &options.direct {
+        let WorkerOptions { fixed, reloadable, .. } = options;
+        if let Some((remote, _)) = &fixed.direct {
             // Start resolving the name now, because the slots need the address when their first Hits begin.
             let _ = remote.address.addresses();
         }
         let control_waker = Waker::new()?;
         let info = WorkerInfo {
-            slots: options.slots,
-            pool: options.pool.clone(),
-            votes: options.elects,
+            slots: fixed.slots,
+            pool: fixed.pool.clone(),
+            votes: fixed.elects,
         };
-        let sandbox = options
-            .sandbox
-            .as_ref()
-            .map(|allowed| Sandbox::new(allowed, &options.handler, &options.place, dir.path()));
+        let sandbox = fixed
+            .settings
+            .sandbox()
+            .map(|allowed| Sandbox::new(allowed, &reloadable.handler, &fixed.place, dir.path()));
         let sandbox = sandbox.transpose()?.map(Arc::new);
         let presence = Arc::new(Presence::enter(&dir, &info)?);
-        options.log_default_handler();
-        options.warn_of_memory_limit();
+        reloadable.log_default_handler(&fixed.pool);
+        reloadable.warn_of_memory_limit();
         let id = presence.member().worker;
-        let journals = Journals::start(options)?;
+        let journals = Journals::start(fixed)?;
         if let Some(log) = &journals.access_log {
-            log.add_lost_hits(&dir, presence.member(), &options.pool);
+            log.add_lost_hits(&dir, presence.member(), &fixed.pool);
         }
-        let reports = crashes::archive(options.crashes.clone().unwrap_or_else(|| dir.path().join("crashes")));
-        if let Some(dir) = &options.crashes {
+        let crashes_dir = &fixed.settings.records().crashes;
+        let reports = crashes::archive(crashes_dir.clone().unwrap_or_else(|| dir.path().join("crashes")));
+        if let Some(dir) = crashes_dir {
             let refuse = |error| {
                 format!(
                     "cannot write reports to {}: {error}; choose another --crashes",
@@ -203,15 +206,15 @@ impl Entry {
             scratch,
             id,
             control_waker.clone(),
-            options,
+            fixed,
             foreground.cloned(),
             sandbox.clone(),
             reports,
         )?;
-        servers.set(&options.handler, options.grace);
+        servers.set(&reloadable.handler, reloadable.grace);
         let worker = Arc::new(Worker {
-            options: Arc::clone(options),
-            latest_options: RwLock::new(Arc::clone(options)),
+            fixed: fixed.clone(),
+            reloadable: RwLock::new(Arc::new(reloadable.clone())),
             foreground: foreground.cloned(),
             presence: Arc::clone(&presence),
             context: context.clone(),
@@ -223,18 +226,18 @@ impl Entry {
             order: AtomicU8::new(0),
             registrations: AtomicU64::new(0),
             failed_slots: AtomicU32::new(0),
-            host_drain: HostDrain::new(options.slots),
+            host_drain: HostDrain::new(fixed.slots),
         });
-        worker.check_program(options);
+        worker.check_program(reloadable);
         let watch = || {
             BrokerWatcher::new(
                 &dir,
-                (options.place.clone(), options.timing),
+                (fixed.place.clone(), fixed.timing),
                 presence,
                 std::mem::take(started_brokers),
             )
         };
-        let watch = options.elects.then(watch).transpose()?;
+        let watch = fixed.elects.then(watch).transpose()?;
         let control = Control::new(worker, control_waker.clone(), watch)?;
         stop.register(&control_waker);
         Ok(Self {
@@ -252,8 +255,8 @@ impl Entry {
         stop: &Stop,
     ) -> Result<bool, Failure> {
         let worker = Arc::clone(&self.control.worker);
-        let interval = worker.options.timing.interval;
-        let place = &worker.options.place;
+        let interval = worker.fixed.timing.interval;
+        let place = &worker.fixed.place;
         place.record(self.dir.place());
         let mut check_files_at = clock::now() + interval;
         let mut may_change_host = true;
@@ -284,7 +287,7 @@ impl Entry {
             }
             if must_reload {
                 self.control.reloads.reload(&reload);
-                let there = &worker.latest_options().place;
+                let there = &self.control.reloads.for_next_entry().place;
                 if (&there.host, &there.dir) != (&place.host, &place.dir) {
                     info!(
                         "this machine is host {} now; registering there while running Hits finish",
@@ -303,7 +306,7 @@ impl Entry {
     /// configured number of slots.
     fn start_slots(&mut self, tickets: &SlotTickets) -> Result<(), Failure> {
         let control = &mut self.control;
-        let all = control.worker.options.slots;
+        let all = control.worker.fixed.slots;
         while control.slots.len() < all as usize
             && let Some(ticket) = tickets.take(all)
         {
@@ -334,17 +337,18 @@ impl Entry {
     fn leave(&mut self, stop: &Stop, has_successor: bool) -> Result<(), Failure> {
         let control = &mut self.control;
         let worker = Arc::clone(&control.worker);
-        let interval = worker.options.timing.interval;
+        let interval = worker.fixed.timing.interval;
         control.drain()?;
         worker.servers.drain();
         let mut until = None;
         let mut is_abandoned = false;
         let is_kept = worker.foreground.as_ref().is_some_and(|one| one.is_kept());
+        let grace = worker.reloadable().grace;
         let ends_at = || {
             if is_kept {
                 None
             } else {
-                worker.foreground.as_ref()?.ends_at()
+                Some(worker.foreground.as_ref()?.shutdown_at()? + grace)
             }
         };
         let mut ended_before = 0;
@@ -353,8 +357,8 @@ impl Entry {
             if until.is_none() && (stop.stage() > 0 || !has_successor) {
                 notify::stopping();
                 worker.servers.exit();
-                until = Some(ends_at().unwrap_or_else(|| clock::now() + worker.options.grace));
-                let grace = humantime::format_duration(worker.options.grace);
+                until = Some(ends_at().unwrap_or_else(|| clock::now() + grace));
+                let grace = humantime::format_duration(grace);
                 info!("exiting; running Hits have {grace} to finish");
             }
             let ended = control.ended_slots();

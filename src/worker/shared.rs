@@ -13,7 +13,7 @@ use super::journal::Journals;
 use super::program::Program;
 use super::scratch::Scratch;
 use super::server::Servers;
-use super::{Foreground, WorkerOptions};
+use super::{FixedOptions, Foreground, ReloadableOptions};
 use crate::layout::Handler;
 use crate::net::Context;
 use crate::os::{clock, start_ticks};
@@ -32,10 +32,9 @@ pub(super) enum ShutdownOrder {
 }
 
 pub(super) struct Worker {
-    /// The options that the worker started with.
-    pub(super) options: Arc<WorkerOptions>,
+    pub(super) fixed: FixedOptions,
     /// The options after the last SIGHUP; new Hits use them.
-    pub(super) latest_options: RwLock<Arc<WorkerOptions>>,
+    pub(super) reloadable: RwLock<Arc<ReloadableOptions>>,
     /// `None` unless the worker is part of `zhit serve`.
     pub(super) foreground: Option<Arc<Foreground>>,
     /// Its number, state file and scratch directory on this host.
@@ -98,10 +97,10 @@ impl Worker {
             incarnation,
             pid,
             start_ticks: start_ticks(pid).unwrap_or(0),
-            pool: self.options.pool.clone(),
-            slots: self.options.slots,
-            votes: self.options.elects,
-            server: match self.options.handler {
+            pool: self.fixed.pool.clone(),
+            slots: self.fixed.slots,
+            votes: self.fixed.elects,
+            server: match self.reloadable().handler {
                 Handler::Server(_) => ServerState::Starting,
                 _ => ServerState::Working,
             },
@@ -131,8 +130,8 @@ impl Worker {
             hit: None,
             seq: 0,
             broadcast: None,
-            pool: &self.options.pool,
-            host: &self.options.place.host,
+            pool: &self.fixed.pool,
+            host: &self.fixed.place.host,
             slot,
             scratch,
             sandbox: self.sandbox.as_ref(),
@@ -147,8 +146,9 @@ impl Worker {
     }
 
     /// Checks the program in these options, and returns whether it can start.
-    pub(super) fn check_program(&self, options: &WorkerOptions) -> bool {
-        self.program.on_look(clock::now(), cannot_start_handler(options))
+    pub(super) fn check_program(&self, options: &ReloadableOptions) -> bool {
+        self.program
+            .on_look(clock::now(), cannot_start_handler(&self.fixed, &options.handler))
     }
 
     /// If a start failed for lack of a resource, checks whether that resource is available again.
@@ -156,7 +156,7 @@ impl Worker {
         if !self.program.needs_probe() {
             return;
         }
-        let options = self.latest_options();
+        let options = self.reloadable();
         let control = SlotId {
             worker: self.presence.member().worker,
             number: 0,
@@ -178,21 +178,18 @@ impl Worker {
         Work {
             hits,
             memory_kills: memory_kills().0,
-            peak_memory: self
-                .latest_options()
-                .kill_memory
-                .map_or(0, |_| crate::os::memory::peak()),
+            peak_memory: self.reloadable().kill_memory.map_or(0, |_| crate::os::memory::peak()),
             ..self.journals.work().clone()
         }
     }
 
     /// The options for the next Hit.
-    pub(super) fn latest_options(&self) -> Arc<WorkerOptions> {
-        Arc::clone(&self.latest_options.read().unwrap_or_else(PoisonError::into_inner))
+    pub(super) fn reloadable(&self) -> Arc<ReloadableOptions> {
+        Arc::clone(&self.reloadable.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Sets the options for the next Hits.
-    pub(super) fn set_options(&self, new_options: WorkerOptions) {
-        *self.latest_options.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new_options);
+    pub(super) fn set_reloadable(&self, new_options: ReloadableOptions) {
+        *self.reloadable.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new_options);
     }
 }

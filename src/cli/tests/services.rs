@@ -5,9 +5,9 @@ use std::path::Path;
 use zhit_core::protocol::SocketFraming;
 
 use super::*;
+use crate::layout::OnBroadcast;
 use crate::layout::Recording;
 use crate::layout::ServerAddress;
-use crate::worker::OnBroadcast;
 
 const POOLS: &str = "client: {wait: 7s}
 pools:
@@ -59,11 +59,14 @@ fn serve_has_limits_and_one_process_by_default() {
     };
     assert_eq!(seconds(&options.listen)[..2], [Some(10), Some(30)]);
     assert_eq!(
-        (options.worker.slots, options.worker.handler.upkeep().processes),
+        (
+            options.worker.fixed.slots,
+            options.worker.reloadable.handler.upkeep().processes
+        ),
         (8, Some(1))
     );
-    assert!(options.is_private && options.worker.pool.starts_with("app.sock-"));
-    assert_eq!(options.listen.pool, Some(options.worker.pool));
+    assert!(options.is_private && options.worker.fixed.pool.starts_with("app.sock-"));
+    assert_eq!(options.listen.pool, Some(options.worker.fixed.pool));
     let options = serve("--pool raw --listen s");
     assert_eq!(seconds(&options.listen)[..2], [Some(7), Some(30)]);
     assert_eq!(
@@ -72,7 +75,7 @@ fn serve_has_limits_and_one_process_by_default() {
     );
     assert_eq!(seconds(&serve("--pool slow --listen s").listen)[1], Some(300));
     let ServeOptions { worker, listen, .. } = serve("--listen s --grace 4s -- app");
-    assert_eq!([worker.grace.as_secs(), listen.grace.as_secs()], [4, 4]);
+    assert_eq!([worker.reloadable.grace.as_secs(), listen.grace.as_secs()], [4, 4]);
 }
 
 #[test]
@@ -80,10 +83,22 @@ fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout()
     let ServeOptions {
         worker, listen: served, ..
     } = serve("--pool full");
-    assert_eq!(worker.access_log, Some(beside_layout(&worker.place, "log/full.jsonl")));
-    assert_eq!(worker.crashes, Some(beside_layout(&worker.place, "crashes")));
-    assert_eq!(worker.record, Recording::of(None, Some("/var/hits".into())));
-    assert_eq!((worker.slots, worker.on_broadcast), (2, OnBroadcast::Servers));
+    assert_eq!(
+        worker.fixed.settings.records().access_log,
+        Some(beside_layout(&worker.fixed.place, "log/full.jsonl"))
+    );
+    assert_eq!(
+        worker.fixed.settings.records().crashes,
+        Some(beside_layout(&worker.fixed.place, "crashes"))
+    );
+    assert_eq!(
+        worker.fixed.settings.records().recording(),
+        Recording::of(None, Some("/var/hits".into()))
+    );
+    assert_eq!(
+        (worker.fixed.slots, worker.fixed.settings.on_broadcast()),
+        (2, OnBroadcast::Servers)
+    );
     for options in [served, listen("--pool full")] {
         assert_eq!(
             options.address,
@@ -96,8 +111,14 @@ fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout()
         );
     }
     let worker = serve("--pool tls").worker;
-    assert_eq!(worker.access_log.as_deref(), Some(Path::new("-")));
-    assert_eq!(worker.on_broadcast, OnBroadcast::Command("cat VERSION".into()));
+    assert_eq!(
+        worker.fixed.settings.records().access_log.as_deref(),
+        Some(Path::new("-"))
+    );
+    assert_eq!(
+        worker.fixed.settings.on_broadcast(),
+        OnBroadcast::Command("cat VERSION".as_ref())
+    );
     let options = listen("--pool tls");
     let tls = options.tls.expect("files");
     assert_eq!(
@@ -119,10 +140,16 @@ fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
     assert_eq!(seconds(&options), [5, 6, 7, 8].map(Some));
     assert_eq!((options.address, options.mode), (ServerAddress::Path(here("s")), 0o600));
     assert_eq!(
-        (worker.record, worker.access_log),
+        (
+            worker.fixed.settings.records().recording(),
+            worker.fixed.settings.records().access_log.clone()
+        ),
         (Recording::of(Some(here("all")), None), Some(here("l")))
     );
-    assert_eq!(worker.on_broadcast, OnBroadcast::Command("date".into()));
+    assert_eq!(
+        worker.fixed.settings.on_broadcast(),
+        OnBroadcast::Command("date".as_ref())
+    );
     assert_eq!(listen("--pool tls s").tls, None);
     assert_eq!(listen("--pool tls --insecure").tls, None);
     assert_eq!(listen("--pool full 127.0.0.1:7000").group, None);
@@ -130,8 +157,14 @@ fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
 
 #[test]
 fn only_the_server_of_the_layout_gets_its_broadcasts() {
-    assert_eq!(serve("--pool full -- ./app").worker.on_broadcast, OnBroadcast::Servers);
-    assert_eq!(serve("--pool full -- ./other").worker.on_broadcast, OnBroadcast::Stats);
+    assert_eq!(
+        serve("--pool full -- ./app").worker.fixed.settings.on_broadcast(),
+        OnBroadcast::Servers
+    );
+    assert_eq!(
+        serve("--pool full -- ./other").worker.fixed.settings.on_broadcast(),
+        OnBroadcast::Stats
+    );
 }
 
 /// Layouts of zhit 0.2 have no such key.
@@ -162,20 +195,27 @@ fn an_end_flag_or_a_framing_for_pipes_makes_cmd_a_program() {
         "--framing u32",
     ] {
         let ServeOptions { worker, listen, .. } = serve(&format!("--listen s --slots 3 {flags} -- app"));
-        assert!(matches!(worker.handler, Handler::Coprocess { .. }), "{flags}");
-        assert_eq!((worker.slots, listen.framing), (3, SocketFraming::Zhit), "{flags}");
+        assert!(
+            matches!(worker.reloadable.handler, Handler::Coprocess { .. }),
+            "{flags}"
+        );
+        assert_eq!(
+            (worker.fixed.slots, listen.framing),
+            (3, SocketFraming::Zhit),
+            "{flags}"
+        );
     }
     for flags in ["--framing zhit", "--framing raw", "--max-hits 5", "--pool calc"] {
         let worker = serve(&format!("--listen s {flags} -- app")).worker;
-        assert!(worker.handler.is_started_server(), "{flags}");
+        assert!(worker.reloadable.handler.is_started_server(), "{flags}");
     }
 }
 
 #[test]
 fn a_pool_can_have_a_program_and_flags_replace_its_keys() {
-    let max_hits = |options: &ServeOptions| options.worker.handler.reuse().unwrap().max_hits;
+    let max_hits = |options: &ServeOptions| options.worker.reloadable.handler.reuse().unwrap().max_hits;
     let options = serve("--pool calc");
-    assert_eq!((options.worker.slots, max_hits(&options)), (3, Some(5)));
+    assert_eq!((options.worker.fixed.slots, max_hits(&options)), (3, Some(5)));
     assert_eq!(max_hits(&serve("--pool calc --max-hits 7")), Some(7));
 }
 

@@ -31,7 +31,7 @@ use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::{Outfit, own_program};
 use crate::os::{family, start_dir};
 use crate::sandbox::{Cell, Sandbox, explain};
-use crate::worker::WorkerOptions;
+use crate::worker::FixedOptions;
 use crate::worker::scratch::Scratch;
 
 /// How long a process may take to die after SIGKILL. It takes longer only if it is waiting for a device, or if the kernel refused the
@@ -470,10 +470,10 @@ impl RunningHandler for HandlerProcess {
 
 /// Why this worker's handler program cannot be started, judging only by its file. Servers start immediately, and report such problems
 /// themselves.
-pub fn cannot_start_handler(options: &WorkerOptions) -> Option<String> {
-    let (program, host) = (program_of(&options.handler)?, &options.place.host);
+pub fn cannot_start_handler(options: &FixedOptions, handler: &Handler) -> Option<String> {
+    let (program, host) = (program_of(handler)?, &options.place.host);
     // A sandbox resolves the directory by the name that the user gave, which may point to a newer release by now.
-    let is_in_start_dir = options.sandbox.is_some() && program.as_encoded_bytes().contains(&b'/');
+    let is_in_start_dir = options.settings.sandbox().is_some() && program.as_encoded_bytes().contains(&b'/');
     let path = is_in_start_dir.then(|| std::path::absolute(start_dir().join(program)));
     let path = path.and_then(Result::ok);
     let program = path.as_ref().map_or(program, |path| path.as_os_str());

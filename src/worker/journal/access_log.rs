@@ -24,7 +24,7 @@ use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};
 use crate::runtime::RuntimeDir;
 use crate::worker::kept;
-use crate::worker::options::WorkerOptions;
+use crate::worker::options::FixedOptions;
 use zhit_core::protocol::Member;
 
 /// The maximum number of bytes queued for the disk.
@@ -72,8 +72,8 @@ impl AccessLog {
     ///
     /// # Errors
     /// If the file cannot be opened.
-    pub(in crate::worker) fn start(options: &WorkerOptions) -> Result<Option<Self>, String> {
-        let Some(path) = &options.access_log else {
+    pub(in crate::worker) fn start(options: &FixedOptions) -> Result<Option<Self>, String> {
+        let Some(path) = &options.settings.records().access_log else {
             return Ok(None);
         };
         let refuse = |error| {

@@ -6,7 +6,7 @@ use zhit_core::protocol::message::Work;
 
 use super::access_log::AccessLog;
 use super::recorder::Recorder;
-use crate::worker::options::WorkerOptions;
+use crate::worker::options::FixedOptions;
 
 /// The counts, the access log and the recorder of a worker.
 pub(in crate::worker) struct Journals {
@@ -20,7 +20,7 @@ pub(in crate::worker) struct Journals {
 
 impl Journals {
     /// Opens the files that the options name.
-    pub(in crate::worker) fn start(options: &WorkerOptions) -> Result<Arc<Self>, String> {
+    pub(in crate::worker) fn start(options: &FixedOptions) -> Result<Arc<Self>, String> {
         Ok(Arc::new(Self {
             recorder: Recorder::start(options)?,
             access_log: AccessLog::start(options)?,

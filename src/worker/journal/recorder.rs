@@ -20,7 +20,7 @@ use super::gaps::{Gap, Gaps};
 use crate::layout::Recording;
 use crate::os::{Archive, ArchiveLimits, clock, flood};
 use crate::runtime::state::SlotFile;
-use crate::worker::WorkerOptions;
+use crate::worker::FixedOptions;
 
 /// A busy site reaches the file limit within minutes, and a quiet one reaches the age limit.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -73,8 +73,8 @@ impl Recorder {
     ///
     /// # Errors
     /// If the directory cannot be used.
-    pub(in crate::worker) fn start(options: &WorkerOptions) -> Result<Option<Arc<Self>>, String> {
-        let Some(record) = &options.record else {
+    pub(in crate::worker) fn start(options: &FixedOptions) -> Result<Option<Arc<Self>>, String> {
+        let Some(record) = &options.settings.records().recording() else {
             return Ok(None);
         };
         let archive = archive(record);

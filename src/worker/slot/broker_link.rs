@@ -66,7 +66,7 @@ impl BrokerLink {
             return Ok(());
         }
         // Stagger the slots so that they do not all reconnect together.
-        let pause = ROOM_PAUSE + worker.options.timing.interval * (slot.number % ROOM_TURNS);
+        let pause = ROOM_PAUSE + worker.fixed.timing.interval * (slot.number % ROOM_TURNS);
         self.reconnect_at = Some(now + pause);
         self.link.disconnect(&worker.broker_socket)
     }

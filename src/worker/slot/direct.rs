@@ -147,8 +147,8 @@ impl DirectSockets {
 /// Listens on a free port in the host's range, if it has one. All slots on the host share the range, and each starts searching at a
 /// different port. Returns the address for OPENED; clients combine its port with the broker's IP address.
 fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<SocketAddr> {
-    let (remote, ports) = worker.options.direct.as_ref()?;
-    let Timing { interval, liveness, .. } = worker.options.timing;
+    let (remote, ports) = worker.fixed.direct.as_ref()?;
+    let Timing { interval, liveness, .. } = worker.fixed.timing;
     // If the addresses are unknown, the broker logs the reason.
     let places = remote.places().ok()?.addresses;
     let shown = remote.address.addresses().ok().and_then(|all| all.first().copied());

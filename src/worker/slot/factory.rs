@@ -13,7 +13,7 @@ use crate::layout::Handler;
 use crate::net::Poll;
 use crate::os::clock;
 use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
-use crate::worker::options::WorkerOptions;
+use crate::worker::options::ReloadableOptions;
 use crate::worker::shared::Worker;
 
 /// The result of asking for a handler.
@@ -45,7 +45,7 @@ impl HandlerFactory {
     }
 
     /// Provides a handler for a Hit that has none. A handler that cannot be started fails its request with the reason.
-    pub(super) fn provide(&mut self, options: &Arc<WorkerOptions>, context: &RequestContext<'_>) -> Provided {
+    pub(super) fn provide(&mut self, options: &Arc<ReloadableOptions>, context: &RequestContext<'_>) -> Provided {
         let now = clock::now();
         let provided = match &options.handler {
             // The slot connected before it accepted the Hit, and that connection serves the whole Hit.
@@ -59,7 +59,7 @@ impl HandlerFactory {
     fn provide_coprocess(
         &mut self,
         now: Moment,
-        options: &Arc<WorkerOptions>,
+        options: &Arc<ReloadableOptions>,
         context: &RequestContext<'_>,
     ) -> Result<Provided, String> {
         self.kept.turn(now);
@@ -83,7 +83,11 @@ impl HandlerFactory {
     }
 
     /// Keeps the program of a finished Hit, or returns it if it must exit with that Hit.
-    pub(super) fn keep(&mut self, program: Box<Coprocess>, options: &Arc<WorkerOptions>) -> Result<(), Box<Coprocess>> {
+    pub(super) fn keep(
+        &mut self,
+        program: Box<Coprocess>,
+        options: &Arc<ReloadableOptions>,
+    ) -> Result<(), Box<Coprocess>> {
         self.kept.keep(clock::now(), program, options)
     }
 

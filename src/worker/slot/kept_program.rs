@@ -7,7 +7,7 @@ use tracing::{debug, warn};
 use zhit_core::protocol::{Moment, SlotId, Status};
 
 use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
-use crate::worker::options::{EXITING_PROGRAMS_MAX, WorkerOptions};
+use crate::worker::options::{EXITING_PROGRAMS_MAX, ReloadableOptions};
 use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// The kept program, if there is one, and its predecessors that are still exiting.
@@ -15,7 +15,7 @@ pub(super) struct KeptProgram {
     worker: Arc<Worker>,
     slot: SlotId,
     /// The program, and the options that it was started with.
-    kept: Option<(Coprocess, Arc<WorkerOptions>)>,
+    kept: Option<(Coprocess, Arc<ReloadableOptions>)>,
     exiting: Vec<Coprocess>,
 }
 
@@ -34,7 +34,7 @@ impl KeptProgram {
         &mut self,
         now: Moment,
         mut program: Box<Coprocess>,
-        options: &Arc<WorkerOptions>,
+        options: &Arc<ReloadableOptions>,
     ) -> Result<(), Box<Coprocess>> {
         if let Err(reason) = program.keep(now, self.circumstances(options)) {
             self.log(&program, &reason);
@@ -45,7 +45,7 @@ impl KeptProgram {
     }
 
     /// The program for a Hit with these options. Call [`turn`](Self::turn) first, to see its latest output.
-    pub(super) fn take(&mut self, options: &Arc<WorkerOptions>) -> Option<Coprocess> {
+    pub(super) fn take(&mut self, options: &Arc<ReloadableOptions>) -> Option<Coprocess> {
         let (program, _) = self.kept.take_if(|(_, own)| Arc::ptr_eq(own, options))?;
         Some(program)
     }
@@ -95,11 +95,11 @@ impl KeptProgram {
         self.kept.iter().map(|(program, _)| program).chain(&self.exiting)
     }
 
-    fn circumstances(&self, options: &Arc<WorkerOptions>) -> Circumstances {
+    fn circumstances(&self, options: &Arc<ReloadableOptions>) -> Circumstances {
         Circumstances {
             is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.
-            is_outdated: !Arc::ptr_eq(options, &self.worker.latest_options()),
+            is_outdated: !Arc::ptr_eq(options, &self.worker.reloadable()),
             is_crowded: self.exiting.len() >= EXITING_PROGRAMS_MAX,
         }
     }

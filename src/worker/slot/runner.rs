@@ -27,7 +27,7 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::{HitClient, Journal};
-use crate::worker::options::WorkerOptions;
+use crate::worker::options::ReloadableOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
@@ -47,7 +47,7 @@ pub(super) struct Runner {
     /// This slot's part of the worker's state file.
     pub(super) file: SlotFile,
     /// The options for the current Hit, or the last one.
-    options: Arc<WorkerOptions>,
+    options: Arc<ReloadableOptions>,
     handler: HitHandler,
     /// Handler results that have not been passed to the Hit yet.
     result: TurnResult,
@@ -70,13 +70,13 @@ impl Runner {
         Self {
             slot,
             file: worker.presence.file().slot(slot.number),
-            options: worker.latest_options(),
+            options: worker.reloadable(),
             handler: HitHandler::None,
             result: TurnResult::default(),
             batch_until: None,
             factory: HandlerFactory::new(&worker, slot),
             remains: Remains::default(),
-            hang_check: HangCheck::new(worker.options.timing),
+            hang_check: HangCheck::new(worker.fixed.timing),
             scratch: None,
             abandoned_at: None,
             needs_program: true,
@@ -96,7 +96,7 @@ impl Runner {
                 fault::at(Point::Leased);
                 self.journal = Some(Journal::begin(&self.worker.journals, self.slot, key.id(), &self.file));
                 if matches!(self.handler, HitHandler::None) {
-                    self.options = self.worker.latest_options();
+                    self.options = self.worker.reloadable();
                 }
             }
             Step::Started(_) => fault::at(Point::Started),
@@ -144,7 +144,7 @@ impl Runner {
         let connecting = match std::mem::take(&mut self.handler) {
             HitHandler::Connecting(connecting) => Some(connecting),
             HitHandler::None => {
-                self.options = self.worker.latest_options();
+                self.options = self.worker.reloadable();
                 if !matches!(self.options.handler, Handler::Server(_)) {
                     let can_start = self.worker.check_program(&self.options);
                     return if self.needs_program && !can_start {
@@ -168,7 +168,8 @@ impl Runner {
                 let (pid, started_at) = connecting.process();
                 // Rule O9: if this worker dies, the broker kills the server's remaining processes.
                 self.file.set_group(pid, started_at);
-                let recorded = self.worker.options.record.as_ref().map_or(0, Recording::request_bytes);
+                let recording = self.worker.fixed.settings.records().recording();
+                let recorded = recording.as_ref().map_or(0, Recording::request_bytes);
                 self.handler =
                     HitHandler::Server(Box::new(ServerConnection::of(connecting, self.options.grace, recorded)));
                 Reserved::Server
@@ -268,7 +269,7 @@ impl Runner {
             seq,
             timeout,
             kill_memory: options.kill_memory,
-            adds_newline: options.settings.worker.adds_newline,
+            adds_newline: options.adds_newline,
             group_record: Some(self.file.group()),
             program: Some(&worker.program),
             ..worker.request_context(slot, self.scratch.get_or_insert_with(new_scratch), options.grace)

@@ -90,7 +90,7 @@ impl SlotThread {
         waker: Waker,
         ticket: Arc<()>,
     ) -> Result<Self, NetError> {
-        let timing = worker.options.timing;
+        let timing = worker.fixed.timing;
         Ok(Self {
             actions: Vec::new(),
             connection: CallerConnection::None,
@@ -208,7 +208,7 @@ impl SlotThread {
             return false;
         }
         let until = match self.membership {
-            Membership::Counted { .. } => now + self.worker.options.grace,
+            Membership::Counted { .. } => now + self.worker.reloadable().grace,
             Membership::LeftUntil(until) => until,
         };
         self.membership = Membership::LeftUntil(until);
@@ -632,7 +632,7 @@ impl SlotThread {
             self.io.leaving.next_deadline(now),
             self.io.listener.next_deadline(),
         ];
-        let longest = self.worker.options.timing.interval / 4;
+        let longest = self.worker.fixed.timing.interval / 4;
         let next = deadlines.into_iter().flatten().min();
         next.map_or(longest, |at| at.since(now).min(longest))
     }

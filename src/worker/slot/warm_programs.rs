@@ -10,7 +10,7 @@ use zhit_core::protocol::{Moment, SlotId};
 use crate::layout::Handler;
 use crate::os::clock;
 use crate::worker::handler::{Coprocess, RequestContext};
-use crate::worker::options::WorkerOptions;
+use crate::worker::options::ReloadableOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::{ShutdownOrder, Worker};
 
@@ -27,7 +27,7 @@ pub(super) struct WarmPrograms {
     /// Ordered from oldest to newest.
     programs: VecDeque<Coprocess>,
     /// The options with which they were started.
-    options: Option<Arc<WorkerOptions>>,
+    options: Option<Arc<ReloadableOptions>>,
     started: u64,
     /// How many reused programs counted as warm at the last check.
     reused: usize,
@@ -49,7 +49,7 @@ impl WarmPrograms {
     }
 
     /// The oldest usable program for a Hit with these options.
-    pub(super) fn take(&mut self, now: Moment, options: &Arc<WorkerOptions>) -> Option<Coprocess> {
+    pub(super) fn take(&mut self, now: Moment, options: &Arc<ReloadableOptions>) -> Option<Coprocess> {
         self.check_at = Some(now + REPLACE_AFTER);
         self.drop_outdated(options);
         while let Some(mut program) = self.programs.pop_front() {
@@ -61,7 +61,7 @@ impl WarmPrograms {
     }
 
     /// Starts a program that belongs to no Hit. It has its own scratch directory, and its own entry in the state file.
-    pub(super) fn start(&mut self, now: Moment, options: &WorkerOptions) -> Result<Coprocess, String> {
+    pub(super) fn start(&mut self, now: Moment, options: &ReloadableOptions) -> Result<Coprocess, String> {
         let worker = &self.worker;
         let slot = self.slot;
         let Some(group_record) = worker.presence.file().slot(slot.number).group_ahead() else {
@@ -79,7 +79,7 @@ impl WarmPrograms {
     }
 
     /// Stops co-processes that were started with different options. After SIGHUP, even the same program may be a new version.
-    fn drop_outdated(&mut self, options: &Arc<WorkerOptions>) {
+    fn drop_outdated(&mut self, options: &Arc<ReloadableOptions>) {
         if !self.options.as_ref().is_some_and(|known| Arc::ptr_eq(known, options)) {
             self.programs.clear();
             self.options = Some(Arc::clone(options));
@@ -105,7 +105,7 @@ impl WarmPrograms {
 
     /// Drops co-processes that have exited or are outdated, and starts one if some are missing. `reused` programs count as warm ones.
     pub(super) fn replenish(&mut self, reused: usize) {
-        let options = self.worker.latest_options();
+        let options = self.worker.reloadable();
         let warm = match options.handler {
             Handler::Coprocess { warm: warm @ 1.., .. } if !self.worker.has_order(ShutdownOrder::Drain) => {
                 warm as usize

@@ -30,7 +30,7 @@ pub(crate) struct Context {
 impl Context {
     /// Whether `zhit serve` is exiting.
     pub(super) fn is_ending(&self) -> bool {
-        self.foreground.as_ref().is_some_and(|one| one.ends_at().is_some())
+        self.foreground.as_ref().is_some_and(|one| one.shutdown_at().is_some())
     }
 
     /// Whether `zhit serve` has announced that it is ready.

@@ -12,7 +12,7 @@ use super::state::State;
 use crate::os::{Waker, clock};
 use crate::sandbox::Sandbox;
 use crate::worker::crashes::CrashReports;
-use crate::worker::{Foreground, WorkerOptions};
+use crate::worker::{FixedOptions, Foreground};
 
 /// The servers of a worker.
 pub struct Servers {
@@ -39,7 +39,7 @@ impl Servers {
         dir: PathBuf,
         worker: WorkerId,
         waker: Waker,
-        options: &WorkerOptions,
+        options: &FixedOptions,
         foreground: Option<Arc<Foreground>>,
         sandbox: Option<Arc<Sandbox>>,
         reports: Arc<CrashReports>,
@@ -53,7 +53,7 @@ impl Servers {
             processes: options.processes(),
             timing: options.timing,
             client_wait: options.client_wait,
-            has_no_deadlines: options.has_no_deadlines,
+            has_no_deadlines: options.settings.has_no_deadlines(),
             foreground,
             sandbox,
         };

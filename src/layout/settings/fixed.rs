@@ -1,0 +1,79 @@
+//! The settings that a worker keeps until it restarts.
+
+use std::ffi::OsStr;
+
+use super::{Allowed, Change, GROUPS, RecordSettings, Settings};
+use crate::layout::Difference;
+
+/// The settings that are declared with [`Change::Restart`]. Settings that a reload applies cannot be read from this type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FixedSettings(Settings);
+
+impl FixedSettings {
+    /// Takes the fixed settings and fills in their defaults, so that spelling out a default is not a change.
+    pub fn of(settings: &Settings) -> Self {
+        let mut settings = settings.clone();
+        settings.normalize();
+        settings.clear(|setting| setting.change == Change::Reload);
+        let processes = *settings.upkeep.processes.get_or_insert(1);
+        settings.worker.slots.get_or_insert(processes);
+        Self(settings)
+    }
+
+    /// The requested number of slots.
+    pub fn slots(&self) -> u32 {
+        self.0.worker.slots.unwrap_or(1)
+    }
+
+    /// The requested number of server processes.
+    pub fn processes(&self) -> u32 {
+        self.0.upkeep.processes.unwrap_or(1)
+    }
+
+    /// Whether servers have unlimited time (`--no-deadlines`).
+    pub fn has_no_deadlines(&self) -> bool {
+        self.0.worker.has_no_deadlines
+    }
+
+    /// What the sandbox allows; `None` if programs run without one.
+    pub fn sandbox(&self) -> Option<&Allowed> {
+        self.0.sandbox()
+    }
+
+    /// The files that the worker writes.
+    pub fn records(&self) -> &RecordSettings {
+        &self.0.records
+    }
+
+    /// What answers broadcasts.
+    pub fn on_broadcast(&self) -> OnBroadcast<'_> {
+        match &self.0.worker.on_broadcast {
+            Some(command) => OnBroadcast::Command(command),
+            None if self.0.worker.broadcast_to_server => OnBroadcast::Servers,
+            None => OnBroadcast::Stats,
+        }
+    }
+
+    /// The settings that differ in `next`. Sandbox changes come first, because they prevent all other changes from being applied.
+    pub(in crate::layout) fn differences(&self, next: &Self) -> Vec<Difference> {
+        let all = GROUPS.iter().rev().flatten();
+        all.filter(|setting| !setting.field.is_equal(&self.0, &next.0))
+            .map(|setting| Difference {
+                name: setting.name,
+                now: setting.describe(&self.0),
+                next: setting.describe(&next.0),
+            })
+            .collect()
+    }
+}
+
+/// What answers the broadcasts to a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnBroadcast<'a> {
+    /// The builtin `stats`.
+    Stats,
+    /// A shell command (`/bin/sh -c`).
+    Command(&'a OsStr),
+    /// The server processes of the worker.
+    Servers,
+}
