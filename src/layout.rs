@@ -11,6 +11,7 @@
 //! | `error`, `position` | describe errors, and find their line and column |
 //! | `listed` | adds the hosts that name servers list |
 //! | `tracker` | detects that the file has changed since a process read it |
+//! | `restart` | decides which changes need a restart |
 //! | `cluster`, `changes`, `digest` | answer questions about a layout |
 
 mod addresses;
@@ -71,6 +72,8 @@ pub use tracker::Tracker;
 
 use kind::{optional, value};
 use zhit_core::key::PublicKey;
+use zhit_core::protocol::Timing;
+use zhit_core::protocol::limits::LIVENESS_MIN;
 
 use crate::net::Address;
 
@@ -175,6 +178,18 @@ pub struct TimingDefaults {
     /// `--patience`.
     #[serde(default, deserialize_with = "optional::<Span, _>")]
     pub patience: Option<Duration>,
+}
+
+impl TimingDefaults {
+    /// Fills in zhit's own defaults.
+    pub fn resolve(self) -> Timing {
+        let default = Timing::default();
+        Timing {
+            interval: self.interval.unwrap_or(default.interval),
+            liveness: self.liveness.unwrap_or(default.liveness).max(LIVENESS_MIN),
+            patience: self.patience.unwrap_or(default.patience),
+        }
+    }
 }
 
 /// Defaults for the client flags.

@@ -138,7 +138,7 @@ fn run(
                 // Ctrl-C killed the command. Count it, so that the next signal is treated as the second.
                 stop.raise(signal.into());
             }
-            phase = exit_soon(phase, &mut listener, options.grace);
+            phase = exit_soon(phase, &mut listener);
         }
         if stop.take_reload() {
             phase = match &mut command {
@@ -166,8 +166,9 @@ fn run(
     }
 }
 
-/// Stops accepting clients, and gives the connected ones `grace` to finish.
-fn exit_soon(phase: Phase, listener: &mut Listener<'_>, grace: Duration) -> Phase {
+/// Stops accepting clients, and gives the connected ones the grace period to finish.
+fn exit_soon(phase: Phase, listener: &mut Listener<'_>) -> Phase {
+    let grace = listener.grace;
     if let Phase::Starting { successor, .. } = phase {
         successor.stop();
     }

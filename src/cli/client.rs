@@ -275,13 +275,13 @@ pub(super) fn options(
     settings.upkeep.kill_memory = args.kill_memory;
     settings.worker.check_newline(&handler)?;
     handler.set_lifecycle(&settings)?;
+    resolve::check_sandbox(&settings, &handler)?;
     let options = ClientOptions {
         timing,
         hit,
         socket,
         passes_status: args.exit_status,
         input,
-        sandbox: resolve::sandbox(&settings, &handler)?,
         local: args.local.then_some(handler),
         kill_memory: args.kill_memory,
         others,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use zhit_core::protocol::{Timing, limits};
 
-use crate::layout::{Allowed, FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source};
+use crate::layout::{FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source};
 use crate::os::{descriptors_max, memory};
 use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 
@@ -91,7 +91,7 @@ pub(super) fn worker_options(
     let here = layout.hosts.get(&place.host);
     let mut guests = layout.principals();
     guests.retain(|_, guest| guest.may_use(&name));
-    sandbox(&settings, &handler)?;
+    check_sandbox(&settings, &handler)?;
     settings.records.crashes = settings.records.crashes.or_else(crashes_of_service);
     Ok(WorkerOptions {
         guests: guests.into_keys().collect(),
@@ -116,15 +116,15 @@ pub(super) fn worker_options(
     })
 }
 
-/// What this handler's sandbox allows, or `None` if there is no sandbox.
-pub(super) fn sandbox(settings: &Settings, handler: &Handler) -> Result<Option<Allowed>, String> {
+/// Checks that the sandbox, if there is one, works with this handler on this host.
+pub(super) fn check_sandbox(settings: &Settings, handler: &Handler) -> Result<(), String> {
     settings.check_needs_no_sandbox(Source::Flags)?;
     let Some(allowed) = settings.sandbox() else {
-        return Ok(None);
+        return Ok(());
     };
     handler.check_sandbox()?;
     allowed.check_here()?;
-    Ok(Some(allowed.clone()))
+    Ok(())
 }
 
 /// Makes a path absolute, so that messages make sense to a reader in another directory.

@@ -10,16 +10,10 @@ use zhit_core::protocol::{SocketFraming, Timing};
 use super::flags::{HasSettings, ListenerArgs, SettingArgs, TimingArgs, of_started_server};
 use super::{resolve, texts, values, worker};
 use crate::layout::{
-    AnyFraming, Handler, Key, Kind as _, Layout, Name, Place, Role, ServerAddress, Setting, SpanOrZero, Upkeep,
+    AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, Place, Role, ServerAddress, Setting, SpanOrZero, Upkeep,
 };
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
-
-/// Default `--wait`. Without a limit, waiting web requests would tie up all of the web server's processes.
-const WAIT: Duration = Duration::from_secs(10);
-
-/// Default `--timeout`, for the same reason.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of file descriptors that the listener needs for itself, and for each connection over TCP or to a slot on another host.
 const LISTENER_FILES: usize = 32;
@@ -140,7 +134,7 @@ pub(super) fn options(
     keys.framing = Some(framing);
     let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
-    listen.hit.wait.get_or_insert(WAIT);
+    listen.hit.wait.get_or_insert(Listen::SERVE_WAIT);
     listen.hit.start_wait = args.start_wait;
     let reloads = args.reload || !args.watch.is_empty();
     let watched = reloads.then(|| watched(&handler, &args.watch, is_reload)).transpose()?;
@@ -156,7 +150,7 @@ pub(super) fn options(
     listen
         .hit
         .timeout
-        .get_or_insert(worker.reloadable.timeout_max.unwrap_or(TIMEOUT));
+        .get_or_insert(worker.reloadable.timeout_max.unwrap_or(Listen::SERVE_TIMEOUT));
     worker.fixed.client_wait = if args.start_wait.is_some() {
         None
     } else {

@@ -1,12 +1,12 @@
 //! Resolves and checks the settings that commands share. A flag overrides the layout, which overrides the default.
 
 use humantime::format_duration;
-use zhit_core::protocol::{Timing, limits};
+use zhit_core::protocol::Timing;
 
 use super::CommandArgs;
 use super::find::DEFAULT;
 use super::flags::TimingArgs;
-use crate::layout::{Layout, Misplaced};
+use crate::layout::{Layout, Misplaced, TimingDefaults};
 
 /// Resolves a command's heartbeat timing, and fails if the command cannot work with it.
 pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing, String> {
@@ -55,13 +55,12 @@ pub(super) fn default_pool(layout: &Layout) -> String {
 
 fn resolve(flags: &TimingArgs, layout: &Layout) -> Timing {
     let configured = layout.timing;
-    let default = Timing::default();
-    let liveness = flags.liveness.or(configured.liveness).unwrap_or(default.liveness);
-    Timing {
-        interval: flags.interval.or(configured.interval).unwrap_or(default.interval),
-        liveness: liveness.max(limits::LIVENESS_MIN),
-        patience: flags.patience.or(configured.patience).unwrap_or(default.patience),
-    }
+    let merged = TimingDefaults {
+        interval: flags.interval.or(configured.interval),
+        liveness: flags.liveness.or(configured.liveness),
+        patience: flags.patience.or(configured.patience),
+    };
+    merged.resolve()
 }
 
 /// `prefix` turns a setting's name into its flag or its layout key in the error.

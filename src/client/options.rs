@@ -10,7 +10,7 @@ use zhit_core::protocol::{HitId, Timing};
 use zhit_core::session::{Config, HitName};
 
 use super::call::Call;
-use crate::layout::{Allowed, Handler, Place};
+use crate::layout::{Handler, Place};
 use crate::net::Others;
 use crate::sockets::recording::RecordedHit;
 use crate::term::{Format, Progress};
@@ -135,8 +135,6 @@ pub struct ClientOptions {
     pub expected: Expected,
     /// Runs a broker and a worker with this handler inside the client's process (`--local`).
     pub local: Option<Handler>,
-    /// What this handler's sandbox allows; `None` if it is not sandboxed.
-    pub sandbox: Option<Allowed>,
     /// The handler is killed if it allocates more than this many bytes.
     pub kill_memory: Option<u64>,
     /// Addresses of the brokers of other hosts, by host.

@@ -1,20 +1,24 @@
 //! Describes the differences between two layouts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::SocketFraming;
 
-use super::{Change, FixedSettings, Guest, Host, Layout, Pool};
+use super::restart::{Facts, differences, list};
+use super::{
+    Change, ClientDefaults, Difference, FixedSettings, Guest, Handler, Host, Layout, Listen, Pool, Settings,
+    WorkerStart,
+};
 
 /// Describes what changes if a cluster switches from the layout `now` to `next`, one line per change.
 pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
     let mut lines = Vec::new();
     if now.cluster != next.cluster {
-        lines.push(format!("the cluster is {} instead of {}", next.cluster, now.cluster));
+        lines.push(format!(
+            "the cluster is {} instead of {}: restart brokers and workers",
+            next.cluster, now.cluster
+        ));
     }
     let fates = ["is new", "is removed: the other hosts disconnect from it"];
     lines.extend(of_each(
@@ -33,6 +37,7 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
             ]
         }),
     ));
+    lines.extend(host_restarts(now, next));
     let fates = [
         "is new",
         "is removed: Hits opened with its key end, and callers connected with its certificate may finish",
@@ -55,6 +60,11 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
         "is removed: its running workers keep their handler",
     ];
     lines.extend(of_each("pool", [&now.pools, &next.pools], fates, pool_changes));
+    for (name, pool) in &now.pools {
+        if let Some(next_pool) = next.pools.get(name) {
+            lines.extend(listener_restarts(name, [pool, next_pool], [&now.client, &next.client]));
+        }
+    }
     if now.insecure != next.insecure {
         lines.push(if next.insecure {
             "hosts need no keys: anyone who can connect can run commands as the workers' user".to_owned()
@@ -62,17 +72,18 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
             "hosts need keys: restart brokers and workers".to_owned()
         });
     }
-    if now.timing != next.timing {
+    if now.timing.resolve() != next.timing.resolve() {
         lines.push("the heartbeat timing has changed: restart brokers and workers".to_owned());
     }
-    if now.client != next.client {
+    let defaults = |layout: &Layout| listener_keys(None, &layout.client);
+    if !defaults(now).differences(&defaults(next)).is_empty() {
+        lines
+            .push("the client defaults have changed: restart each zhit serve or zhit listen that uses them".to_owned());
+    } else if now.client != next.client {
         lines.push("the client defaults have changed".to_owned());
     }
     lines
 }
-
-/// The keys of an entry, each with its value formatted for display.
-type Facts = Vec<(&'static str, String)>;
 
 /// The lines for each name that is new, removed or different. `compare` describes an entry that differs.
 fn of_each<T: PartialEq>(
@@ -94,46 +105,120 @@ fn of_each<T: PartialEq>(
 /// Compares two entries by these facts, in one line.
 fn by_facts<T>(what: &str, facts: fn(&T) -> Facts) -> impl Fn(&str, &T, &T) -> Vec<String> {
     move |name, now, next| {
-        let line = differences(facts(now), facts(next)).map(|text| format!("{what} {name}: {text}"));
+        let line = describe(&differences(facts(now), facts(next))).map(|text| format!("{what} {name}: {text}"));
         vec![line.unwrap_or_else(|| format!("{what} {name} has changed"))]
     }
 }
 
-fn differences(now: Facts, next: Facts) -> Option<String> {
-    let changed = now.into_iter().zip(next).filter(|(now, next)| now != next);
-    let texts = changed.map(|((fact, now), (_, next))| format!("{fact} {next} instead of {now}"));
+fn describe(differences: &[Difference]) -> Option<String> {
+    let texts = differences
+        .iter()
+        .map(|one| format!("{} {} instead of {}", one.name, one.next, one.now));
     Some(texts.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
 }
 
-/// Describes a pool's changes, with one line for each way of applying them.
+/// A line for each host whose workers must restart because of its entry.
+fn host_restarts(now: &Layout, next: &Layout) -> Vec<String> {
+    let settings = FixedSettings::of(&Settings::default());
+    let next_hosts = next.entries();
+    let mut lines = Vec::new();
+    for (name, host) in &now.entries() {
+        let Some(next_host) = next_hosts.get(name) else {
+            continue;
+        };
+        let [direct, next_direct] = [host, next_host].map(|host| host.remote_here(name).zip(host.direct_ports.clone()));
+        let before = WorkerStart {
+            settings: &settings,
+            cluster: &now.cluster,
+            timing: now.timing.resolve(),
+            direct: direct.as_ref(),
+        };
+        let after = WorkerStart {
+            direct: next_direct.as_ref(),
+            ..before
+        };
+        for difference in before.differences(&after) {
+            lines.push(format!(
+                "host {name}: restart its workers to apply {} {}",
+                difference.name, difference.next
+            ));
+        }
+    }
+    lines
+}
+
+/// Describes the changes to a pool's workers, with one line for each way of applying them.
 fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
-    let mut restarts = FixedSettings::of(&now.settings).differences(&FixedSettings::of(&next.settings));
-    let changes_processes = restarts.iter().any(|difference| difference.name == "processes");
-    // The line about reloading already says how to change the number of slots.
-    restarts.retain(|difference| difference.name != "slots");
-    let changes_slots = now.settings.worker.slots != next.settings.worker.slots;
+    let [before, after] = [now, next].map(|pool| FixedSettings::of(&pool.settings));
     // Adding `processes: 1` leaves the number of processes unchanged, but makes a single-slot process belong to its Hit.
-    let changes_ownership = !changes_processes && now.settings.upkeep.processes != next.settings.upkeep.processes;
+    let changes_ownership =
+        before.processes() == after.processes() && now.settings.upkeep.processes != next.settings.upkeep.processes;
 
     let mut lines = Vec::new();
-    if changes_slots || changes_ownership || reloaded_part(now) != reloaded_part(next) {
+    if changes_ownership || reloaded_part(now) != reloaded_part(next) {
         lines.push(format!(
-            "pool {name} has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them"
+            "pool {name} has changed: run zhit reload, or send SIGHUP to its workers"
         ));
     }
-    if !restarts.is_empty() {
-        let texts: Vec<String> = restarts
-            .iter()
-            .map(|difference| format!("{} {} instead of {}", difference.name, difference.next, difference.now))
-            .collect();
-        lines.push(format!("pool {name}: {}: restart its workers", texts.join("; ")));
+    if let Some(text) = describe(&before.differences(&after)) {
+        lines.push(format!("pool {name}: {text}: restart its workers"));
     }
-    if let Some(text) = differences(listener_facts(now), listener_facts(next)) {
+    // The digest has changed, so hosts would otherwise report different layouts.
+    if lines.is_empty() && now.settings != next.settings {
+        lines.push(format!(
+            "pool {name} has the same values, written differently: run zhit reload"
+        ));
+    }
+    lines
+}
+
+/// Describes the changes to a pool's listener.
+fn listener_restarts(name: &str, [now, next]: [&Pool; 2], [client, next_client]: [&ClientDefaults; 2]) -> Vec<String> {
+    // Most pools without `listen` have no listener, so the general line about client defaults is enough.
+    let client = if now.listen.is_some() { client } else { next_client };
+    let before = listener_keys(now.listen.as_ref(), client);
+    let after = listener_keys(next.listen.as_ref(), next_client);
+    let of_both = before.differences(&after);
+    let mut of_serve = serve_keys(before, now).differences(&serve_keys(after, next));
+    of_serve.retain(|one| of_both.iter().all(|other| other.name != one.name));
+
+    let mut lines = Vec::new();
+    if let Some(text) = describe(&of_both) {
         lines.push(format!(
             "listen of pool {name}: {text}: restart its zhit serve or zhit listen"
         ));
     }
+    if let Some(text) = describe(&of_serve) {
+        lines.push(format!(
+            "callers of pool {name}: {text}: restart its zhit serve, if it has one"
+        ));
+    }
     lines
+}
+
+/// The values with which `zhit listen` starts if it has no flags.
+fn listener_keys(listen: Option<&Listen>, client: &ClientDefaults) -> Listen {
+    let keys = listen.cloned().unwrap_or_default();
+    Listen {
+        wait: keys.wait.or(client.wait),
+        timeout: keys.timeout.or(client.timeout),
+        ttl: keys.ttl.or(client.ttl),
+        ..keys
+    }
+}
+
+/// Adds the defaults of `zhit serve`, and the values that it takes from the pool.
+fn serve_keys(keys: Listen, pool: &Pool) -> Listen {
+    let framing = match &pool.handler {
+        Handler::Server(server) => server.framing,
+        _ => SocketFraming::Zhit,
+    };
+    Listen {
+        framing: Some(framing),
+        wait: keys.wait.or(Some(Listen::SERVE_WAIT)),
+        timeout: keys.timeout.or(pool.timeout).or(Some(Listen::SERVE_TIMEOUT)),
+        ..keys
+    }
 }
 
 /// A copy of the pool without the keys that need a restart to take effect.
@@ -147,44 +232,8 @@ fn reloaded_part(pool: &Pool) -> Pool {
     pool
 }
 
-fn listener_facts(pool: &Pool) -> Facts {
-    let listen = pool.listen.clone().unwrap_or_default();
-    let time = |time: Option<Duration>| list(time.map(humantime::format_duration));
-    let tls = |index: usize| path(listen.tls.as_ref().map(|files| &files[index]));
-    let is_raw = listen.framing == Some(SocketFraming::Raw);
-    vec![
-        ("address", list(&listen.address)),
-        ("mode", list(listen.mode.map(|mode| format!("{mode:03o}")))),
-        ("group", list(&listen.group)),
-        ("tls_cert", tls(0)),
-        ("tls_key", tls(1)),
-        ("tls_clients", tls(2)),
-        ("insecure", listen.insecure.to_string()),
-        ("framing", if is_raw { "raw" } else { "zhit" }.to_owned()),
-        ("server_speaks_first", listen.server_speaks_first.to_string()),
-        ("wait", time(listen.wait)),
-        ("timeout", time(listen.timeout)),
-        ("ttl", time(listen.ttl)),
-        ("idle", time(listen.idle)),
-        ("limit", list(listen.limit)),
-    ]
-}
-
-fn path(path: Option<&PathBuf>) -> String {
-    list(&path.map(|path| path.display()))
-}
-
 fn keys(keys: &[PublicKey]) -> String {
     list(keys.iter().map(PublicKey::short))
-}
-
-fn list(all: impl IntoIterator<Item: Display>) -> String {
-    let all: Vec<String> = all.into_iter().map(|one| one.to_string()).collect();
-    if all.is_empty() {
-        "none".to_owned()
-    } else {
-        all.join(", ")
-    }
 }
 
 #[cfg(test)]
@@ -209,7 +258,7 @@ mod tests {
                 "host alpha: address 10.0.0.9:7420 instead of 10.0.0.1:7420",
                 "host beta is removed: the other hosts disconnect from it",
                 "host gamma is new",
-                "pool one has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them",
+                "pool one has changed: run zhit reload, or send SIGHUP to its workers",
                 "pool three is new: start workers for it",
                 "pool two is removed: its running workers keep their handler",
                 "the heartbeat timing has changed: restart brokers and workers",
@@ -236,8 +285,8 @@ mod tests {
             };
             changes(&layout(now), &layout(next))
         };
-        let reload = "pool one has changed: run zhit reload, or send SIGHUP to its workers; to change the number of slots, restart them";
-        let restart = "pool one: processes 4 instead of 1: restart its workers";
+        let reload = "pool one has changed: run zhit reload, or send SIGHUP to its workers";
+        let restart = "pool one: processes 4 instead of 1; slots 4 instead of 1: restart its workers";
         assert_eq!(advice("processes: 1", "processes: 4"), [restart]);
         assert_eq!(advice("", "processes: 4"), [restart]);
         assert_eq!(advice("", "processes: 4, max_hits: 9"), [reload, restart]);
@@ -261,7 +310,7 @@ mod tests {
             [
                 "pool one: record none instead of hits; record_failed hits instead of none; on_broadcast \"date\" instead of none: \
                  restart its workers",
-                "listen of pool one: mode 660 instead of none; wait 2s instead of 10s: restart its zhit serve or zhit listen",
+                "listen of pool one: mode 660 instead of 600; wait 2s instead of 10s: restart its zhit serve or zhit listen",
             ]
         );
     }

@@ -5,11 +5,15 @@
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use humantime::format_duration;
-use zhit_core::protocol::Timing;
+use zhit_core::protocol::limits::TTL;
+use zhit_core::protocol::{SocketFraming, Timing};
 
-use super::FixedSettings;
+use super::{FixedSettings, Listen};
+use crate::net::{Address, Remote};
 
 /// A key that has changed, with both values formatted for display.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,8 +38,8 @@ pub struct WorkerStart<'a> {
     pub cluster: &'a str,
     /// Interval, liveness and patience.
     pub timing: Timing,
-    /// The ports on which its slots listen.
-    pub direct_ports: Option<&'a RangeInclusive<u16>>,
+    /// The address and ports on which its slots listen.
+    pub direct: Option<&'a (Remote, RangeInclusive<u16>)>,
 }
 
 impl WorkerStart<'_> {
@@ -47,9 +51,13 @@ impl WorkerStart<'_> {
     }
 
     fn facts(&self) -> Facts {
-        let ports = self
-            .direct_ports
-            .map(|ports| format!("{}-{}", ports.start(), ports.end()));
+        let ports = self.direct.map(|(remote, ports)| {
+            let host = match &remote.address {
+                Address::Ip(address) => address.ip().to_string(),
+                Address::Name { host, .. } => host.clone(),
+            };
+            format!("{}-{} on {host}", ports.start(), ports.end())
+        });
         vec![
             ("direct_ports", list(ports)),
             ("cluster", self.cluster.to_owned()),
@@ -58,6 +66,39 @@ impl WorkerStart<'_> {
             ("patience", format_duration(self.timing.patience).to_string()),
         ]
     }
+}
+
+impl Listen {
+    /// The keys that differ in `next`. A listener keeps all of them until it restarts.
+    pub fn differences(&self, next: &Self) -> Vec<Difference> {
+        differences(listener_facts(self), listener_facts(next))
+    }
+}
+
+fn listener_facts(listen: &Listen) -> Facts {
+    let time = |time: Option<Duration>| list(time.map(format_duration));
+    let tls = |index: usize| path(listen.tls.as_ref().map(|files| &files[index]));
+    let is_raw = listen.framing == Some(SocketFraming::Raw);
+    vec![
+        ("address", list(&listen.address)),
+        ("mode", format!("{:03o}", listen.mode.unwrap_or(Listen::MODE))),
+        ("group", list(&listen.group)),
+        ("tls_cert", tls(0)),
+        ("tls_key", tls(1)),
+        ("tls_clients", tls(2)),
+        ("insecure", listen.insecure.to_string()),
+        ("framing", if is_raw { "raw" } else { "zhit" }.to_owned()),
+        ("server_speaks_first", listen.server_speaks_first.to_string()),
+        ("wait", time(listen.wait)),
+        ("timeout", time(listen.timeout)),
+        ("ttl", time(listen.ttl.or(Some(TTL)))),
+        ("idle", time(listen.idle)),
+        ("limit", list(listen.limit)),
+    ]
+}
+
+fn path(path: Option<&PathBuf>) -> String {
+    list(&path.map(|path| path.display()))
 }
 
 /// Compares two lists of the same keys.

@@ -73,6 +73,8 @@ pub(super) struct Listener<'a> {
     predecessor: Option<Predecessor>,
     /// `None` if the listener belongs to a private pool.
     pub(super) reloads: Option<Reloads>,
+    /// How long connected clients have to finish after SIGTERM, according to the latest layout.
+    pub(super) grace: Duration,
 }
 
 impl<'a> Listener<'a> {
@@ -100,6 +102,7 @@ impl<'a> Listener<'a> {
             tick_at: Moment::ZERO,
             predecessor,
             reloads: None,
+            grace: options.grace,
         })
     }
 
@@ -179,7 +182,7 @@ impl<'a> Listener<'a> {
         }
     }
 
-    /// Adopts the hosts and guests of the current layout.
+    /// Adopts the hosts, guests and grace period of the current layout.
     pub(super) fn reload(&mut self) {
         let Some(options) = self.reloads.as_mut().and_then(|reloads| reloads.read(self.options)) else {
             return;
@@ -188,6 +191,7 @@ impl<'a> Listener<'a> {
             tcp.set_guests(options.guests.as_deref());
         }
         self.clients.shared.brokers.set_others(options.others);
+        self.grace = options.grace;
     }
 
     /// Runs once per interval.

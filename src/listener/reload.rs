@@ -1,4 +1,4 @@
-//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts and guests of the new layout.
+//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests and grace period of the new layout.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use zhit_core::protocol::message::{LayoutState, ListHosts, Listens};
 use zhit_core::protocol::{Message, Moment};
 
 use super::ListenOptions;
-use crate::layout::Tracker;
+use crate::layout::{Listen, Tracker};
 
 /// Returns the options from the current layout.
 pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
@@ -119,39 +119,35 @@ fn check_same_cluster(now: &ListenOptions, wanted: ListenOptions) -> Result<List
 
 /// The keys that differ and cannot change in a running listener.
 fn changes_after_restart(now: &ListenOptions, wanted: &ListenOptions) -> String {
-    let times = |options: &ListenOptions| -> [Option<Duration>; 4] {
-        [
-            options.hit.wait,
-            options.hit.timeout,
-            Some(options.hit.ttl),
-            options.idle,
-        ]
-    };
-    let changed_times = times(now)
-        .into_iter()
-        .zip(times(wanted))
-        .map(|(now, wanted)| now != wanted);
+    let differences = keys_of(now).differences(&keys_of(wanted));
+    let mut changed: Vec<&str> = differences.iter().map(|difference| difference.name).collect();
     let others = [
-        ("address", now.address != wanted.address),
-        ("mode", now.mode != wanted.mode),
-        ("group", now.group != wanted.group),
-        ("certificates", now.tls != wanted.tls),
-        ("insecure", now.insecure != wanted.insecure),
-        ("framing", now.framing != wanted.framing),
-        (
-            "server_speaks_first",
-            now.hit.server_speaks_first != wanted.hit.server_speaks_first,
-        ),
         ("pool", now.hit.pool != wanted.hit.pool),
-        ("limit", now.limit != wanted.limit),
         ("timing", now.timing != wanted.timing),
         ("the host's name", now.place.host != wanted.place.host),
         ("the host's key", now.place.key != wanted.place.key),
     ];
-    let all = ["wait", "timeout", "ttl", "idle"]
-        .into_iter()
-        .zip(changed_times)
-        .chain(others);
-    let changed: Vec<&str> = all.filter_map(|(name, differs)| differs.then_some(name)).collect();
+    changed.extend(others.into_iter().filter_map(|(name, differs)| differs.then_some(name)));
     changed.join(", ")
+}
+
+/// The options as layout keys, which is the form in which `zhit check` compares them.
+fn keys_of(options: &ListenOptions) -> Listen {
+    Listen {
+        address: Some(options.address.clone()),
+        mode: Some(options.mode),
+        group: options.group.clone(),
+        tls: options
+            .tls
+            .clone()
+            .map(|files| [files.certificate, files.key, files.clients]),
+        insecure: options.insecure,
+        framing: Some(options.framing),
+        server_speaks_first: options.hit.server_speaks_first,
+        wait: options.hit.wait,
+        timeout: options.hit.timeout,
+        ttl: Some(options.hit.ttl),
+        idle: options.idle,
+        limit: options.limit,
+    }
 }

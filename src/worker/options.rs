@@ -125,7 +125,7 @@ impl FixedOptions {
             settings: &self.settings,
             cluster: &self.place.cluster,
             timing: self.timing,
-            direct_ports: self.direct.as_ref().map(|(_, ports)| ports),
+            direct: self.direct.as_ref(),
         }
     }
 

@@ -13,9 +13,6 @@ use crate::cli::hosts::other_hosts;
 use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, Place, ServerAddress, Span};
 use crate::listener::{ListenOptions, TlsFiles};
 
-/// Default `--mode` of a listener's socket: only its user may connect.
-const MODE: u32 = 0o600;
-
 /// The help heading for the TCP flags.
 const TCP: &str = "With HOST:PORT";
 
@@ -105,7 +102,7 @@ impl ListenerArgs {
         if self.server_speaks_first && framing != SocketFraming::Raw {
             return Err("--server-speaks-first needs --framing raw".to_owned());
         }
-        let mode = self.mode.or(keys.mode).unwrap_or(MODE);
+        let mode = self.mode.or(keys.mode).unwrap_or(Listen::MODE);
         if !is_tcp && let Some(doubt) = Mode::doubt(mode) {
             crate::term::note(&format_args!("warning: {doubt}"));
         }
