@@ -1,12 +1,14 @@
 //! `zhit reload`: makes the hosts reread their layout, one at a time.
 
 mod report;
+mod trials;
 
 use zhit_core::Exit;
-use zhit_core::protocol::message::{Manage, OperatorOrder, Outcome, Reloaded};
+use zhit_core::protocol::message::{Manage, OperatorOrder, Outcome, Pong, Reloaded};
 use zhit_core::text::human::span;
 
-use self::report::{Report, Skip};
+use self::report::{Report, Skip, note_private_pools};
+use self::trials::StartedTrials;
 use super::ReloadOptions;
 use super::orders::Host;
 use crate::inspect::PingOptions;
@@ -41,8 +43,10 @@ fn roll_out(
     let mut has_process = false;
     for name in &hosts {
         let mut host = Host::connect(name, "reload", options, prober)?;
-        let processes = reload_host(&mut host, reload)?;
+        let pong = ping_host(&mut host, reload)?;
+        let processes = reload_host(&mut host, &pong, reload)?;
         report.add(name, &processes)?;
+        note_private_pools(&pong, options.pool.as_deref());
         require_success(name, &processes, reload)?;
         has_process |= !processes.is_empty();
         if processes.iter().any(|process| process.outcome == Outcome::TooOld) {
@@ -106,9 +110,8 @@ fn all_hosts(
     Ok(hosts)
 }
 
-/// Reloads a host, and returns its processes.
-fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
-    let pong = host.ping().map_err(|failure| match failure.downcast_ref::<Ended>() {
+fn ping_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Pong, Failure> {
+    host.ping().map_err(|failure| match failure.downcast_ref::<Ended>() {
         Some(Ended {
             exit: exit @ (Exit::Incomplete | Exit::NoBroker),
             why,
@@ -116,9 +119,14 @@ fn reload_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Re
             Ended::with(*exit, format!("{why}; to skip this host, add --except {}", host.name))
         }
         _ => failure,
-    })?;
+    })
+}
+
+/// Reloads a host, and returns its processes.
+fn reload_host(host: &mut Host<'_, '_>, pong: &Pong, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
     if pong
         .state
+        .as_ref()
         .is_some_and(|state| state.knows_layout_only || !reload.is_layout_only)
     {
         return wait_for_outcomes(host, reload);
@@ -148,7 +156,7 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
     {
         format!(
             "no request has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle or the host \
-             is drained, send one meanwhile: {} client --on {name} --pool {}",
+             is drained, send one meanwhile: {} client --on {name} --pool {} REQUEST (or --call METHOD)",
             shell::zhit(),
             tried.pool
         )
@@ -158,7 +166,7 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
     Err(Ended::with(Exit::Incomplete, why))
 }
 
-/// Repeats the order until every process has reported an outcome or `--wait` expires.
+/// Repeats the order until every process has reported an outcome and every new server accepts Hits, or until `--wait` expires.
 fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
     let order = Manage {
         is_layout_only: reload.is_layout_only,
@@ -166,13 +174,17 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
     };
     let until = clock::now() + reload.wait;
     let mut bar = Bar::new(Progress::Auto, "reload", clock::now());
+    let mut trials = StartedTrials::default();
     loop {
-        let processes = host.send(&order)?.processes;
+        let mut processes = host.send(&order)?.processes;
+        if reload.hosts.is_some() {
+            trials.keep_on_trial(&mut processes);
+        }
         let is_refused = processes.iter().any(|process| process.outcome == Outcome::Refused);
         let waits_for_trials = reload.hosts.is_none() && !is_refused;
         let open = processes.iter().find(|process| match process.outcome {
             Outcome::Pending => true,
-            Outcome::OnTrial => waits_for_trials,
+            Outcome::OnTrial => waits_for_trials || process.is_settling,
             _ => false,
         });
         let Some(open) = open else {
@@ -181,7 +193,7 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
         if clock::now() >= until {
             return Ok(processes);
         }
-        let trial = if open.outcome == Outcome::OnTrial {
+        let trial = if open.outcome == Outcome::OnTrial && !open.is_settling {
             "a successful request on the new server of "
         } else {
             ""

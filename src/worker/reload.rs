@@ -161,6 +161,7 @@ impl Reloads {
             outcome: outcome.min(state.outcome),
             cause,
             is_applied,
+            is_settling: self.worker.servers.is_settling(),
             ..state
         }
     }

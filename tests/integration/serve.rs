@@ -229,6 +229,27 @@ fn a_server_can_broadcast_to_its_private_pool() {
 }
 
 #[test]
+fn a_reload_names_the_private_pools_that_it_skips() {
+    let mut host = Host::new();
+    host.start_worker(&[]);
+    host.zhit(&["ping", "--wait-ready", NEVER]).run().code(0);
+    save_version(&host, "a", 1);
+    let serve = serve(&host, "a", &[]);
+    let private = eventually("the private pool", || {
+        host.pong_now()?.workers.into_iter().find(|worker| worker.is_private)
+    });
+    let note = format!("skipped the private pool {} on ", private.pool);
+    host.zhit(&["reload"]).run().code(0).says(&note);
+    host.zhit(&["reload", "--pool", &private.pool])
+        .run()
+        .code(5)
+        .says(&note);
+    host.zhit(&["reload", "--pool", "default"]).run().code(0).quiet();
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
 fn other_hosts_reach_it_only_if_it_has_a_pool() {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]);
     cluster.hosts[1].start_worker(&[]);

@@ -65,6 +65,7 @@ impl Reader<'_> {
             pool: self.pool.to_owned(),
             outcome,
             detail,
+            is_settling: outcome == Outcome::OnTrial && self.layout.is_some_and(|layout| layout.is_settling),
         }
     }
 }
@@ -196,6 +197,7 @@ impl Operations {
                 pool: worker.pool.clone(),
                 outcome: Outcome::Pending,
                 detail: "it has not registered with the new broker".to_owned(),
+                is_settling: false,
             });
         }
         if processes.len() > RELOADED_LISTED_MAX {

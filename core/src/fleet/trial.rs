@@ -70,6 +70,11 @@ impl Trial {
         (!self.is_refused()).then_some(self.next_hit_at)
     }
 
+    /// Whether the new version has yet to receive its first Hit.
+    pub(super) fn is_untried(self) -> bool {
+        self.next_hit_at == Moment::ZERO
+    }
+
     pub(super) const fn is_refused(self) -> bool {
         self.lost >= LOST_MAX
     }

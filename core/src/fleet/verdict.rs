@@ -3,7 +3,7 @@
 use humantime::format_duration;
 
 use super::position::Obstacle;
-use super::trial::Old;
+use super::trial::{Old, Trial};
 use super::{Fleet, Position, ServerId, TemplateId};
 use crate::protocol::message::{Outcome, ProcessState};
 
@@ -53,6 +53,13 @@ impl Fleet {
             Standing::OnTrial => Outcome::OnTrial,
             Standing::Accepted => Outcome::Done,
         }
+    }
+
+    /// Whether the version on trial has started, but must keep running a little longer before it accepts its first Hit.
+    pub fn is_settling(&self) -> bool {
+        self.trial.is_some_and(Trial::is_untried)
+            && self.renewed_positions().any(Position::is_on_trial)
+            && self.renewed_positions().all(|position| position.untried().is_none())
     }
 
     /// Whether a refused version was the only one left, and no request has succeeded since. Other workers should then get the Hits.

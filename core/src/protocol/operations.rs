@@ -80,6 +80,9 @@ pub struct Reloaded {
     /// The cause of a refusal, or the changes that need a restart. Empty if there is nothing to report.
     #[cbor(n(3), with = "fields::note")]
     pub detail: String,
+    /// See [`LayoutState::is_settling`].
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub is_settling: bool,
 }
 
 wire_enum! {
@@ -104,6 +107,7 @@ wire_enum! {
 
 /// The state of the layout in a broker, worker or listener.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a message")]
 pub struct LayoutState {
     /// Whether the file has changed since the process read it.
     #[n(0)]
@@ -127,6 +131,10 @@ pub struct LayoutState {
     /// unchanged.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub is_applied: bool,
+    /// Set while a server on trial waits to be offered its first Hit, so that a request would still reach the old one. Never set up to
+    /// release 0.10.0.
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub is_settling: bool,
 }
 
 impl LayoutState {

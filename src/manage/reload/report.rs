@@ -1,7 +1,9 @@
 //! Prints the outcome of `zhit reload` for each process, followed by the hosts that were not reloaded.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
-use zhit_core::protocol::message::{Outcome, Reloaded};
+use zhit_core::protocol::message::{Outcome, Pong, Reloaded};
 
 use crate::manage::orders::error_text;
 use crate::term::exit::Failure;
@@ -96,6 +98,20 @@ impl Report {
         let mut names: Vec<String> = hosts.map(|(name, _)| name.clone()).collect();
         names.sort();
         names
+    }
+}
+
+/// Names the private pools that `--pool` does not exclude. A broker lists them only for commands on its own host.
+pub(super) fn note_private_pools(pong: &Pong, wanted: Option<&str>) {
+    let private = pong.workers.iter().filter(|worker| worker.is_private);
+    let pools: BTreeSet<&str> = private.map(|worker| worker.pool.as_str()).collect();
+    for pool in pools {
+        if wanted.is_none_or(|wanted| wanted == pool) {
+            note(&format_args!(
+                "reload: skipped the private pool {pool} on {}; send SIGHUP to its zhit serve, or restart the application that owns it",
+                pong.host
+            ));
+        }
     }
 }
 

@@ -60,6 +60,22 @@ fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
 }
 
 #[test]
+fn the_first_request_after_a_reload_reaches_the_new_server() {
+    let mut site = Deployment::new();
+    start_servers(&mut site, "{server: [sh, server], processes: 2}, grace: 10m");
+    let [alpha, beta] = site.hosts();
+    alpha.zhit(&["reload", "beta", "--wait", LONG]).run().code(0);
+    // The request `f` fails, so the trial continues and both releases stay listed.
+    alpha.client(&["--on", "beta", "--wait", LONG, "f"]).run().code(1);
+    let used = eventually("the server that got the Hit", || {
+        let servers = beta.pong_now()?.workers.pop()?.processes.list;
+        servers.into_iter().find(|server| server.hits > 0)
+    });
+    assert_eq!(used.release, 2);
+    site.0.stop();
+}
+
+#[test]
 fn a_rollout_can_skip_a_host_that_is_down() {
     let mut site = Deployment::started();
     let alpha = &mut site.0.hosts[0];

@@ -605,6 +605,7 @@ fn layout_state() -> LayoutState {
         cause: "the server exited".into(),
         knows_layout_only: true,
         is_applied: true,
+        is_settling: false,
     }
 }
 
@@ -627,6 +628,7 @@ fn orders() -> Vec<Sample> {
             pool: "cad".into(),
             outcome: Outcome::OnTrial,
             detail: "the new server has failed 1 page".into(),
+            is_settling: false,
         }],
     };
     let listens = Listens {

@@ -324,3 +324,15 @@ fn a_version_that_waits_for_its_database_suspends_max_hits_and_then_takes_over()
         );
     }
 }
+
+#[test]
+fn a_version_settles_only_until_it_accepts_its_first_hit() {
+    let mut bench = reloaded();
+    bench.tick(1019);
+    assert!(bench.fleet.is_settling());
+    bench.tick(1020);
+    assert!(!bench.fleet.is_settling());
+    assert_eq!(bench.run_hit(1020, CRASHES), 4);
+    bench.starts(2020);
+    assert!(!bench.fleet.is_settling());
+}

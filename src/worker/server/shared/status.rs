@@ -43,6 +43,11 @@ impl Servers {
         self.read(State::renewal)
     }
 
+    /// Whether a server on trial does not accept its first Hit yet.
+    pub fn is_settling(&self) -> bool {
+        self.read(|state| state.fleet().is_settling())
+    }
+
     /// Whether only a failing version is left, so that other workers should get the Hits.
     pub fn is_failing(&self) -> bool {
         self.read(|state| state.fleet().is_failing())
