@@ -32,7 +32,7 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Reply;
 
-use self::hidden::{Failure, HiddenRequests, Purpose};
+use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Circumstances, Reason};
 use self::remarks::Remarks;
@@ -42,8 +42,6 @@ use super::sent::SentRequest;
 use crate::layout::{Ends, Handler, Lifecycle};
 use crate::net::Poll;
 use crate::os::start_ticks;
-use crate::worker::ProgramDir;
-use crate::worker::start_test::StartReporter;
 
 /// How long to wait before closing a warm co-process's stdin after its Hit. An exiting interpreter uses the CPU for tens of milliseconds,
 /// just when the client that received the last reply needs it too.
@@ -71,8 +69,6 @@ pub struct Coprocess {
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
     taken: u64,
-    /// Set after a reload, until the start-up has ended.
-    pub(in crate::worker) start_reporter: Option<StartReporter>,
 }
 
 enum Phase {
@@ -121,12 +117,7 @@ struct Interruption {
 impl Coprocess {
     /// Starts a co-process, or returns why it cannot be started. Call this on the slot's thread, because the kernel kills the process when
     /// that thread exits.
-    pub fn start(
-        handler: &Handler,
-        dir: &ProgramDir,
-        context: &RequestContext<'_>,
-        now: Moment,
-    ) -> Result<Self, String> {
+    pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
         let Handler::Coprocess {
             framing,
             warm,
@@ -152,7 +143,7 @@ impl Coprocess {
             timeout: None,
             ..context.clone()
         };
-        let mut process = HandlerProcess::start(handler, dir, &context, now)?;
+        let mut process = HandlerProcess::start(handler, &context, now)?;
         hidden.write(&mut process);
         // A process that is started for a Hit records its own start time. For others, read it now, while no client is waiting.
         let started_at = match context.hit {
@@ -172,7 +163,6 @@ impl Coprocess {
             has_stderr: false,
             remarks: Remarks::default(),
             taken: 0,
-            start_reporter: None,
         })
     }
 
@@ -183,30 +173,6 @@ impl Coprocess {
             Phase::Replying(..) => self.enforce_interrupts(now),
             Phase::Retiring { .. } => self.enforce_exit_wait(now),
             _ => {}
-        }
-    }
-
-    /// Tells the reload's test how the start-up ended, once it has.
-    fn report_start(&mut self, now: Moment, failure: Option<&Failure>) {
-        let Some(reporter) = self.start_reporter.take_if(|_| self.hidden.is_empty()) else {
-            return;
-        };
-        match (failure, &self.phase) {
-            (
-                Some(Failure {
-                    purpose: Purpose::Init,
-                    cause,
-                    ..
-                }),
-                _,
-            ) => reporter.fail(&format!("during --init, {cause}")),
-            (Some(Failure { cause, .. }), _) | (None, Phase::Dying(cause, _)) => reporter.fail(cause),
-            // zhit cut the start-up short, which says nothing about the program.
-            (None, phase) if self.process.is_stopping() || matches!(phase, Phase::Retiring { .. }) => {}
-            (None, _) => reporter.pass(),
-        }
-        if let (Phase::Kept, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
-            self.history.begin_idle(now, reuse);
         }
     }
 
@@ -289,9 +255,7 @@ impl RunningHandler for Coprocess {
         }
         let has_room_for_held = room >= self.held().len();
         let has_taken_input = self.read_output(now, room, done);
-        let failure = self.hidden.turn(now, &mut self.process, &self.framing);
-        self.report_start(now, failure.as_ref());
-        if let Some(failure) = failure {
+        if let Some(failure) = self.hidden.turn(now, &mut self.process, &self.framing) {
             self.on_hidden_failure(now, failure);
         }
         self.write_request();

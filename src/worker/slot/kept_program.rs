@@ -6,9 +6,8 @@ use std::time::Duration;
 use tracing::{debug, warn};
 use zhit_core::protocol::{Moment, SlotId, Status};
 
-use crate::worker::generation::Generation;
 use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
-use crate::worker::options::EXITING_PROGRAMS_MAX;
+use crate::worker::options::{EXITING_PROGRAMS_MAX, ReloadableOptions};
 use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// The kept program, if there is one, and its predecessors that are still exiting.
@@ -16,7 +15,7 @@ pub(super) struct KeptProgram {
     worker: Arc<Worker>,
     slot: SlotId,
     /// The program, and the options that it was started with.
-    kept: Option<(Coprocess, Arc<Generation>)>,
+    kept: Option<(Coprocess, Arc<ReloadableOptions>)>,
     exiting: Vec<Coprocess>,
 }
 
@@ -35,7 +34,7 @@ impl KeptProgram {
         &mut self,
         now: Moment,
         mut program: Box<Coprocess>,
-        options: &Arc<Generation>,
+        options: &Arc<ReloadableOptions>,
     ) -> Result<(), Box<Coprocess>> {
         if let Err(reason) = program.keep(now, self.circumstances(options)) {
             self.log(&program, &reason);
@@ -45,14 +44,8 @@ impl KeptProgram {
         Ok(())
     }
 
-    /// Keeps a program that has served no Hit yet.
-    pub(super) fn keep_new(&mut self, mut program: Coprocess, options: &Arc<Generation>) {
-        program.keep_for_first_hit();
-        self.kept = Some((program, Arc::clone(options)));
-    }
-
     /// The program for a Hit with these options. Call [`turn`](Self::turn) first, to see its latest output.
-    pub(super) fn take(&mut self, options: &Arc<Generation>) -> Option<Coprocess> {
+    pub(super) fn take(&mut self, options: &Arc<ReloadableOptions>) -> Option<Coprocess> {
         let (program, _) = self.kept.take_if(|(_, own)| Arc::ptr_eq(own, options))?;
         Some(program)
     }
@@ -60,15 +53,9 @@ impl KeptProgram {
     /// Reads and discards the programs' output, and retires the kept program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
         if let Some((mut program, options)) = self.kept.take() {
-            let circumstances = self.circumstances(&options);
-            match program.check_kept(now, circumstances) {
+            match program.check_kept(now, self.circumstances(&options)) {
                 None => self.kept = Some((program, options)),
                 Some(reason) => {
-                    if let Some(cause) = program.start_failure()
-                        && !circumstances.is_outdated
-                    {
-                        self.worker.program.on_own_failure(now, cause);
-                    }
                     self.log(&program, &reason);
                     self.exiting.push(program);
                 }
@@ -108,7 +95,7 @@ impl KeptProgram {
         self.kept.iter().map(|(program, _)| program).chain(&self.exiting)
     }
 
-    fn circumstances(&self, options: &Arc<Generation>) -> Circumstances {
+    fn circumstances(&self, options: &Arc<ReloadableOptions>) -> Circumstances {
         Circumstances {
             is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.

@@ -89,11 +89,6 @@ impl Coprocess {
         Ok(())
     }
 
-    /// Keeps a co-process that was just started for a reload's test. Its idle time counts from the end of its start-up.
-    pub fn keep_for_first_hit(&mut self) {
-        self.phase = Phase::Kept;
-    }
-
     /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
     pub fn check_kept(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         self.turn_unused(now);

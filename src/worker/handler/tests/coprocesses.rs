@@ -37,7 +37,7 @@ impl Served {
             lifecycle: Arc::default(),
         };
         Self {
-            process: Coprocess::start(&handler, &ProgramDir::inherited(), &context(&scratch, &limits), now()).unwrap(),
+            process: Coprocess::start(&handler, &context(&scratch, &limits), now()).unwrap(),
             scratch,
             limits,
             _dir: dir,
