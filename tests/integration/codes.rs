@@ -40,7 +40,7 @@ fn wrong_arguments_give_exit_code_2_and_a_hint() {
     wrong(&["client", "--builtin", "echo", "x"], "--local");
     wrong(&["client", "--local", "--builtin", "cat", "x"], "echo");
     wrong(&["client", "--lines", "x"], "--lines");
-    wrong(&["client", "--pool", "no/pool", "x"], "invalid name");
+    wrong(&["client", "--pool", "no:pool", "x"], "invalid name");
     wrong(&["worker", "--slots", "0"], "--slots");
     wrong(&["worker", "--builtin", "echo", "--", "cat"], "--builtin");
     wrong(&["ask"], "ask");
