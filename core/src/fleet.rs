@@ -66,8 +66,11 @@ pub enum Event {
     Replied,
     /// A request succeeded for the first time in its Hit.
     Succeeded,
-    /// A Hit's caller sent or read too slowly for the server to complete a reply. This event comes between `Replied` and `Released`.
-    ReplyHeldUp,
+    /// A Hit ended while the server was waiting for its caller to send or read. This event precedes `Released`.
+    HeldUp {
+        /// Whether the Hit has caused a `Replied`.
+        has_replied: bool,
+    },
     /// The server closed a Hit's connection after starting a request.
     LostRequest,
     /// Like `LostRequest`, but zhit killed the server for using too much memory, which may be the visitor's fault.
@@ -246,7 +249,7 @@ impl Fleet {
             self.pass_trial(now, out);
         }
         if is_tried && let Some(trial) = &mut self.trial {
-            trial.on(event, is_news);
+            trial.on(now, event, is_news);
         }
         if self.trial.is_some() || is_tried || matches!(event, Event::Works | Event::Failed) {
             self.go_on_renewing(now, out);

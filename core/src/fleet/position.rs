@@ -187,6 +187,7 @@ impl Position {
         let is_sure = self.is_sure();
         let policy = self.policy;
         let is_newest = self.is_wanted && id == self.newest;
+        let is_merely_untested = self.doubted.is_none() && self.trial_of(id).is_some_and(Trial::is_spotless);
         let Some(server) = self.servers.get_mut(&id) else {
             return false;
         };
@@ -218,6 +219,11 @@ impl Position {
                 _ => server.has_run = true,
             },
             Event::LostRequest | Event::KilledRequest => {}
+            Event::HeldUp { .. } if is_merely_untested => {
+                if let State::Resting { until } = &mut server.state {
+                    *until = now;
+                }
+            }
             Event::Released => {
                 server.open -= 1;
                 self.stay_awake(now);

@@ -6,7 +6,7 @@
 //! | a request succeeds | the trial is over, and the new version replaces the old one |
 //! | a Hit ends with failed requests only, or exceeds `--kill-memory` | the trial continues, because the visitor may be at fault |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
-//! | a Hit ends while the server is waiting for its caller | the Hit does not count |
+//! | a Hit ends while the server is waiting for its caller | the Hit does not count, and the next one follows at once unless an earlier one failed |
 //! | no older server is left | it receives all Hits. Failed and lost ones are still reported as trouble |
 //!
 //! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless the old template can
@@ -109,10 +109,16 @@ impl Trial {
     }
 
     /// Handles an event for a server of the new version. A Hit's events count even if its server has already exited.
-    pub(super) fn on(&mut self, event: Event, is_news: bool) {
+    pub(super) fn on(&mut self, now: Moment, event: Event, is_news: bool) {
         match event {
             Event::Replied => self.replied += 1,
-            Event::ReplyHeldUp => self.replied = self.replied.saturating_sub(1),
+            Event::HeldUp { has_replied } => {
+                self.replied = self.replied.saturating_sub(has_replied.into());
+                // A version that has done harm keeps its pace.
+                if self.is_spotless() {
+                    self.next_hit_at = self.next_hit_at.min(now);
+                }
+            }
             Event::Released => {
                 self.open = self.open.saturating_sub(1);
                 // A request is known to have failed only if there are more replies than open Hits, because an open Hit can still succeed.

@@ -132,12 +132,19 @@ fn a_refused_version_starts_if_no_old_server_is_left() {
 }
 
 #[test]
-fn a_reply_that_its_caller_held_up_does_not_count() {
+fn a_hit_that_its_caller_held_up_does_not_count_or_use_up_a_turn() {
     let mut bench = reloaded();
-    bench.tries(1020, &[Event::Replied, Event::ReplyHeldUp, Event::Released]);
+    let before_reply = [Event::HeldUp { has_replied: false }, Event::Released];
+    let during_reply = [Event::Replied, Event::HeldUp { has_replied: true }, Event::Released];
+    bench.tries(1020, &during_reply);
+    bench.tick(1021);
+    assert_eq!(bench.run_hit(1021, &before_reply), 4);
     assert_eq!(bench.trouble(), "");
-    bench.tries(11_020, FAILS);
+    bench.tick(1022);
+    assert_eq!(bench.run_hit(1022, FAILS), 4);
     assert!(bench.trouble().contains("failed 1 Hit"));
+    bench.tries(11_022, &before_reply);
+    bench.tries(21_022, SUCCEEDS);
 }
 
 #[test]

@@ -448,8 +448,8 @@ impl Drop for Claim {
         }
         match (&self.servers, self.slot) {
             (Some(servers), Some(_)) => {
-                if self.awaits_caller() && self.has_replied.get() && !self.has_lost.get() {
-                    servers.on_reply_held_up(self.id);
+                if self.awaits_caller() && !self.has_lost.get() {
+                    servers.on_held_up(self.id, self.has_replied.get());
                 }
                 servers.on_hit_ended(self.id);
             }

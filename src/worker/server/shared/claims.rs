@@ -131,9 +131,9 @@ impl Servers {
         self.update(|state| state.on_event(id, Event::Replied));
     }
 
-    /// A Hit is ending whose caller kept the server from completing a reply.
-    pub(crate) fn on_reply_held_up(&self, id: ServerId) {
-        self.update(|state| state.on_event(id, Event::ReplyHeldUp));
+    /// A Hit is ending whose caller kept the server waiting.
+    pub(crate) fn on_held_up(&self, id: ServerId, has_replied: bool) {
+        self.update(|state| state.on_event(id, Event::HeldUp { has_replied }));
     }
 
     /// A request has succeeded for the first time in a Hit.
